@@ -70,6 +70,7 @@ pub(super) struct Fetching {
 impl Leader {
     /// OffsetCommit.
     pub(super) fn offset_commit(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: OffsetCommit) {
+        self.groups.doubt(turn, &request.member, &request.offsets, false);
         let Some(request) = self.outbox_commit(turn, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
         if let Err(refusal) = self.groups.check_offset_commit(turn.now, &request.member, partitions) {
@@ -92,7 +93,8 @@ impl Leader {
 
     /// Whether a member commits that this term does not know, for nobody told it of the new leader: refused, it would read everything again
     /// since its last commit, and applications on Java's client mostly end at the error. Whoever it is has read all in front of these offsets,
-    /// so they may only go forward: one that was replaced long ago must not send its successor back.
+    /// so they may only go forward: one that was replaced long ago must not send its successor back. Nor may it go ahead of a successor
+    /// that this term knows, whose next commit would take back what was acknowledged.
     fn comes_from_before(&mut self, turn: &Turn<'_>, refusal: Refusal, request: &OffsetCommit) -> bool {
         let (machine, member) = (turn.machine, &request.member);
         let claims = member.generation >= 0 && !member.member_id.is_empty();
@@ -100,16 +102,13 @@ impl Leader {
             let before = machine.group_offsets().get(&member.group, write.of);
             before.is_none_or(|before| before.offset <= write.offset)
         };
-        let unknown = match refusal {
-            Refusal::UnknownMemberId | Refusal::GenerationForgotten => true,
-            // It joins just now, and the group has no generation yet.
-            Refusal::IllegalGeneration => self.groups.get(&member.group).is_some_and(|group| group.generation() == 0),
-            _ => false,
-        };
-        unknown
+        // 22: it joins just now, and the group has no generation yet.
+        let joins = refusal == Refusal::IllegalGeneration && self.groups.get(&member.group).is_some();
+        (joins || matches!(refusal, Refusal::UnknownMemberId | Refusal::GenerationForgotten))
+            && !self.groups.has_given_out(&member.group, request.offsets.iter().map(|write| write.of))
             && claims
             && request.offsets.iter().all(forward)
-            && (refusal == Refusal::IllegalGeneration
+            && (joins
                 || self.groups.is_awaited(turn.now, member)
                 || self.groups.awaits_return(machine, turn.now, &member.group, limits::GROUP_MEMBERS_RETURN_MS))
     }

@@ -94,6 +94,8 @@ impl Leader {
         if let Err(refusal) = self.open_stage(turn, id, asked) {
             return turn.reply(token, Response::Refused(refusal));
         }
+        // Also where the transaction is lost anyway: then one abort does for both.
+        self.groups.doubt(turn, &request.member, &request.offsets, true);
         let live = self.transactions.entry(id).live().is_some();
         if !live {
             let lost = request.member.generation >= 0;

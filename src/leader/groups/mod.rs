@@ -1,7 +1,7 @@
 //! Group members: the classic group protocol (Kafka's `GroupCoordinator`, KIP-62, KIP-345, KIP-394) here, the consumer protocol
 //! (KIP-848) in `consumer`. A group is of one or the other.
 //!
-//! Soft: a new leader knows no members, so they are told UNKNOWN_MEMBER_ID and join again. Committed offsets are
+//! Soft: a new leader knows no members, so they come back (`returning`) or join anew. Committed offsets are
 //! replicated state and live in `state/group_offsets`.
 //!
 //! This file finds the group and holds what groups share: timers, holds, the bounds. `join` decides single requests,
@@ -17,6 +17,7 @@ mod clients;
 pub mod consumer;
 pub(in crate::leader) mod group;
 mod join;
+mod returning;
 pub(in crate::leader) mod timers;
 pub mod view;
 
@@ -24,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::rebalance;
-use super::request::{Caller, JoinGroup, LeaveGroup, MemberRef, Response, SyncGroup, Token};
+use super::request::{Caller, JoinGroup, LeaveGroup, Response, SyncGroup, Token};
 use super::{Action, LeaderSettings};
 use crate::config::limits;
 use crate::state::Machine;
@@ -132,12 +133,6 @@ impl Context<'_> {
     }
 }
 
-/// The first generation of a group whose members keep their ids from before this term: greater than those of the terms before it, if none of them made 4,096.
-fn first_generation(led_since: Option<(u64, LogIndex, Term)>) -> i32 {
-    let term = led_since.map_or(0, |(_, _, term)| term.0 % 500_000);
-    i32::try_from(term * 4_096 + 1).unwrap_or(1)
-}
-
 /// Whether the consumers of a group subscribe to the topic of that name.
 pub type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
@@ -159,76 +154,6 @@ impl Groups {
         self.consumers.clear();
         self.shared = Shared::default();
         waiting
-    }
-
-    /// A term begins: members of the one before do not know it yet.
-    pub fn begin(&mut self, machine: &Machine, now: Now) {
-        let (applied, term) = machine.applied().unwrap_or_default();
-        self.shared.led_since = Some((now.mono_ms, applied, term));
-    }
-
-    /// Whether members may be on their way back that the group had under another leader: this one leads for less than `within_ms`, and before
-    /// that somebody committed for the group.
-    pub(in crate::leader) fn awaits_return(
-        &mut self,
-        machine: &Machine,
-        now: Now,
-        id: &Arc<str>,
-        within_ms: u64,
-    ) -> bool {
-        let Some((since_ms, applied, _)) = self.shared.led_since else { return false };
-        if now.mono_ms.saturating_sub(since_ms) >= within_ms {
-            return false;
-        }
-        let Some(group) = machine.group_offsets().group(id) else { return false };
-        // Once in a term: what is committed in it hides what was before.
-        let looked = || group.offsets.values().any(|offset| offset.index <= applied);
-        *self.shared.of_before.entry(Arc::clone(id)).or_insert_with(looked)
-    }
-
-    /// Somebody who is no member sets or deletes offsets of a group: what its former members commit does not count any more.
-    pub(in crate::leader) fn is_reset(&mut self, machine: &Machine, now: Now, id: &Arc<str>) {
-        if self.awaits_return(machine, now, id, limits::GROUP_MEMBERS_RETURN_MS) {
-            self.shared.of_before.insert(Arc::clone(id), false);
-        }
-    }
-
-    /// Whether the group has that member, or has shared out partitions in this term. One of the newer protocol has its own way.
-    pub(in crate::leader) fn has_moved_on(&self, id: &str, member_id: &str) -> bool {
-        let moved_on = |group: &Group| group.generation > 0 || group.members.contains_key(member_id);
-        self.consumers.contains_key(id) || self.table.get(id).is_some_and(moved_on)
-    }
-
-    /// A member of before is told to join again: it counts as one until then, for as long as it sends heartbeats.
-    pub(in crate::leader) fn await_member(&mut self, now: Now, member: &MemberRef) {
-        let key = (Arc::clone(&member.group), Arc::clone(&member.member_id));
-        let returning = &mut self.shared.returning;
-        if returning.len() < limits::GROUP_MEMBERS_ASKED_MAX || returning.contains_key(&key) {
-            returning.insert(key, now.mono_ms + limits::GROUP_MEMBERS_RETURN_MS);
-        }
-    }
-
-    /// Whether that member is waited for.
-    pub(in crate::leader) fn is_awaited(&self, now: Now, member: &MemberRef) -> bool {
-        let key = (Arc::clone(&member.group), Arc::clone(&member.member_id));
-        self.shared.returning.get(&key).is_some_and(|until_ms| now.mono_ms < *until_ms)
-            && self.shared.of_before.get(&member.group) != Some(&false)
-    }
-
-    /// A member of before joins: it may have the id that it had, as if that had just been given out (KIP-394).
-    pub(in crate::leader) fn expect(&mut self, now: Now, request: &JoinGroup) {
-        let (id, member_id) = (&request.member.group, &request.member.member_id);
-        if self.admit(now, request).is_err() || self.open(now, id).is_err() {
-            return;
-        }
-        self.shared.returning.remove(&(Arc::clone(id), Arc::clone(member_id)));
-        self.with(now, id, &mut Vec::new(), |group, cx| {
-            if !group.is_pending(member_id) {
-                join::give_out(group, member_id, request, cx);
-                // What it says of a generation of another leader must not be taken for one of this.
-                group.generation_min = first_generation(cx.shared.led_since);
-            }
-        });
     }
 
     /// JoinGroup; answered when the rebalance completes.

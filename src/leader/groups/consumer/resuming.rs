@@ -7,7 +7,7 @@
 //!
 //! Until all have had the time for it nothing is shared out: what nobody has asked for may still be read. Where two say that they read a
 //! partition, one was put out by the last leader and did not hear of it: the one with the older epoch. What this leader gave to somebody is
-//! no longer anybody else's.
+//! no longer anybody else's. One that was put out and is not found out so is kept from doing harm by [`Groups::doubt`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

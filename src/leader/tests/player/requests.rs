@@ -198,7 +198,7 @@ impl Player {
                 session_timeout_ms: line.option("session").map_or(10_000, |ms| ms.parse().expect("milliseconds")),
                 rebalance_timeout_ms: 10_000,
                 protocol_type: line.option("type").unwrap_or("consumer").into(),
-                protocols: vec![("range".into(), line.option("reads").map(subscription).unwrap_or_default())],
+                protocols: vec![("range".into(), subscription(line.option("reads"), line.option("owned")))],
                 reason: None,
             }),
             "sync" => Request::SyncGroup(SyncGroup {
@@ -238,8 +238,13 @@ impl Player {
 }
 
 /// A ConsumerProtocol subscription to these topics.
-fn subscription(topics: &str) -> Bytes {
-    consumer_protocol::sample::subscription(0, &topics.split(',').collect::<Vec<_>>()).into()
+fn subscription(topics: Option<&str>, owned: Option<&str>) -> Bytes {
+    let Some(topics) = topics else { return Bytes::new() };
+    let plain = consumer_protocol::sample::subscription(0, &topics.split(',').collect::<Vec<_>>());
+    let Some(owned) = owned else { return plain.into() };
+    // Version 1 appends what an assignment has between its version and its user data.
+    let (_, owned) = assignment(("", owned));
+    [&[0, 1], &plain[2..], &owned[2..owned.len() - 4]].concat().into()
 }
 
 /// A ConsumerProtocol assignment, version 0: topics with their partitions, no user data.
