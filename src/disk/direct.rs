@@ -1,11 +1,10 @@
-//! Large writes past the page cache (O_DIRECT), for the log: nobody reads it back soon, and at hundreds of MB/s the
-//! kernel's copy of it, the writeback and the reclaim cost more than the disk does.
+//! Writes past the page cache (O_DIRECT), for the log: nobody reads it back soon, and the kernel's copy of it costs pages, a
+//! writeback and their reclaim, all while somebody waits for an acknowledgement.
 //!
-//! What O_DIRECT takes is aligned in memory, position and length; what comes here is not. So the whole blocks in the
-//! middle go through an aligned buffer, and the pieces of a block at both ends through the page cache as ever. The
-//! kernel keeps both views of a file the same (it drops cached pages that a direct write covers), as long as nobody
-//! writes the same block both ways at once: the log has one writer, and the zeros ahead of it are below none of its
-//! frames. Nothing is durable before fdatasync here either: that flushes the ends, the file's length and the drive.
+//! What O_DIRECT takes is aligned in memory, position and length. The caller sees to the last two, a buffer here to the first.
+//! The kernel keeps both views of a file the same (it drops cached pages that a direct write covers), as long as nobody
+//! writes the same block both ways at once: the log has one writer, and the zeros ahead of it share no block with its
+//! frames. Nothing is durable before fdatasync here either: that flushes the file's length and the drive.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::RefCell;
@@ -17,8 +16,7 @@ use std::ptr::NonNull;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What every direct write is a multiple of: the largest logical block size of drives in use.
-const BLOCK_BYTES: usize = 4 << 10;
+use super::BLOCK_BYTES;
 
 /// Size of the aligned buffer, of which each thread that writes so has one.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -27,7 +25,7 @@ thread_local! {
     static BUFFER: RefCell<Aligned> = RefCell::new(Aligned::new());
 }
 
-/// A second handle of a file, made when the first large write comes.
+/// A second handle of a file, made when the first such write comes.
 #[derive(Debug, Default)]
 pub(super) struct Direct {
     /// None where the file system has no direct writes.
@@ -37,53 +35,44 @@ pub(super) struct Direct {
 }
 
 impl Direct {
-    /// Writes the whole blocks of `slices`, which begin at `position`, past the page cache. Returns where the written
-    /// part begins and ends, as places in `slices`; None if nothing was written, since there is no whole block or the
-    /// file system cannot.
+    /// Writes `slices` at `position` past the page cache. False if the caller must write all of them itself: they are no whole
+    /// blocks, or the file system cannot.
     ///
     /// # Errors
     /// As the operating system says.
-    pub(super) fn write(&self, file: &fs::File, slices: &[&[u8]], position: u64) -> io::Result<Option<(usize, usize)>> {
+    pub(super) fn write(&self, file: &fs::File, slices: &[&[u8]], position: u64) -> io::Result<bool> {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
-        let block = BLOCK_BYTES as u64;
-        let head = usize::try_from((block - position % block) % block).expect("less than a block");
-        let whole = len.saturating_sub(head) / BLOCK_BYTES * BLOCK_BYTES;
-        if whole == 0 || self.refused.load(Ordering::Relaxed) {
-            return Ok(None);
+        let whole = position.is_multiple_of(BLOCK_BYTES) && (len as u64).is_multiple_of(BLOCK_BYTES);
+        if !whole || self.refused.load(Ordering::Relaxed) {
+            return Ok(false);
         }
         let Some(direct) = self.handle.get_or_init(|| reopen(file)) else {
-            return Ok(None);
+            return Ok(false);
         };
-        let mut source = Source { slices, skip: 0 };
-        source.pass(head);
-        let (done, refused) =
-            write_whole(source, whole, |piece, at| direct.write_all_at(piece, position + (head + at) as u64))?;
-        if refused {
-            self.refused.store(true, Ordering::Relaxed);
-        }
-        Ok((done > 0).then_some((head, head + done)))
+        let taken = write_whole(slices, len, |piece, at| direct.write_all_at(piece, position + at as u64))?;
+        self.refused.fetch_or(!taken, Ordering::Relaxed);
+        Ok(taken)
     }
 }
 
-/// Gives the next `whole` bytes to `write` in aligned pieces, with their places. How many it took, and whether it refused one: a
-/// drive of larger blocks takes what happens to begin and end at one of them.
+/// Gives the `len` bytes of `slices` to `write` in aligned pieces, with their places. False if it refused one: a drive of larger
+/// blocks takes only what happens to begin and end at one of them.
 fn write_whole(
-    mut source: Source<'_>,
-    whole: usize,
+    slices: &[&[u8]],
+    len: usize,
     mut write: impl FnMut(&[u8], usize) -> io::Result<()>,
-) -> io::Result<(usize, bool)> {
+) -> io::Result<bool> {
+    let mut source = Source { slices, skip: 0 };
     BUFFER.with_borrow_mut(|buffer| {
-        let mut done = 0;
-        while done < whole {
-            let piece = &mut buffer.bytes()[..BUFFER_BYTES.min(whole - done)];
+        for at in (0..len).step_by(BUFFER_BYTES) {
+            let piece = &mut buffer.bytes()[..BUFFER_BYTES.min(len - at)];
             source.fill(piece);
-            match write(piece, done) {
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Ok((done, true)),
+            match write(piece, at) {
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => return Ok(false),
                 written => written?,
             }
-            done += piece.len();
         }
-        Ok((done, false))
+        Ok(true)
     })
 }
 
@@ -102,14 +91,6 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    fn pass(&mut self, mut count: usize) {
-        while count > 0 {
-            let taken = count.min(self.slices[0].len() - self.skip);
-            self.take(taken);
-            count -= taken;
-        }
-    }
-
     fn fill(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
             let taken = out.len().min(self.slices[0].len() - self.skip);
@@ -133,7 +114,7 @@ impl Source<'_> {
 struct Aligned(NonNull<u8>);
 
 impl Aligned {
-    const LAYOUT: Layout = match Layout::from_size_align(BUFFER_BYTES, BLOCK_BYTES) {
+    const LAYOUT: Layout = match Layout::from_size_align(BUFFER_BYTES, BLOCK_BYTES as usize) {
         Ok(layout) => layout,
         Err(_) => panic!("a power of two, and no larger than isize"),
     };
@@ -174,11 +155,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::default();
         let file = disk.open(&dir.path().join("f"), true).unwrap();
-        // As the zeros ahead of the log: in the page cache, dirty, where the direct write goes.
+        // In the page cache, dirty, where the direct write goes.
         file.write_all_at(&[&vec![0; 3 << 20]], 0).unwrap();
         let mut expected = vec![0; 3 << 20];
         let mut position = 4096;
-        for sizes in [&[5, 0, 700_001, 52][..], &[4091], &[0, 1], &[8192], &[1_500_000, 3, 900_000], &[4095, 4097]] {
+        for sizes in
+            [&[5, 0, 700_001, 410][..], &[4095], &[0, 1], &[8192], &[1_500_000, 3, 900_253], &[4095, 4097], &[1 << 20]]
+        {
             let pieces = pieces(sizes);
             let slices: Vec<&[u8]> = pieces.iter().map(Vec::as_slice).collect();
             file.write_through_at(&slices, position as u64).unwrap();
@@ -198,20 +181,16 @@ mod tests {
     fn whole_blocks_go_past_the_page_cache_where_the_file_system_can() {
         let dir = tempfile::tempdir().unwrap();
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(dir.path().join("f")).unwrap();
-        let Some(_) = reopen(&file) else {
-            // Then the whole write must be left to the caller.
-            assert_eq!(Direct::default().write(&file, &[&[1; 20_000]], 0).unwrap(), None);
-            return;
-        };
-        assert_eq!(Direct::default().write(&file, &[&[1; 20_000]], 100).unwrap(), Some((3996, 3996 + 12_288)));
-        assert_eq!(Direct::default().write(&file, &[&[1; 8_000]], 100).unwrap(), None);
+        assert_eq!(Direct::default().write(&file, &[&[1; 8_192]], 4096).unwrap(), reopen(&file).is_some());
+        assert!(!Direct::default().write(&file, &[&[1; 8_192]], 100).unwrap());
+        assert!(!Direct::default().write(&file, &[&[1; 8_000]], 4096).unwrap());
     }
 
     #[test]
     fn what_is_refused_half_way_is_left_to_the_page_cache() {
         let bytes = pieces(&[3 << 20]).concat();
         let mut taken = Vec::new();
-        let written = write_whole(Source { slices: &[&bytes], skip: 0 }, (2 << 20) + 4096, |piece, at| {
+        let written = write_whole(&[&bytes], (2 << 20) + 4096, |piece, at| {
             // As a drive with blocks of 8 KiB does.
             if piece.len() % 8192 != 0 {
                 return Err(io::ErrorKind::InvalidInput.into());
@@ -220,13 +199,13 @@ mod tests {
             taken.extend_from_slice(piece);
             Ok(())
         });
-        assert_eq!(written.unwrap(), (2 << 20, true));
+        assert!(!written.unwrap());
         assert!(taken == bytes[..2 << 20]);
     }
 
     #[test]
     fn a_file_system_without_direct_writes_takes_them_through_the_page_cache() {
         let file = RealDisk::default().open(Path::new("/dev/null"), false).unwrap();
-        file.write_through_at(&[&[1; 100_000]], 0).unwrap();
+        file.write_through_at(&[&[1; 102_400]], 0).unwrap();
     }
 }

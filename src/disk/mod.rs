@@ -17,6 +17,9 @@ pub use faulty::FaultyDisk;
 pub use priority::run_first;
 pub use real::{DirLock, RealDisk, lock_dir, raise_open_files};
 
+/// What position and length of a write past the page cache are multiples of: the largest logical block size of drives in use.
+pub const BLOCK_BYTES: u64 = 4 << 10;
+
 /// Bytes that are sent at once where there is no sendfile.
 const SEND_BYTES: usize = 64 << 10;
 
@@ -83,7 +86,7 @@ pub trait File: Send + Sync + Debug {
     /// # Errors
     /// As the operating system says.
     fn write_all_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()>;
-    /// As [`File::write_all_at`], past the page cache where that is possible: for large writes that nobody reads soon.
+    /// As [`File::write_all_at`], past the page cache where that is possible: for whole blocks ([`BLOCK_BYTES`]) that nobody reads soon.
     /// No other write may be under way where this one goes.
     ///
     /// # Errors

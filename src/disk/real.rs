@@ -146,22 +146,8 @@ impl File for RealFile {
     }
 
     fn write_through_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
-        let written = if self.bypass_fsync { None } else { self.direct.write(&self.file, slices, position)? };
-        let Some((begin, end)) = written else {
-            return self.write_all_at(slices, position);
-        };
-        // Bytes in front of the slice.
-        let mut at = 0;
-        for slice in slices {
-            for (from, to) in [(0, begin), (end, usize::MAX)] {
-                let (from, to) = (from.max(at) - at, to.max(at) - at);
-                if from < slice.len().min(to) {
-                    self.write_all_at(&[&slice[from..slice.len().min(to)]], position + (at + from) as u64)?;
-                }
-            }
-            at += slice.len();
-        }
-        Ok(())
+        let written = !self.bypass_fsync && self.direct.write(&self.file, slices, position)?;
+        if written { Ok(()) } else { self.write_all_at(slices, position) }
     }
 
     fn sync_data(&self) -> io::Result<()> {

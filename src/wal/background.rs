@@ -24,7 +24,7 @@ use super::writer::Shared;
 use crate::disk::Disk;
 
 /// Zeros are written and synced in pieces of this size: the writer waits for one at most.
-const ZEROS_BYTES: usize = 1 << 20;
+const ZEROS_BYTES: usize = 256 << 10;
 
 /// Time between two files that are unlinked.
 const UNLINK_EVERY: Duration = Duration::from_millis(100);

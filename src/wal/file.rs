@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::format::{FileHeader, file_name};
-use crate::disk::{Disk, File};
+use crate::disk::{BLOCK_BYTES, Disk, File};
 
 /// A log file that is open.
 #[derive(Debug)]
@@ -79,19 +79,19 @@ impl LogFile {
         }
     }
 
-    /// Writes the next piece of zeros through `file` (another handle of this file), up to `target`. False if there was
+    /// Writes the next whole blocks of zeros through `file` (another handle of this file), up to `target`. False if there was
     /// nothing to do.
     ///
     /// # Errors
     /// As the disk says, a full one above all.
     pub fn fill(&self, file: &dyn File, zeros: &[u8], target: u64) -> io::Result<bool> {
         let _held = self.filling.lock();
-        let from = self.filled_to();
+        let (from, target) = (self.filled_to().next_multiple_of(BLOCK_BYTES), target - target % BLOCK_BYTES);
         let count = usize::try_from(target.saturating_sub(from)).unwrap_or(usize::MAX).min(zeros.len());
         if count == 0 {
             return Ok(false);
         }
-        file.write_all_at(&[&zeros[..count]], from)?;
+        file.write_through_at(&[&zeros[..count]], from)?;
         self.filled_to.store(from + count as u64, Ordering::Release);
         Ok(true)
     }

@@ -13,6 +13,7 @@ use crate::disk::Disk;
 use crate::types::{LogIndex, Term};
 
 mod background;
+mod blocks;
 mod dump;
 mod file;
 pub mod format;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::blocks::LastBlock;
 use super::file::LogFile;
 use super::format::{Carried, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind, file_name, file_sequence};
 use super::index::Index;
@@ -32,6 +33,7 @@ pub(super) struct Opened {
     pub carried: Carried,
     /// Where the next frame goes.
     pub position: u64,
+    pub last_block: LastBlock,
     /// CRC of the last frame.
     pub crc: u32,
     pub recovered: Recovered,
@@ -98,6 +100,7 @@ fn begin(disk: &dyn Disk, options: &WalOptions) -> Result<Opened, WalError> {
         index: Index::default(),
         carried: Carried::default(),
         position: FILE_HEADER_BYTES,
+        last_block: LastBlock::default(),
         crc,
         recovered: Recovered::default(),
         spares: Vec::new(),
@@ -114,7 +117,10 @@ fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> 
     let mut index = Index::default();
     let mut carried = Carried::default();
     let mut end = End { position: 0, crc: 0, synced_to: 0, why: "" };
+    let count = paths.len();
     for (sequence, path) in paths {
+        // From the disk, after a mere kill too: the log is written past the page cache.
+        tracing::info!(file = files.len() + 1, of = count, "reading the log");
         let (file, header, header_crc) = open_file(disk, options, sequence, &path)?;
         match files.last() {
             None => index = Index::new(header.previous, header.carried.purged.as_ref().map(|(index, _)| *index)),
@@ -147,7 +153,10 @@ fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> 
         let path = options.dir.join(file_name(files[0].sequence - 1));
         return Err(damaged(path, 0, format!("the file is missing, and with it entries up to {}", missing.0)));
     }
-    let torn_bytes = repair_end(files.last().expect("at least one file was found"), end)?;
+    let active = files.last().expect("at least one file was found");
+    let torn_bytes = repair_end(active, end)?;
+    let last_block =
+        LastBlock::read(active, end.position).map_err(|source| WalError::Io { path: active.path.clone(), source })?;
     let recovered = Recovered {
         vote: carried.vote.clone(),
         committed: carried.committed.clone(),
@@ -156,7 +165,16 @@ fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> 
         last: index.last(),
         torn_bytes,
     };
-    Ok(Opened { files, index, carried, position: end.position, crc: end.crc, recovered, spares: Vec::new() })
+    Ok(Opened {
+        files,
+        index,
+        carried,
+        position: end.position,
+        last_block,
+        crc: end.crc,
+        recovered,
+        spares: Vec::new(),
+    })
 }
 
 fn damaged(path: PathBuf, position: u64, what: impl Into<String>) -> WalError {

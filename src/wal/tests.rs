@@ -417,3 +417,29 @@ fn a_read_error_is_told_with_its_file() {
     disk.fail_read_in(2);
     assert!(matches!(Wal::open(Arc::new(disk), options()), Err(WalError::Io { .. })));
 }
+
+/// Whole blocks are written, so each group writes acknowledged frames once more, after a restart too.
+#[test]
+fn groups_that_end_anywhere_in_a_block_leave_the_frames_before_them_whole_on_a_real_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = WalOptions { dir: dir.path().join("wal"), file_bytes_max: 4 << 20, ..options() };
+    let path = options.dir.join(format::file_name(1));
+    let open = || Wal::open(Arc::new(RealDisk::default()), options.clone()).unwrap();
+    let mut written: Vec<Bytes> = Vec::new();
+    // Lengths of frames: to a block's end, from there, to just before one, across it, and across the aligned buffer.
+    for life in [&[100, 3996][..], &[4096, 4095], &[49, 49, 8192], &[1_100_000, 60], &[60]] {
+        let (wal, recovered) = open();
+        assert_eq!(recovered.torn_bytes, 0);
+        for bytes in life {
+            let index = LogIndex(written.len() as u64);
+            let payload: Bytes = (format::FRAME_HEADER_BYTES..*bytes).map(|at| (at % 251 + index.0) as u8).collect();
+            written.push(payload.clone());
+            wait(|done| wal.append(vec![Frame { term: Term(1), index, payload: vec![payload] }], done)).unwrap();
+            // This also leaves the last block in the page cache, where the next write must not leave it stale.
+            let read = wal.read(LogIndex(0), LogIndex(index.0 + 1), usize::MAX).unwrap();
+            assert!(read.iter().map(|frame| &frame.payload).eq(&written), "after entry {}", index.0);
+            assert_eq!(std::fs::metadata(&path).unwrap().len() % crate::disk::BLOCK_BYTES, 0);
+        }
+        wal.close();
+    }
+}

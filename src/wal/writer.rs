@@ -1,4 +1,4 @@
-//! The writer thread: takes everything that is queued, writes it with one vectored write, syncs once, and calls back
+//! The writer thread: takes everything that is queued, writes it as whole blocks, syncs once, and calls back
 //! for all of it, newest first. While one fdatasync runs the next group gathers by itself; nobody waits on purpose.
 //!
 //! An error is sticky: after one failed write or sync nothing is written any more, and every later operation gets the
@@ -16,23 +16,23 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use super::background::Job;
+use super::blocks::LastBlock;
 use super::file::LogFile;
 use super::format::{Carried, FILE_HEADER_BYTES, FRAME_HEADER_BYTES, FileHeader, FrameHeader, FrameKind};
 use super::index::Index;
 use super::recovery::{Opened, random_salt};
 use super::spares::Spares;
 use super::{Done, Frame, WalOptions};
-use crate::disk::{Disk, run_first};
+use crate::disk::{BLOCK_BYTES, Disk, run_first};
 use crate::types::{LogIndex, Term};
 
 /// How long a committed marker waits for a group to travel with before it is written alone. It is a hint for the next
 /// start, so this only bounds how much an idle log's start applies again.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
 
-/// Groups of this size and more grow the file themselves, and go past the page cache. Zeros ahead save a fdatasync about
-/// 0.1 ms, and cost a second copy and a second write of every byte: more than that from some 256 KiB on. So does the
-/// page cache, in copies, writeback and reclaim.
-const LARGE_GROUP_BYTES: u64 = 256 << 10;
+/// Groups of this size and more, on average, grow the file themselves. Zeros ahead save a fdatasync about 0.1 ms, and cost a
+/// second write of every byte: as much, for this size at 300 MB/s.
+const LARGE_GROUP_BYTES: u64 = 32 << 10;
 
 /// What an operation writes.
 #[derive(Debug)]
@@ -213,6 +213,7 @@ pub(super) struct Writer {
     position: u64,
     /// Where the batch begins.
     written_to: u64,
+    last_block: LastBlock,
     /// All below is durable.
     synced_to: u64,
     /// CRC of the last frame, batch included.
@@ -220,8 +221,8 @@ pub(super) struct Writer {
     carried: Carried,
     next: Next,
     batch: Batch,
-    /// Bytes of the last write of entries: a marker between large ones asks for no zeros.
-    last_write_bytes: u64,
+    /// Moving average of the writes of entries: a small one between large ones asks for no zeros.
+    group_bytes: u64,
 }
 
 impl Writer {
@@ -245,12 +246,13 @@ impl Writer {
             active,
             position: opened.position,
             written_to: opened.position,
+            last_block: opened.last_block,
             synced_to: opened.position,
             crc: opened.crc,
             carried: opened.carried,
             next: Next { index: next, exact: !empty },
             batch: Batch::default(),
-            last_write_bytes: 0,
+            group_bytes: 0,
         };
         writer.count_files();
         writer
@@ -379,7 +381,7 @@ impl Writer {
         Ok(position)
     }
 
-    /// Writes the batch with one vectored write; after that its entries can be read.
+    /// Writes the batch; after that its entries can be read.
     fn write_batch(&mut self) -> io::Result<()> {
         if self.batch.parts.is_empty() {
             return Ok(());
@@ -395,16 +397,11 @@ impl Writer {
                 Part::Payload(bytes) => slices.push(bytes),
             }
         }
-        self.active.claim(self.position);
+        self.last_block.append(&self.active, &slices, self.written_to, self.options.file_bytes_max)?;
         let bytes = self.position - self.written_to;
-        if bytes < LARGE_GROUP_BYTES {
-            self.active.file.write_all_at(&slices, self.written_to)?;
-        } else {
-            self.active.file.write_through_at(&slices, self.written_to)?;
-        }
         self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
         if !self.batch.changes.is_empty() {
-            self.last_write_bytes = bytes;
+            self.group_bytes = (7 * self.group_bytes + bytes) / 8;
         }
         self.written_to = self.position;
         drop(slices);
@@ -459,7 +456,7 @@ impl Writer {
         self.active = Arc::new(file);
         self.files.push_back((Arc::clone(&self.active), self.active.filled_to()));
         (self.position, self.written_to, self.synced_to) = (FILE_HEADER_BYTES, FILE_HEADER_BYTES, FILE_HEADER_BYTES);
-        self.crc = crc;
+        (self.crc, self.last_block) = (crc, LastBlock::default());
         Ok(())
     }
 
@@ -483,8 +480,8 @@ impl Writer {
         let target = (self.position + self.options.prefill_bytes).min(self.options.file_bytes_max);
         let low = (self.position + self.options.prefill_bytes / 2).min(self.options.file_bytes_max);
         if self.options.prefill_bytes > 0
-            && self.last_write_bytes < LARGE_GROUP_BYTES
-            && self.active.filled_to() < low
+            && self.group_bytes < LARGE_GROUP_BYTES
+            && self.active.filled_to() < low - low % BLOCK_BYTES
             && !self.active.fill_asked.swap(true, Ordering::AcqRel)
         {
             let _ = self.background.send(Job::Fill(Arc::clone(&self.active), target));
