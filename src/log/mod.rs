@@ -257,7 +257,7 @@ impl Log {
         checkpoint: Option<Checkpoint>,
         wake: Wake,
     ) -> Result<Self, LogError> {
-        let runtime = start::runtime(options.raft_threads.max(3), options.runs_first)?;
+        let runtime = start::runtime(options.raft_threads(), options.runs_first)?;
         let listener = options.listener.take();
         let node = Self::open_on(RaftRuntime(Some(runtime)), listener, options, disk, segments, checkpoint, wake)?;
         Ok(Self { node: Arc::new(node) })

@@ -47,8 +47,6 @@ pub struct LogOptions {
     pub log_retained_bytes: u64,
     /// Bytes a second that this node pulls to catch up at most, and gives to all others together.
     pub catch_up_bytes_per_second: u64,
-    /// Threads of Raft's runtime, at least 3.
-    pub raft_threads: usize,
     /// Whether Raft's threads and the log's writer go before what computes, where the system permits it.
     pub runs_first: bool,
     /// Shows how far the replay is, while [`Log::open`](super::Log::open) has not returned yet.
@@ -76,10 +74,15 @@ impl LogOptions {
             compaction_check_every: Duration::from_secs(15),
             log_retained_bytes: 4 << 30,
             catch_up_bytes_per_second: 100 << 20,
-            raft_threads: 3,
             runs_first: false,
             progress: Arc::default(),
         }
+    }
+
+    /// Threads of Raft's runtime. With peers three, so that nothing holds a heartbeat up (storage.md, «Choices»). A node that listens
+    /// for none sends none, and its tasks only hand a write on to each other: every further thread is woken for that in vain.
+    pub(super) fn raft_threads(&self) -> usize {
+        if self.listener.is_some() { 3 } else { 1 }
     }
 
     /// How the log's files are opened.

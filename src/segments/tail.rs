@@ -108,6 +108,10 @@ impl Tail {
     }
 
     fn high_watermark(&self, visible: LogIndex) -> i64 {
+        // Nearly always so. Every fetch asks several times for each partition, and a search misses the cache at each step.
+        if self.batches.back().is_none_or(|last| last.index <= visible) {
+            return self.end;
+        }
         match self.batches.partition_point(|batch| batch.index <= visible) {
             0 => self.begin(),
             count => self.batches[count - 1].next,
