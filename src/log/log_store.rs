@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::fatal::Fatal;
+use super::inline::SoleMember;
 use super::meters::Meters;
 use super::raft_types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term};
 use super::tail::Tail;
@@ -47,6 +48,7 @@ struct Shared {
     durable: watch::Sender<u64>,
     /// Bytes appended since the log was opened: what the checkpoint interval counts.
     appended_bytes: AtomicU64,
+    sole_member: SoleMember,
     fatal: Fatal,
     meters: Arc<Meters>,
 }
@@ -71,6 +73,7 @@ impl LogStore {
         wal: Wal,
         recovered: &Recovered,
         cache_bytes_max: usize,
+        sole_member: SoleMember,
         fatal: Fatal,
         meters: Arc<Meters>,
     ) -> Result<Self, io::Error> {
@@ -88,8 +91,21 @@ impl LogStore {
         tail.vote = vote;
         tail.committed = committed;
         let (durable, _) = watch::channel(tail.stored().1);
-        let shared = Shared { wal, tail: Mutex::new(tail), durable, appended_bytes: AtomicU64::new(0), fatal, meters };
+        let shared = Shared {
+            wal,
+            tail: Mutex::new(tail),
+            durable,
+            appended_bytes: AtomicU64::new(0),
+            sole_member,
+            fatal,
+            meters,
+        };
         Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Whether nobody else reads this log.
+    pub fn sole_member(&self) -> &SoleMember {
+        &self.shared.sole_member
     }
 
     /// The ids that recovery starts from.
@@ -242,6 +258,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (from, to) = bounds(&range);
+        // Apply asks so, and without other members nobody wants what is applied: the next entries get memory that is still in the processor's cache.
+        if self.sole_member().get() {
+            self.shared.tail.lock().evict_before(from);
+        }
         pieces(self.clone(), from, to)
     }
 

@@ -37,6 +37,7 @@ pub mod fatal;
 pub mod house;
 pub mod identity;
 pub mod in_flight;
+mod inline;
 pub mod lease;
 pub mod log_store;
 pub mod maintenance;
@@ -277,12 +278,12 @@ impl Log {
         let entry = me.addresses();
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
         let entry = entry::Node { directory: identity.directory, ..entry };
-        let (fatal, meters) = (Fatal::default(), Arc::new(Meters::default()));
-        let (wal, recovered) = Wal::open(disk, options.of_wal(identity.cluster_id))?;
+        let (fatal, meters, sole) = (Fatal::default(), Arc::new(Meters::default()), inline::SoleMember::default());
+        let (wal, recovered) = Wal::open(disk, options.of_wal(identity.cluster_id, sole.clone()))?;
         if recovered.torn_bytes > 0 {
             tracing::info!(bytes = recovered.torn_bytes, "a torn write was cut off the log; it was never acknowledged");
         }
-        let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, fatal.clone(), meters.clone())?;
+        let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
         let received = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.received);
         let written = snapshot::Written::before(checkpoint.as_ref());
         let checkpoint = recovery::load(checkpoint)?;
@@ -341,7 +342,7 @@ impl Log {
         request: Request,
         handling: Handling,
     ) -> tokio::sync::oneshot::Receiver<Response> {
-        self.node.sequencer.submit(&caller, request, handling)
+        self.node.store.sole_member().carry_on(|| self.node.sequencer.submit(&caller, request, handling))
     }
 
     /// A client's connection was accepted. What comes on it once a later term has begun may have been sent before.

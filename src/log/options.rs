@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::house::CheckpointTimes;
+use super::inline::SoleMember;
 use super::recovery::ReplayProgress;
 use super::{Log, Member};
 use crate::leader::LeaderSettings;
@@ -86,13 +87,14 @@ impl LogOptions {
     }
 
     /// How the log's files are opened.
-    pub(super) fn of_wal(&self, cluster_id: [u8; 16]) -> WalOptions {
+    pub(super) fn of_wal(&self, cluster_id: [u8; 16], sole_member: SoleMember) -> WalOptions {
         WalOptions {
             dir: self.data_dir.join("log"),
             cluster_id,
             file_bytes_max: self.log_file_bytes_max,
             prefill_bytes: self.log_prefill_bytes,
             runs_first: self.runs_first,
+            around_small_groups: Some(Arc::new(sole_member)),
         }
     }
 

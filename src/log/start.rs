@@ -17,6 +17,7 @@ use super::entry::Node;
 use super::fatal::Fatal;
 use super::house::{CheckpointTimes, Keeper};
 use super::identity::{self, Identity, Role};
+use super::inline::SoleMember;
 use super::lease::witness::Witnessed;
 use super::lease::{Lease, PROMISE_MS};
 use super::log_store::LogStore;
@@ -169,7 +170,8 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let raft =
         Raft::new(id, Arc::new(config), network, parts.store.clone(), machine).await.map_err(|error| failed(&error))?;
     parts.sequencer.start(raft.clone(), tokio::runtime::Handle::current());
-    tokio::spawn(follow_leadership(raft.clone(), parts.sequencer.clone(), parts.fatal.clone()));
+    let sole_member = parts.store.sole_member().clone();
+    tokio::spawn(follow_leadership(raft.clone(), parts.sequencer.clone(), sole_member, parts.fatal.clone()));
     tokio::spawn(parts.sequencer.clone().run_timer());
     tokio::spawn(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
     let (segments, checkpoints) = (parts.replica.segments().clone(), parts.checkpoints);
@@ -213,11 +215,12 @@ async fn allow_elections(raft: Raft, lease: Arc<Lease>, peers: Arc<Peers>, seque
 }
 
 /// Tells the sequencer who leads, until raft ends. The channel moves with votes and members only, not with every commit.
-async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, fatal: Fatal) {
+async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, sole_member: SoleMember, fatal: Fatal) {
     let mut metrics = raft.server_metrics();
     loop {
         let (leading, voters) = {
             let now = metrics.borrow_watched();
+            sole_member.set(now.membership_config.nodes().count());
             let leading = (now.state == ServerState::Leader).then(|| Term(now.vote.leader_id.term));
             (leading, now.membership_config.membership().get_joint_config().clone())
         };

@@ -108,6 +108,13 @@ impl Tail {
         true
     }
 
+    /// Evicts what is written of the entries before `index`, whatever the bound.
+    pub fn evict_before(&mut self, index: u64) {
+        while self.entries.front().is_some_and(|oldest| oldest.entry.log_id.index() < index.min(self.unwritten)) {
+            self.pop_front();
+        }
+    }
+
     fn pop_front(&mut self) {
         if let Some(oldest) = self.entries.pop_front() {
             self.bytes -= oldest.bytes;
@@ -205,6 +212,16 @@ mod tests {
 
     fn indexes(entries: &[RaftEntry]) -> Vec<u64> {
         entries.iter().map(|entry| entry.log_id.index()).collect()
+    }
+
+    #[test]
+    fn what_is_applied_goes_within_the_bound_once_it_is_written() {
+        let mut tail = tail(100 * ONE, 0..10);
+        tail.written(LogIndex(5), 0);
+        tail.evict_before(3);
+        assert_eq!((tail.first(), tail.bytes()), (3, 7 * ONE));
+        tail.evict_before(9);
+        assert_eq!((tail.first(), tail.stored()), (6, (0, 10)));
     }
 
     #[test]

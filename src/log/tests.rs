@@ -202,6 +202,27 @@ fn disk(faulty: &FaultyDisk) -> Arc<dyn Disk> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_sole_member_applies_on_the_thread_that_synced() {
+    let (tell, threads) = std::sync::mpsc::channel();
+    let wake: Wake = Arc::new(move |_| drop(tell.send(std::thread::current())));
+    let opening = tokio::task::spawn_blocking(|| {
+        let disk = disk(&FaultyDisk::new(1));
+        let (segments, checkpoint) = Segments::open(disk.clone(), segment_options()).unwrap();
+        TestNode { log: Log::open(options(), disk, segments.clone(), checkpoint, wake).unwrap(), segments }
+    });
+    let node = opening.await.unwrap();
+    serving(&node.log).await;
+    node.create_topic().await;
+    // Not each time: this disk may have synced before whoever proposed has let go of Raft's core.
+    let began = Instant::now();
+    while !threads.try_iter().any(|thread| thread.name() == Some("wal-writer")) {
+        assert!(began.elapsed() < LONG, "every write was handed to another thread");
+        node.produce(b"one").await;
+    }
+    node.log.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_on_an_empty_disk_serves_within_half_a_second() {
     // Once is enough, since a busy machine must not decide: whoever waits for an election is never so quick.
     const ELECTION: Duration = Duration::from_millis(400);

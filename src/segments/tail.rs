@@ -22,6 +22,9 @@ use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
 
+/// A reader that keeps up asks for one of so many last batches. They are in the processor's cache, the steps of a search are not.
+const NEAR_THE_END_BATCHES: usize = 32;
+
 /// A batch that has its place.
 #[derive(Clone, Debug)]
 pub(super) struct TailBatch {
@@ -118,6 +121,15 @@ impl Tail {
         }
     }
 
+    /// How many batches lie wholly in front of `offset`.
+    fn count_before(&self, offset: i64) -> usize {
+        let is_before = |batch: &TailBatch| batch.next <= offset;
+        match self.batches.iter().rev().take(NEAR_THE_END_BATCHES).position(is_before) {
+            Some(behind) => self.batches.len() - behind,
+            None => self.batches.partition_point(is_before),
+        }
+    }
+
     /// What can be read at `visible`.
     pub(super) fn bounds(&self, visible: LogIndex) -> Bounds {
         Bounds {
@@ -138,7 +150,7 @@ impl Tail {
         if from < self.begin() {
             return TailRead::InFiles(self.begin());
         }
-        let first = self.batches.partition_point(|batch| batch.next <= from);
+        let first = self.count_before(from);
         let (mut bytes, mut cut) = (0, false);
         let taken = self.batches.range(first..).take_while(|batch| {
             let size = batch.records.size_bytes();
@@ -163,7 +175,7 @@ impl Tail {
         if from < self.begin() {
             return None;
         }
-        let first = self.batches.partition_point(|batch| batch.next <= from);
+        let first = self.count_before(from);
         let mut next = from;
         for batch in self.batches.range(first..).take(count).take_while(|batch| batch.index <= visible) {
             look(batch);
@@ -175,7 +187,7 @@ impl Tail {
     /// The time that retention counts of the batch with that record: the greatest of its timestamps, without any that of
     /// its entry. None if it is not in memory.
     pub(super) fn time_of(&self, offset: i64) -> Option<i64> {
-        let batch = self.batches.get(self.batches.partition_point(|batch| batch.next <= offset))?;
+        let batch = self.batches.get(self.count_before(offset))?;
         let timestamp = batch.records.max_timestamp();
         (batch.base <= offset).then_some(if timestamp >= 0 { timestamp } else { batch.entry_ms })
     }

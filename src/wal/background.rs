@@ -19,8 +19,8 @@ use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
 use super::file::LogFile;
+use super::queue::Shared;
 use super::spares::Spares;
-use super::writer::Shared;
 use crate::disk::Disk;
 
 /// Zeros are written and synced in pieces of this size: the writer waits for one at most.

@@ -18,6 +18,7 @@ mod dump;
 mod file;
 pub mod format;
 mod index;
+mod queue;
 mod reader;
 mod recovery;
 mod spares;
@@ -28,8 +29,9 @@ mod writer;
 pub use dump::{Dump, DumpedFrame, dump};
 pub use format::{OPAQUE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 
+use queue::{Action, Shared};
 use spares::Spares;
-use writer::{Action, Shared, Writer};
+use writer::Writer;
 
 /// A frame to append: one log entry.
 #[derive(Clone, Debug)]
@@ -56,6 +58,12 @@ pub struct StoredFrame {
 /// Called once by the writer thread when the operation is durable, or can never be.
 pub type Done = Box<dyn FnOnce(Result<(), Arc<std::io::Error>>) + Send>;
 
+/// What the writer's thread does around the completions of a group.
+pub trait Around: Send + Sync + std::fmt::Debug {
+    /// Must call `call_back`, which calls every [`Done`] of the group.
+    fn call(&self, call_back: &mut dyn FnMut());
+}
+
 /// Where and how.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
@@ -69,6 +77,8 @@ pub struct WalOptions {
     pub prefill_bytes: u64,
     /// Whether its writer goes before what computes, where the system permits it.
     pub runs_first: bool,
+    /// Lets the writer's thread go on with what follows from a group of few entries. The next group waits meanwhile.
+    pub around_small_groups: Option<Arc<dyn Around>>,
 }
 
 /// What opening found.

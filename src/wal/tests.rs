@@ -22,6 +22,7 @@ fn options() -> WalOptions {
         file_bytes_max: 32 << 10,
         prefill_bytes: 0,
         runs_first: false,
+        around_small_groups: None,
     }
 }
 
@@ -64,6 +65,25 @@ fn assert_stored(wal: &Wal, indexes: std::ops::Range<u64>) {
     for (stored, index) in read.iter().zip(indexes) {
         assert_eq!((stored.index, stored.term), (LogIndex(index), Term(1 + index / 40)));
         assert_eq!(stored.payload, payload(index));
+    }
+}
+
+#[test]
+fn the_writer_is_lent_for_small_groups_only() {
+    #[derive(Debug, Default)]
+    struct Counted(Mutex<usize>);
+    impl Around for Counted {
+        fn call(&self, call_back: &mut dyn FnMut()) {
+            *self.0.lock() += 1;
+            call_back();
+        }
+    }
+    let counted = Arc::new(Counted::default());
+    let options = WalOptions { around_small_groups: Some(counted.clone()), ..options() };
+    let (wal, _) = Wal::open(Arc::new(FaultyDisk::new(1)), options).unwrap();
+    for (indexes, count) in [(0..16, 1), (16..33, 1), (33..34, 2)] {
+        append(&wal, indexes).unwrap();
+        assert_eq!(*counted.0.lock(), count);
     }
 }
 

@@ -35,11 +35,12 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             file_bytes_max: 4096,
             prefill_bytes: 1024,
             runs_first: false,
+            around_small_groups: None,
         };
         let (wal, recovered) = Wal::open(disk.clone(), wal_options).unwrap();
         let (fatal, meters) = (Fatal::default(), Arc::new(Meters::default()));
         // A cache of nothing: whatever is written is read from files.
-        let store = LogStore::new(wal, &recovered, 0, fatal.clone(), meters.clone()).unwrap();
+        let store = LogStore::new(wal, &recovered, 0, Default::default(), fatal.clone(), meters.clone()).unwrap();
         let segment_options = SegmentOptions {
             dir: Path::new(DIR).join("partitions"),
             unwritten_bytes_max: 1 << 20,
