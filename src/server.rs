@@ -90,7 +90,9 @@ pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
     config.warn_of_traps();
     let reload = Arc::new(Reload::new(config.clone(), read));
     fit_open_files(&mut config.settings, raise_open_files()?);
-    let runtime = tokio::runtime::Builder::new_multi_thread().thread_name(KAFKA_THREAD).enable_all().build()?;
+    let threads = config.network_threads(std::thread::available_parallelism().map_or(1, usize::from));
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(threads).thread_name(KAFKA_THREAD).enable_all().build()?;
     let data_dir = open_data_dir(&config)?;
     let path = data_dir.path.clone();
     // Held until the process has ended: a thread that is still opening or closing files may outlive this function.

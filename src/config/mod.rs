@@ -244,6 +244,16 @@ impl Config {
         })
     }
 
+    /// Threads that serve clients on a machine with so many cores. A node on its own leaves a core to the log's writer, for which every
+    /// write waits: on two cores a second thread mostly wakes the first in vain.
+    pub fn network_threads(&self, cores: usize) -> usize {
+        match self.settings.threads_network {
+            0 if self.seeds.is_empty() => cores.saturating_sub(1).max(1),
+            0 => cores,
+            chosen => chosen.unsigned_abs() as usize,
+        }
+    }
+
     /// Tells the operator of what works and is hardly meant.
     pub fn warn_of_traps(&self) {
         if !self.overridden.is_empty() {
@@ -449,5 +459,15 @@ mod tests {
         assert!(error.to_string().contains("num.partitions=0"), "{error}");
         let error = Config::resolve(&[toml("[set]\n\"no.such.setting\" = 1\n")]).expect_err("unknown");
         assert!(error.to_string().contains("no.such.setting"), "{error}");
+    }
+
+    #[test]
+    fn a_node_on_its_own_leaves_a_core_to_the_log_unless_threads_are_chosen() {
+        let mut config = Config::resolve(&[]).unwrap();
+        assert_eq!([1, 2, 8].map(|cores| config.network_threads(cores)), [1, 1, 7]);
+        config.seeds.push(config.rpc_addr.clone());
+        assert_eq!(config.network_threads(2), 2);
+        config.settings.threads_network = 5;
+        assert_eq!(config.network_threads(2), 5);
     }
 }

@@ -104,6 +104,8 @@ pub struct Settings {
     pub outbox_fused_flush_ms: i64,
     /// `message.max.bytes`: the greatest batch that a topic takes where it does not say.
     pub message_max_bytes: i32,
+    /// `katomic.threads.network`: threads that serve clients; 0 is one for each core, and one fewer on a node without seeds.
+    pub threads_network: i32,
     /// `katomic.threads.realtime`: Raft and the log's writer go before other programs that compute.
     pub threads_realtime: bool,
     /// `katomic.proxy`: this node passes on to the leader what only the leader answers, and names itself alone to clients.
@@ -171,6 +173,7 @@ impl Settings {
             outbox_fused_prefix: "outbox.".to_owned(),
             outbox_fused_flush_ms: 1_000,
             message_max_bytes: 1_048_588,
+            threads_network: 0,
             threads_realtime: false,
             proxy: false,
         }
@@ -362,6 +365,7 @@ const TABLE: &[Row] = &[
     ("outbox.fused.prefix", |s| Text(&mut s.outbox_fused_prefix, 1..=200)),
     ("outbox.fused.flush.ms", |s| Long(&mut s.outbox_fused_flush_ms, 1..=60_000)),
     ("message.max.bytes", |s| Int(&mut s.message_max_bytes, 0..=i32::MAX as i64)),
+    ("katomic.threads.network", |s| Int(&mut s.threads_network, 0..=1024)),
     ("katomic.threads.realtime", |s| Flag(&mut s.threads_realtime)),
     ("katomic.proxy", |s| Flag(&mut s.proxy)),
 ];

@@ -158,6 +158,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "A request whose answer takes longer is logged; 0 logs none.",
     ),
     setting(
+        "katomic.threads.network",
+        Int,
+        Some("0"),
+        Any,
+        "Threads that serve clients; 0 is one for each core, and one fewer on a node without seeds.",
+    ),
+    setting(
         "katomic.threads.realtime",
         Boolean,
         Some("false"),
