@@ -42,6 +42,7 @@ use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, 
 use gaps::{Gaps, Numbered};
 use judge::{Asked, Rejected};
 
+mod aside;
 mod compacted;
 pub(super) mod gaps;
 mod judge;
@@ -176,6 +177,17 @@ fn judge(call: &Call<'_>, request: ProduceRequest, transactional_id: Option<&str
         let find = |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(topic, most(topic)));
         request.topic_data.iter().map(find).collect()
     });
+    let topics = request.topic_data.iter().zip(&known);
+    let codec_bytes = topics.filter_map(|(data, topic)| Some(aside::codec_bytes(data, topic.as_ref()?))).sum();
+    aside::if_long(codec_bytes, || judge_batches(call, request, known, transactional_id))
+}
+
+fn judge_batches(
+    call: &Call<'_>,
+    request: ProduceRequest,
+    known: Vec<Option<Known>>,
+    transactional_id: Option<&str>,
+) -> Judged {
     let asked = Asked { version: call.version, transactional_id, now_ms: wall_clock_ms() };
     let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
     let (mut seen, mut record_errors_left) = (BTreeSet::new(), RECORD_ERRORS_MAX);
