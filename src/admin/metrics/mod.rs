@@ -67,7 +67,9 @@ impl Exporter {
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(UPKEEP_EVERY).await;
-                drained.run_upkeep();
+                // It goes through every sample since the last time, and this may be the only thread that serves clients.
+                let drained = drained.clone();
+                let _ = tokio::task::spawn_blocking(move || drained.run_upkeep()).await;
             }
         });
         Ok(Arc::new(Self { handle, started: Instant::now(), data_dir, fsync_disabled, free_bytes_min }))
