@@ -7,7 +7,8 @@
 #
 # The last line is `partitions: PASS` or `partitions: FAIL ...`. Every record must be in every node; all nodes ready within 30 s of
 # a start after kill -9, with at most 400 MiB of memory and 2,000 open files each. On one node a scrape must stay below 0.5 s and not
-# double the p99 of writes. On three a write must be acknowledged within 5 s of kill -9 of the leader, three times, and each time the
+# double the p99 of writes; likewise, below 1 s, after 5,000 client ids and beside a producer that sends all it can.
+# On three a write must be acknowledged within 5 s of kill -9 of the leader, three times, and each time the
 # two nodes that are left must then take half the records a second that all three took before.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
@@ -114,20 +115,56 @@ print(sum(row["records"] for row in json.load(sys.stdin)["topics"]["rows"] if re
   done
 }
 
+# scrapes SECONDS LOAD...: the longest that one may take, beside a command that prints its p99 in ms.
 scrapes() {
-  local quiet scraped scraping longest
-  quiet=$(bench p99_ms)
+  local limit=$1 quiet scraped scraping longest
+  shift
+  quiet=$("$@")
+  : >"$dir/scrapes"
   . "$dir/node-1/ports"
   scrape() { curl -fsS -o "$dir/metrics" -w '%{time_total}\n' "http://$HOST:$ADMIN/metrics"; }
   (while scrape >>"$dir/scrapes"; do sleep 1; done) &
   scraping=$!
-  scraped=$(bench p99_ms)
+  scraped=$("$@")
   kill "$scraping" && wait "$scraping" 2>/dev/null || true
   longest=$(sort -n "$dir/scrapes" | tail -n 1)
   say "p99 of a write, ms: quiet, and scraped every second" "$quiet, $scraped"
   say "the longest of $(wc -l <"$dir/scrapes") scrapes, s; lines of a page" "$longest; $(wc -l <"$dir/metrics")"
-  must "$longest < 0.5" "a scrape took $longest s"
+  must "$longest < $limit" "a scrape took $longest s"
   must "$scraped - 1 <= 2 * $quiet" "scrapes make writes slow"
+}
+
+# The p99 in ms of a producer that sends all it can for five seconds, with 2 MB on their way.
+flood() {
+  "$python" -B - "$KATOMIC_BOOTSTRAP" <<'PYTHON'
+import sys, time
+from confluent_kafka import Producer
+
+producer, took = Producer({"bootstrap.servers": sys.argv[1], "queue.buffering.max.messages": 200, "linger.ms": 1}), []
+value, end = b"x" * 10_000, time.monotonic() + 5
+while time.monotonic() < end:
+    try:
+        producer.produce("work", value, on_delivery=lambda error, sent: sys.exit(error) if error else took.append(sent.latency()))
+    except BufferError:
+        producer.poll(0.1)
+if producer.flush(60):
+    sys.exit("not all was written")
+print(f"{len(took) / 500:.0f} MB/s", file=sys.stderr)
+print(f"{sorted(took)[len(took) * 99 // 100] * 1000:.1f}")
+PYTHON
+}
+
+# 5,000 clients, each of a name of its own, ask for ApiVersions.
+strangers() {
+  python3 -B - "$KATOMIC_BOOTSTRAP" <<'PYTHON'
+import socket, struct, sys
+
+for number in range(5000):
+    name = b"stranger-%d" % number
+    with socket.create_connection(sys.argv[1].rsplit(":", 1), 10) as client:
+        client.sendall(struct.pack(">ihhih", 10 + len(name), 18, 0, 1, len(name)) + name)
+        assert client.recv(4096)
+PYTHON
 }
 
 # Kills the leader while a client writes. Prints after how many seconds a write that began later was acknowledged, which node it was,
@@ -177,10 +214,15 @@ katomic=$(. "$dir/cluster" && echo "$PROGRAM")
 mapfile -t all < <(seq "$nodes")
 ready "${all[@]}"
 fill
-if [ "$nodes" = 1 ]; then scrapes; else weigh; fi
+if [ "$nodes" = 1 ]; then scrapes 0.5 bench p99_ms; else weigh; fi
 "$cluster" --dir "$dir" kill "${all[@]}"
 start "${all[@]}"
 [ "$nodes" = 1 ] || leaders_lost
 weigh
 holds_all
+if [ "$nodes" = 1 ]; then
+  strangers
+  scrapes 1 flood
+  ! grep -q stranger- "$dir/metrics" || bad+=("there are series by client id")
+fi
 verdict
