@@ -76,6 +76,17 @@ flat() {
   katomic_down
 }
 
+# Our worker in transactions and Kafka's without, in turns. The driver pairs only runs of one mode, so each is a process of its own.
+across_modes() { # name, rate
+  progress "$1" $((2 * (warmup + duration) * rounds)) || return 0
+  local round
+  for ((round = 1; round <= rounds; round++)); do
+    y outbox --mode txn --rate "$2" --warmup "$warmup" --bootstrap "$katomic" --label katomic || break
+    y outbox --mode outbox --rate "$2" --warmup "$warmup" --bootstrap "$kafka" --label kafka || break
+  done >"$out/$1.jsonl" 2>"$out/$1.err"
+  if ((round > rounds)); then echo yes >"$out/$1.done"; else echo "   $1 broke off: see $out/$1.err" >&2; fi
+}
+
 plan() {
   katomic_up plain
   if wanted plain; then
@@ -84,7 +95,8 @@ plan() {
     pair plain-serial "$warmup" "$kafka" kafka txn
     counted plain-ten "$warmup" "$kafka" kafka txn --producers 10
     for rate in 2000 5000; do pair "plain-outbox-$rate" "$warmup" "$kafka" kafka outbox --mode outbox --rate "$rate"; done
-    for rate in 2000 5000; do pair "plain-worker-$rate" "$warmup" "$kafka" kafka outbox --mode txn --rate "$rate"; done
+    pair plain-worker-2000 "$warmup" "$kafka" kafka outbox --mode txn --rate 2000
+    across_modes plain-modes-5000 5000
     produce_all plain "$kafka" kafka
     pair plain-consume "$warmup" "$kafka" kafka consume --bytes "$fill"
     memory

@@ -150,11 +150,11 @@ memory() {
   echo yes >"$out/memory.done"
 }
 produce_all() { # prefix, peer, label
-  # Short warm-ups: at hundreds of MB/s and several copies a disk is soon full. Small records are as many as they are slow, and
+  # A short warm-up for 1 MB: at hundreds of MB/s and several copies a disk is soon full. Small records are as many as they are slow, and
   # want a driver that is compiled.
   local first=$((warmup < 5 ? warmup : 5))
   pair "$1-produce-100B" "$warmup" "$2" "$3" produce --size 100B
-  pair "$1-produce-1KiB" "$first" "$2" "$3" produce --size 1KiB
+  pair "$1-produce-1KiB" "$warmup" "$2" "$3" produce --size 1KiB
   pair "$1-produce-1MB" "$first" "$2" "$3" produce --size 1MB
   pair "$1-single" "$warmup" "$2" "$3" produce --rate 2000 --size 512B --linger 0
 }

@@ -37,11 +37,11 @@ def medians(name, figure):
 
 def worst(name, figure, higher_is_better):
     """The ratio Katomic ÷ peer of the worst round; None if there is none."""
-    ratios = next((row["ratios_min_median_max"] for row in lines(name) if "vs" in row), {})
-    if figure not in ratios:
-        return None
-    low, _, high = ratios[figure]
-    return low if higher_is_better else high
+    ratios = next((row["ratios_min_median_max"].get(figure) for row in lines(name) if "vs" in row), None)
+    if ratios is None and "-modes-" in name and (out / f"{name}.done").exists():
+        turns = [row["metrics"][figure] for row in lines(name)]
+        ratios = [ours / peer for ours, peer in zip(turns[::2], turns[1::2])]
+    return (min if higher_is_better else max)(ratios) if ratios else None
 
 
 def verdict(good, must=True):
@@ -209,9 +209,7 @@ def one_node():
         worker("outbox, vs Kafka with fsync,", "fsync-outbox", 5000, figure, 0.3)
     for figure in OUTBOX[2:]:
         worker("worker in transactions", "plain-worker", 2000, figure, 0.3)
-    ours, plain = medians("plain-worker-5000", OUTBOX[2]), medians("plain-outbox-5000", OUTBOX[2])
-    peer = next((value for side, value in plain.items() if side != "katomic"), None)
-    law("end to end p50 ms at 5,000/s, ours in transactions, Kafka's plain", ours.get("katomic"), peer, 1)
+    row("end to end p50 ms at 5,000/s, ours in transactions, Kafka's plain", "plain-modes-5000", OUTBOX[2], 1)
     throughput("plain", ", vs Kafka", 1)
     row("consume 1 KiB MB/s, vs Kafka", "plain-consume", "mb_per_s", 1, more=True)
     memory()
