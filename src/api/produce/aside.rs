@@ -34,10 +34,16 @@ pub(super) fn codec_bytes(data: &TopicProduceData, topic: &Known) -> usize {
 
 /// Does `work`, in which so many bytes go through a codec.
 pub(super) fn if_long<T>(codec_bytes: usize, work: impl FnOnce() -> T) -> T {
-    let runtime = (codec_bytes >= CODEC_BYTES_MIN).then(Handle::try_current).and_then(Result::ok);
+    let runtime = (codec_bytes > 0).then(Handle::try_current).and_then(Result::ok);
     let Some(runtime) = runtime.filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) else {
         return work();
     };
+    // Few bytes may unpack to many, so they need a turn too.
+    if codec_bytes < CODEC_BYTES_MIN
+        && let Ok(_turn) = TURNS.try_acquire()
+    {
+        return work();
+    }
     tokio::task::block_in_place(|| {
         let _turn = runtime.block_on(TURNS.acquire());
         work()
@@ -49,6 +55,12 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_small_request_takes_a_turn_too() {
+        let cores = std::thread::available_parallelism().unwrap().get();
+        assert!(if_long(1, || TURNS.available_permits()) < cores);
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn others_are_served_meanwhile_by_a_node_with_one_thread() {
