@@ -7,6 +7,7 @@
 //! - Both isolation levels read the same records up to the same end, since a transaction is written when it commits:
 //!   last_stable_offset = high_watermark. Aborted transactions: none with read_committed, null without, as Kafka.
 //! - A partition that cannot be read ends the wait at once, an unknown one does not. The first batch is returned whatever its size.
+//! - Soon after an answer that left records behind a fetch waits less than it allows (`backlog`); Kafka always waits it out.
 //! - A consumer that names its rack is sent to a follower in it, if `replica.selector.class` says so (KIP-392), and is then served by
 //!   any follower in step, at what that has applied. One that has seen more waits, and is told OFFSET_NOT_AVAILABLE when its
 //!   time is over; only the leader can tell that an offset is out of range, and only once it has applied what its followers may
@@ -14,6 +15,7 @@
 //! - Errors for which another node leads carry that leader from v16 (KIP-951).
 //! - Not done: fetches of replicas, diverging epochs, which only those are told.
 
+pub(super) mod backlog;
 mod encoder;
 mod session;
 
@@ -96,6 +98,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         // Of a consumer with a rack the leader knows no more: it may have read what a follower applied sooner.
         may_be_ahead: reads_here,
     };
+    fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
     let partitions = plan(&call, partitions, standing, reads_here, &mut fetch.partitions);
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
     let asked = Asked { session, partitions };
@@ -115,6 +118,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let again = (reads_here && !form.follows).then(|| fetch.partitions.clone());
     Ok(Reply::later(async move {
         let Answered { mut fetched, share, waited } = api.reader.fetch(fetch).await;
+        if fetched.iter().any(|found| found.result.as_ref().is_ok_and(|batches| batches.cut)) {
+            api.backlog.seen(Instant::now());
+        }
         if let Some(partitions) = again {
             form.level = look_again(&api, &partitions, &mut fetched).await;
         }

@@ -59,6 +59,7 @@ pub use crate::leader::request::Caller;
 use crate::log::Log;
 use crate::read::Reader;
 use crate::traces::Trail;
+use fetch::backlog::Backlog;
 use produce::gaps::Gaps;
 use proxy::Link;
 use upstream::RELAYED_TAG;
@@ -79,6 +80,8 @@ pub struct Api {
     pub link: Link,
     /// What of this connection's batches was refused for the moment.
     gaps: Gaps,
+    /// Whether this connection's consumer is behind.
+    backlog: Backlog,
 }
 
 /// The settings of this room.
@@ -381,7 +384,15 @@ impl Api {
     /// The APIs over a log and its reader.
     pub fn new(log: Log, reader: Reader, settings: ApiSettings) -> Self {
         let cluster = Cluster::new(log.clone(), settings.proxy);
-        Self { log, reader, settings: Arc::new(settings), cluster, link: Link::default(), gaps: Gaps::default() }
+        Self {
+            log,
+            reader,
+            settings: Arc::new(settings),
+            cluster,
+            link: Link::default(),
+            gaps: Gaps::default(),
+            backlog: Backlog::default(),
+        }
     }
 
     /// Whether this client may be told of other nodes. One behind a proxy cannot reach them.
@@ -396,7 +407,7 @@ impl Api {
 
     /// The same for another connection.
     pub fn for_connection(&self) -> Self {
-        Self { link: Link::default(), gaps: Gaps::default(), ..self.clone() }
+        Self { link: Link::default(), gaps: Gaps::default(), backlog: Backlog::default(), ..self.clone() }
     }
 
     /// Runs the synchronous half of the request: decodes it and hands it to the leader.

@@ -175,6 +175,28 @@ fn a_long_poll_waits_for_data_and_no_longer() {
 }
 
 #[test]
+fn a_quiet_partition_does_not_hold_up_a_consumer_with_a_backlog() {
+    let broker = Broker::start();
+    let topic = broker.topic(2);
+    let (mut behind, mut level) = (broker.connect(), broker.connect());
+    for value in ["first", "second"] {
+        produce(&mut level, &topic, vec![(0, batch(NOBODY, -1, &[value]))], 9);
+    }
+    let waits_it_out = |client: &mut Client| {
+        let began = Instant::now();
+        let quiet = only(client.ask(&request(&topic, &[(1, 0)]).with_max_wait_ms(2_000), 11).expect("an answer"));
+        assert_eq!((quiet.error_code, quiet.records.unwrap_or_default().len()), (0, 0));
+        began.elapsed() >= Duration::from_millis(1_990)
+    };
+    let part = only(behind.ask(&request(&topic, &[(0, 0)]).with_max_bytes(1), 11).expect("an answer"));
+    assert_eq!(records_of(part.records.expect("records")).len(), 1);
+    assert_eq!(waits_it_out(&mut behind), broker.is_kafka(), "KAFKA-10518");
+    assert_eq!(records_of(fetch_bytes(&mut level, &topic, 0, 0)).len(), 2);
+    assert!(waits_it_out(&mut level), "it was given all there is");
+    assert!(waits_it_out(&mut behind), "its backlog is long ago");
+}
+
+#[test]
 fn an_error_in_one_partition_ends_the_wait() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
