@@ -14,6 +14,8 @@ use crate::disk::File;
 pub(super) const INTERVAL_BYTES: u64 = 4096;
 /// Bytes of one entry.
 pub(super) const ENTRY_BYTES: u64 = 8;
+/// So much of an index is read with one call, which spares a bisection its last nine.
+const AT_ONCE_BYTES: usize = 4096;
 
 /// Encodes an entry.
 pub(super) fn encode(relative_offset: i32, position: u32) -> [u8; ENTRY_BYTES as usize] {
@@ -23,46 +25,43 @@ pub(super) fn encode(relative_offset: i32, position: u32) -> [u8; ENTRY_BYTES as
     entry
 }
 
-fn entry_at(file: &Arc<dyn File>, number: u32) -> io::Result<(i32, u32)> {
-    let mut entry = [0; ENTRY_BYTES as usize];
-    read_exact(file, &mut entry, u64::from(number) * ENTRY_BYTES)?;
-    let (offset, position) = entry.split_at(4);
-    Ok((
-        i32::from_be_bytes(offset.try_into().expect("four bytes")),
-        u32::from_be_bytes(position.try_into().expect("four bytes")),
-    ))
+fn decode(entry: &[u8; ENTRY_BYTES as usize]) -> (i32, u64) {
+    let [a, b, c, d, position @ ..] = *entry;
+    (i32::from_be_bytes([a, b, c, d]), u32::from_be_bytes(position).into())
 }
 
 /// Position of the greatest of the first `entries` entries whose offset is at or below `relative_offset`; 0 without one.
 pub(super) fn lookup(file: &Arc<dyn File>, entries: u32, relative_offset: i32) -> io::Result<u64> {
-    let (mut low, mut high, mut found) = (0, entries, 0);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let (offset, position) = entry_at(file, middle)?;
-        if offset <= relative_offset {
-            found = u64::from(position);
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    Ok(found)
+    let found = bisect(file, entries, |entry| decode(entry).0 <= relative_offset)?;
+    Ok(found.map_or(0, |entry| decode(&entry).1))
 }
 
 /// Position of the last of the first `entries` entries that lies at or in front of `position`; 0 without one.
 pub(super) fn before(file: &Arc<dyn File>, entries: u32, position: u64) -> io::Result<u64> {
-    let (mut low, mut high, mut found) = (0, entries, 0);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let (_, at) = entry_at(file, middle)?;
-        if u64::from(at) <= position {
-            found = u64::from(at);
-            low = middle + 1;
+    let found = bisect(file, entries, |entry| decode(entry).1 <= position)?;
+    Ok(found.map_or(0, |entry| decode(&entry).1))
+}
+
+/// The last of a file's first `entries` entries of `N` bytes that satisfies `is_before`, which must hold for a prefix of them.
+pub(super) fn bisect<const N: usize>(
+    file: &Arc<dyn File>,
+    entries: u32,
+    is_before: impl Fn(&[u8; N]) -> bool,
+) -> io::Result<Option<[u8; N]>> {
+    let (mut low, mut high, mut found) = (0, entries as usize, None);
+    while high - low > AT_ONCE_BYTES / N {
+        let (middle, mut entry) = (low.midpoint(high), [0; N]);
+        read_exact(file, &mut entry, middle as u64 * N as u64)?;
+        if is_before(&entry) {
+            (low, found) = (middle + 1, Some(entry));
         } else {
             high = middle;
         }
     }
-    Ok(found)
+    let rest = &mut [0; AT_ONCE_BYTES][..(high - low) * N];
+    read_exact(file, rest, low as u64 * N as u64)?;
+    let (rest, _) = rest.as_chunks();
+    Ok(rest[..rest.partition_point(is_before)].last().copied().or(found))
 }
 
 /// Fills `buf` or fails with `UnexpectedEof`.
@@ -75,4 +74,26 @@ pub(super) fn read_exact(file: &Arc<dyn File>, buf: &mut [u8], position: u64) ->
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::disk::{Disk, FaultyDisk};
+
+    #[test]
+    fn every_entry_is_found_in_an_index_of_any_length() {
+        let file = FaultyDisk::new(1).open(Path::new("/index"), true).unwrap();
+        let all: Vec<u8> = (1..=2_100).flat_map(|n| encode(2 * n, 10 * n as u32)).collect();
+        file.write_all_at(&[&all], 0).unwrap();
+        for entries in [0, 1, 512, 513, 1_026, 2_100] {
+            for offset in 0..2 * entries + 4 {
+                let expected = u64::from((offset / 2).min(entries) * 10);
+                assert_eq!(lookup(&file, entries, offset as i32).unwrap(), expected, "{offset} of {entries}");
+                assert_eq!(before(&file, entries, u64::from(offset) * 5).unwrap(), expected, "{offset} of {entries}");
+            }
+        }
+    }
 }

@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::index::read_exact;
+use super::index::bisect;
 use crate::disk::File;
 
 /// Bytes of one entry.
@@ -21,14 +21,9 @@ pub(super) fn encode(timestamp_ms: i64, relative_offset: i32) -> [u8; ENTRY_BYTE
     entry
 }
 
-fn entry_at(file: &Arc<dyn File>, number: u32) -> io::Result<(i64, i32)> {
-    let mut entry = [0; ENTRY_BYTES as usize];
-    read_exact(file, &mut entry, u64::from(number) * ENTRY_BYTES)?;
-    let (timestamp, offset) = entry.split_at(8);
-    Ok((
-        i64::from_be_bytes(timestamp.try_into().expect("eight bytes")),
-        i32::from_be_bytes(offset.try_into().expect("four bytes")),
-    ))
+fn decode(entry: &[u8; ENTRY_BYTES as usize]) -> (i64, i32) {
+    let [timestamp @ .., a, b, c, d] = *entry;
+    (i64::from_be_bytes(timestamp), i32::from_be_bytes([a, b, c, d]))
 }
 
 /// The last of the first `entries` entries that satisfies `is_before`, which must hold for a prefix of them.
@@ -37,16 +32,9 @@ pub(super) fn last_where(
     entries: u32,
     is_before: impl Fn(i64, i32) -> bool,
 ) -> io::Result<Option<(i64, i32)>> {
-    let (mut low, mut high, mut found) = (0, entries, None);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let (timestamp, offset) = entry_at(file, middle)?;
-        if is_before(timestamp, offset) {
-            found = Some((timestamp, offset));
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    Ok(found)
+    let found = bisect(file, entries, |entry| {
+        let (timestamp, offset) = decode(entry);
+        is_before(timestamp, offset)
+    })?;
+    Ok(found.as_ref().map(decode))
 }
