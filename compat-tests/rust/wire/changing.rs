@@ -55,6 +55,21 @@ fn described(client: &mut Client, topic: &m::TopicName, setting: &str) -> (Strin
     (config.value.expect("a value").to_string(), config.config_source)
 }
 
+/// kafka-ui does so to clone a topic, and to make it again after it has deleted it.
+#[test]
+fn a_topic_can_be_made_with_all_that_is_told_of_another() {
+    let broker = Broker::start();
+    let resource = m::describe_configs_request::DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(broker.topic_with(1, &[("retention.ms", "5000000")]).0)
+        .with_configuration_keys(None);
+    let (request, mut client) = (m::DescribeConfigsRequest::default().with_resources(vec![resource]), broker.connect());
+    let told = client.ask(&request, 4).expect("an answer").results.remove(0).configs;
+    let all = told.iter().map(|config| (&*config.name, config.value.as_deref().expect(&config.name)));
+    let clone = broker.topic_with(1, &all.collect::<Vec<_>>());
+    assert_eq!(described(&mut client, &clone, "retention.ms"), ("5000000".into(), 1));
+}
+
 #[test]
 fn settings_are_set_deleted_appended_to_and_subtracted_from() {
     let broker = Broker::start();

@@ -110,10 +110,10 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
     setting(
         "katomic.dedupe.header",
         String,
-        None,
+        Some(""),
         Any,
         None,
-        "Records with an equal value of this header are stored once within the window; empty or absent: all are stored.",
+        "Records with an equal value of this header are stored once within the window; empty: all are stored.",
     ),
     setting(
         "katomic.dedupe.window.ms",
