@@ -1,28 +1,28 @@
-//! Writes past the page cache (O_DIRECT), for the log: nobody reads it back soon, and the kernel's copy of it costs pages, a
+//! Writes past the page cache (O_DIRECT), for what nobody reads back soon: the kernel's copy of it costs pages, a
 //! writeback and their reclaim, all while somebody waits for an acknowledgement.
 //!
 //! What O_DIRECT takes is aligned in memory, position and length. The caller sees to the last two, a buffer here to the first.
 //! The kernel keeps both views of a file the same (it drops cached pages that a direct write covers), as long as nobody
-//! writes the same block both ways at once: the log has one writer, and the zeros ahead of it share no block with its
+//! writes the same block both ways at once: each file has one writer, and the zeros ahead of the log share no block with its
 //! frames. Nothing is durable before fdatasync here either: that flushes the file's length and the drive.
 
-use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::RefCell;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::ptr::NonNull;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use memmap2::{Advice, MmapMut};
+
 use super::BLOCK_BYTES;
 
-/// Size of the aligned buffer, of which each thread that writes so has one.
-const BUFFER_BYTES: usize = 1 << 20;
+/// Size of the aligned buffer, of which each thread that writes so has one: a huge page of x86-64, and of Arm with pages of 4 KiB.
+const BUFFER_BYTES: usize = 2 << 20;
 
 thread_local! {
-    static BUFFER: RefCell<Aligned> = RefCell::new(Aligned::new());
+    static BUFFER: RefCell<Option<Aligned>> = RefCell::new(Aligned::new());
 }
 
 /// A second handle of a file, made when the first such write comes.
@@ -64,6 +64,7 @@ fn write_whole(
 ) -> io::Result<bool> {
     let mut source = Source { slices, skip: 0 };
     BUFFER.with_borrow_mut(|buffer| {
+        let Some(buffer) = buffer else { return Ok(false) };
         for at in (0..len).step_by(BUFFER_BYTES) {
             let piece = &mut buffer.bytes()[..BUFFER_BYTES.min(len - at)];
             source.fill(piece);
@@ -110,31 +111,23 @@ impl Source<'_> {
     }
 }
 
-/// A buffer that begins at a block's boundary.
-struct Aligned(NonNull<u8>);
+/// A buffer that is one huge page, where the system gives one. The drive then gets a write as one stretch of memory and not as one for
+/// every 4 KiB, of which a request holds a few hundred at most and a virtual drive handles each by itself.
+struct Aligned(MmapMut);
 
 impl Aligned {
-    const LAYOUT: Layout = match Layout::from_size_align(BUFFER_BYTES, BLOCK_BYTES as usize) {
-        Ok(layout) => layout,
-        Err(_) => panic!("a power of two, and no larger than isize"),
-    };
-
-    fn new() -> Self {
-        // SAFETY: the layout's size is not zero.
-        let memory = unsafe { alloc_zeroed(Self::LAYOUT) };
-        Self(NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(Self::LAYOUT)))
+    /// None if there is no memory for it.
+    fn new() -> Option<Self> {
+        // Twice the size has an aligned part wherever it lies. The rest is never touched, and takes no memory.
+        let memory = MmapMut::map_anon(2 * BUFFER_BYTES).ok()?;
+        // Small pages do as well, only slower.
+        let _ = memory.advise(Advice::HugePage);
+        Some(Self(memory))
     }
 
     fn bytes(&mut self) -> &mut [u8] {
-        // SAFETY: allocated with this size, zeroed, and borrowed as long as `self` is.
-        unsafe { std::slice::from_raw_parts_mut(self.0.as_ptr(), BUFFER_BYTES) }
-    }
-}
-
-impl Drop for Aligned {
-    fn drop(&mut self) {
-        // SAFETY: allocated with this layout, and not used after.
-        unsafe { dealloc(self.0.as_ptr(), Self::LAYOUT) }
+        let skip = self.0.as_ptr().align_offset(BUFFER_BYTES);
+        &mut self.0[skip..skip + BUFFER_BYTES]
     }
 }
 

@@ -21,6 +21,7 @@ use super::index::read_exact;
 use super::segment::{Compacted, Roll, Segment};
 use super::{Checkpoint, SegmentError};
 use crate::disk::{Disk, File};
+use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicId};
 
 const MAGIC: &[u8; 8] = b"KATOMANI";
@@ -142,7 +143,7 @@ pub(super) fn write_to(
     }
     let sections: [&[u8]; 3] = [&tables, &checkpoint.raft, &checkpoint.state];
     let header = header(format, sections.map(|section| section.len() as u64));
-    let checksums = sections.map(|section| crc32c::crc32c(section).to_le_bytes());
+    let checksums = sections.map(|section| crc32c(section).to_le_bytes());
     let mut slices: Vec<&[u8]> = vec![&header];
     for (section, checksum) in sections.iter().zip(&checksums) {
         slices.extend([*section, &checksum[..]]);
@@ -179,7 +180,7 @@ fn header(format: u32, lengths: [u64; 3]) -> [u8; HEADER_BYTES] {
     for (length, at) in lengths.iter().zip([16, 24, 32]) {
         header[at..at + 8].copy_from_slice(&length.to_le_bytes());
     }
-    let crc = crc32c::crc32c(&header[16..]);
+    let crc = crc32c(&header[16..]);
     header[12..16].copy_from_slice(&crc.to_le_bytes());
     header
 }
@@ -227,7 +228,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
     if ![FORMAT, FORMAT_COMPACTED].contains(&format) {
         return Err(damaged(8, "the manifest has a format that this build does not know"));
     }
-    if crc32c::crc32c(&bytes[16..HEADER_BYTES]) != u32_at(12) {
+    if crc32c(&bytes[16..HEADER_BYTES]) != u32_at(12) {
         return Err(damaged(12, "the checksum of the manifest's header does not match"));
     }
     let mut at = HEADER_BYTES;
@@ -239,7 +240,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
             return Err(damaged(bytes.len(), "the manifest is cut short"));
         };
         *section = bytes.slice(at..end);
-        if crc32c::crc32c(section) != u32_at(end) {
+        if crc32c(section) != u32_at(end) {
             return Err(damaged(at, "the checksum of this part of the manifest does not match"));
         }
         at = end + CRC_BYTES;

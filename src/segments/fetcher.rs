@@ -26,6 +26,7 @@ use crate::config::limits::{
 };
 use crate::disk::{Disk, File};
 use crate::types::TopicPartition;
+use crate::types::checksum::crc32c;
 
 /// Where pulled files wait, beside the partitions' folders.
 pub(super) const DIR: &str = "incoming";
@@ -253,7 +254,7 @@ impl Incoming {
             let mut here = vec![0; want.len as usize];
             let from = own.as_ref().map_or(Some(&file), |own| own.as_ref().ok());
             let read = from.is_some_and(|from| read_exact(from, &mut here, want.position).is_ok());
-            if !read || crc32c::crc32c(&here) != piece.crc {
+            if !read || crc32c(&here) != piece.crc {
                 self.again.push(Asked { want: Want { bytes: true, ..*want }, ..*asked });
                 return Ok(());
             }
@@ -454,7 +455,7 @@ impl Plan {
         if let Some(derived) = self.derived {
             let mut content = vec![0; usize::try_from(self.len).expect("an index is smaller than its segment")];
             read_exact(file, &mut content, 0).map_err(&error)?;
-            if crc32c::crc32c(&content) != derived.crc {
+            if crc32c(&content) != derived.crc {
                 return Ok(false);
             }
         }

@@ -16,6 +16,7 @@ use super::tail::Partition;
 use super::transfer::Offer;
 use super::{Checkpoint, SegmentError, Segments};
 use crate::disk::{Disk, File};
+use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
 /// What start-up found.
@@ -210,7 +211,7 @@ fn indexes_match(disk: &dyn Disk, folder: &Path, segment: &Segment, active: bool
         if active {
             let mut content = vec![0; usize::try_from(wanted).expect("an index is smaller than its segment")];
             super::index::read_exact(&file, &mut content, 0).map_err(io_error(&path))?;
-            if crc32c::crc32c(&content) != derived.crc {
+            if crc32c(&content) != derived.crc {
                 return Ok(false);
             }
         }

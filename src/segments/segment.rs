@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::{index, time_index};
+use crate::types::checksum::crc32c_append;
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionId, SegmentFacts, TopicId};
 
@@ -126,7 +127,7 @@ pub(super) struct Derived {
 impl Derived {
     fn push(&mut self, entry: &[u8], out: &mut Vec<u8>) {
         self.entries += 1;
-        self.crc = crc32c::crc32c_append(self.crc, entry);
+        self.crc = crc32c_append(self.crc, [entry]);
         out.extend_from_slice(entry);
     }
 }

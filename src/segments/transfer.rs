@@ -18,6 +18,7 @@ use super::segment::{Kind, SegmentName};
 use super::{SegmentError, Segments};
 use crate::config::limits::{TRANSFER_HOLD_MS_MAX, TRANSFER_IDLE_MS_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFERS_MAX};
 use crate::disk::File;
+use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Term, TopicPartition};
 
 /// A checkpoint that can be pulled.
@@ -83,7 +84,7 @@ pub struct Piece {
 impl Piece {
     /// Whether it came as it was sent, and is as long as what was asked for.
     pub fn answers(&self, want: &Want) -> bool {
-        !want.bytes || (self.bytes.len() == want.len as usize && crc32c::crc32c(&self.bytes) == self.crc)
+        !want.bytes || (self.bytes.len() == want.len as usize && crc32c(&self.bytes) == self.crc)
     }
 }
 
@@ -211,7 +212,7 @@ impl Segments {
         };
         let mut bytes = BytesMut::zeroed(len);
         read_exact(&file, &mut bytes, want.position).map_err(|source| SegmentError::Io { path, source })?;
-        let crc = crc32c::crc32c(&bytes);
+        let crc = crc32c(&bytes);
         Ok(Piece { crc, bytes: if want.bytes { bytes.freeze() } else { Bytes::new() } })
     }
 

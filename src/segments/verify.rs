@@ -11,6 +11,7 @@ use super::index::read_exact;
 use super::segment::{Kind, Segment, file_name, folder, set_aside};
 use crate::disk::{Disk, File};
 use crate::types::LogIndex;
+use crate::types::checksum::crc32c;
 use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
 
 /// Where the checksum of a batch stands, and from where on it covers the batch.
@@ -93,5 +94,5 @@ fn batch(file: &Arc<dyn File>, position: u64, end: u64) -> io::Result<Vec<u8>> {
     let mut batch = vec![0; whole.ok_or_else(|| bad("the length of the batch cannot be right"))?];
     read_exact(file, &mut batch, position)?;
     let crc = u32::from_be_bytes(batch[CRC].try_into().expect("four bytes"));
-    if crc32c::crc32c(&batch[CRC.end..]) == crc { Ok(batch) } else { Err(bad("the checksum does not match")) }
+    if crc32c(&batch[CRC.end..]) == crc { Ok(batch) } else { Err(bad("the checksum does not match")) }
 }

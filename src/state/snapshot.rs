@@ -24,6 +24,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use super::Machine;
 use super::command::Batch;
 use crate::types::BatchKeys;
+use crate::types::checksum::crc32c;
 
 /// Why checkpointed state cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +83,7 @@ impl Machine {
             assert!(batch.records.len() == batch.records_len as usize, "metadata and bytes agree");
             out.extend_from_slice(&batch.records);
         }
-        let crc = crc32c::crc32c(&out[BODY_AT..]);
+        let crc = crc32c(&out[BODY_AT..]);
         out[1..BODY_AT].copy_from_slice(&crc.to_le_bytes());
         out
     }
@@ -103,7 +104,7 @@ impl Machine {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
-        if head[1..] != crc32c::crc32c(body).to_le_bytes() {
+        if head[1..] != crc32c(body).to_le_bytes() {
             return Err(SnapshotError::Checksum);
         }
         let (mut machine, keys, mut records) =

@@ -14,6 +14,7 @@ use super::handover::Handed;
 use super::producers::Producers;
 use super::snapshot::ordered;
 use super::stages::Stages;
+use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term};
 
 /// The last epoch a producer id is given: the next bump takes a new id at epoch 0. Kafka keeps 32,767 for itself
@@ -144,7 +145,7 @@ pub struct Transactions {
 
 /// The running checksum over chunked batches: `crc` over those before, then each batch's bytes as sent. 0 over none.
 pub fn chunks_crc(crc: u32, batches: &[Batch]) -> u32 {
-    batches.iter().fold(crc, |crc, batch| crc32c::crc32c_append(crc, &batch.records))
+    crc32c_append(crc, batches.iter().map(|batch| &batch.records))
 }
 
 impl Transactions {

@@ -1,6 +1,7 @@
 //! Words every room shares: ids and numbers that must not mix, the view over a
 //! record batch, refusals, and the names of settings. Holds no logic of any room.
 
+pub mod checksum;
 pub mod codec;
 #[cfg(test)]
 pub mod golden;

@@ -12,6 +12,7 @@
 //!
 //! The CRC covers everything from `attributes` on, so base offset and leader epoch can be patched without it.
 
+use crate::types::checksum::{crc32c, crc32c_append};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Bytes of a batch's header, and so the least size of a batch.
@@ -91,7 +92,7 @@ impl RecordBatch {
             std::cmp::Ordering::Less => return Err(BatchFault::Trailing),
             std::cmp::Ordering::Equal => {}
         }
-        if crc32c::crc32c(&batch.bytes[ATTRIBUTES_AT..]) != batch.crc() {
+        if crc32c(&batch.bytes[ATTRIBUTES_AT..]) != batch.crc() {
             return Err(BatchFault::Crc);
         }
         let count = batch.record_count();
@@ -220,7 +221,7 @@ impl RecordBatch {
 
     /// Whether its bytes have the checksum that its header says.
     pub fn is_whole(&self) -> bool {
-        crc32c::crc32c(&self.bytes[ATTRIBUTES_AT..]) == self.crc()
+        crc32c(&self.bytes[ATTRIBUTES_AT..]) == self.crc()
     }
 
     /// The header alone, with the CRC and the greatest timestamp of the batch that was sent.
@@ -251,7 +252,7 @@ impl RecordBatch {
         (&mut out[8..12]).put_i32(length);
         (&mut out[MAX_TIMESTAMP_AT..PRODUCER_ID_AT]).put_i64(max_timestamp);
         (&mut out[COUNT_AT..HEADER_BYTES]).put_i32(count);
-        let crc = crc32c::crc32c(&out[ATTRIBUTES_AT..]);
+        let crc = crc32c(&out[ATTRIBUTES_AT..]);
         (&mut out[CRC_AT..ATTRIBUTES_AT]).put_u32(crc);
         Self { bytes: out.freeze() }
     }
@@ -284,10 +285,8 @@ impl RecordBatch {
     /// encodes a request, so what it sends again differs from the original in nothing but the time.
     pub fn crc_moved_to(&self, max_timestamp: i64) -> u32 {
         let base = self.base_timestamp().wrapping_add(max_timestamp.wrapping_sub(self.max_timestamp()));
-        let crc = crc32c::crc32c(&self.bytes[ATTRIBUTES_AT..BASE_TIMESTAMP_AT]);
-        let crc = crc32c::crc32c_append(crc, &base.to_be_bytes());
-        let crc = crc32c::crc32c_append(crc, &max_timestamp.to_be_bytes());
-        crc32c::crc32c_append(crc, &self.bytes[PRODUCER_ID_AT..])
+        let (front, back) = (&self.bytes[ATTRIBUTES_AT..BASE_TIMESTAMP_AT], &self.bytes[PRODUCER_ID_AT..]);
+        crc32c_append(0, [front, &base.to_be_bytes(), &max_timestamp.to_be_bytes(), back])
     }
 
     /// A copy that carries the broker's time (`message.timestamp.type=LogAppendTime`): attributes, max timestamp and CRC change.
@@ -297,7 +296,7 @@ impl RecordBatch {
         let attributes = self.attributes() | LOG_APPEND_TIME_BIT;
         (&mut out[ATTRIBUTES_AT..23]).put_i16(attributes);
         (&mut out[35..43]).put_i64(timestamp_ms);
-        let crc = crc32c::crc32c(&out[ATTRIBUTES_AT..]);
+        let crc = crc32c(&out[ATTRIBUTES_AT..]);
         (&mut out[CRC_AT..ATTRIBUTES_AT]).put_u32(crc);
         Self { bytes: out.freeze() }
     }
@@ -318,7 +317,7 @@ pub mod sample {
         let mut out = BytesMut::from(&batch.bytes()[..]);
         (&mut out[BASE_TIMESTAMP_AT..]).put_i64(batch.base_timestamp() + later_ms);
         (&mut out[BASE_TIMESTAMP_AT + 8..]).put_i64(batch.max_timestamp() + later_ms);
-        let crc = crc32c::crc32c(&out[ATTRIBUTES_AT..]);
+        let crc = crc32c(&out[ATTRIBUTES_AT..]);
         (&mut out[CRC_AT..ATTRIBUTES_AT]).put_u32(crc);
         RecordBatch::check(out.freeze()).expect("the sample is a valid batch")
     }
@@ -340,7 +339,7 @@ pub mod sample {
         out.put_i32(sequence);
         out.put_i32(count);
         out.put_slice(body);
-        let crc = crc32c::crc32c(&out[ATTRIBUTES_AT..]);
+        let crc = crc32c(&out[ATTRIBUTES_AT..]);
         (&mut out[CRC_AT..ATTRIBUTES_AT]).put_u32(crc);
         RecordBatch::check(out.freeze()).expect("the sample is a valid batch")
     }

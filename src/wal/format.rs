@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 
+use crate::types::checksum::{crc32c, crc32c_append};
 use crate::types::{LogIndex, Term};
 
 /// First bytes of a log file.
@@ -165,7 +166,7 @@ fn header_crc(salt: u64, position: u64, bytes: &[u8]) -> u32 {
     let mut seed = [0; 16];
     seed[..8].copy_from_slice(&salt.to_le_bytes());
     seed[8..].copy_from_slice(&position.to_le_bytes());
-    crc32c::crc32c_append(crc32c::crc32c(&seed), bytes)
+    crc32c_append(0, [&seed[..], bytes])
 }
 
 /// What the log remembers besides entries; each file's header carries it on, so that older files can be unlinked.
@@ -272,7 +273,7 @@ impl FileHeader {
             put(at, bytes);
         }
         put(56, &present.to_le_bytes());
-        let crc = crc32c::crc32c(&out);
+        let crc = crc32c(&out);
         out[12..16].copy_from_slice(&crc.to_le_bytes());
         (out, crc)
     }
@@ -294,7 +295,7 @@ impl FileHeader {
         let crc = u32_at(bytes, 12);
         let mut unsigned = *bytes;
         unsigned[12..16].fill(0);
-        if crc != crc32c::crc32c(&unsigned) {
+        if crc != crc32c(&unsigned) {
             return Err(BadFileHeader::Crc);
         }
         let present = u64_at(bytes, 56);

@@ -13,6 +13,7 @@ use super::index::Place;
 use super::{StoredFrame, WalError};
 use crate::disk::File;
 use crate::types::LogIndex;
+use crate::types::checksum::crc32c;
 
 /// Read ahead when walking a file: large enough for a disk's full speed.
 const WALK_BYTES: usize = 1 << 20;
@@ -85,7 +86,7 @@ pub(super) fn frame_at(window: &mut Window, salt: u64, position: u64) -> io::Res
         return Ok(Found::BadHeader);
     };
     let payload = window.bytes(position + FRAME_HEADER_BYTES, header.len as usize)?;
-    if payload.len() != header.len as usize || crc32c::crc32c(payload) != header.payload_crc {
+    if payload.len() != header.len as usize || crc32c(payload) != header.payload_crc {
         return Ok(Found::BadPayload);
     }
     Ok(Found::Whole { header, crc, payload })

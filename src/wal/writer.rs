@@ -22,6 +22,7 @@ use super::queue::{Action, Op, Shared};
 use super::recovery::{Opened, random_salt};
 use super::{Done, Frame, WalOptions};
 use crate::disk::{BLOCK_BYTES, Disk, run_first};
+use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, Term};
 
 /// Groups of this size and more, on average, grow the file themselves. Zeros ahead save a fdatasync about 0.1 ms, and cost a
@@ -235,7 +236,7 @@ impl Writer {
             term,
             index,
             synced_to: self.synced_to,
-            payload_crc: payload.iter().fold(0, |crc, piece| crc32c::crc32c_append(crc, piece)),
+            payload_crc: crc32c_append(0, &payload),
         };
         let position = self.position;
         self.crc = header.encode(self.active.salt, position, &mut self.batch.heads);

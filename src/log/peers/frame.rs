@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::config::limits::PEER_FRAME_BYTES_MAX;
+use crate::types::checksum::{crc32c, crc32c_append};
 
 const HEAD_BYTES: usize = 8;
 const KIND_AND_ID_BYTES: usize = 9;
@@ -87,7 +88,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut frame = self.buffer.split_to(HEAD_BYTES + len).freeze();
         frame.advance(4);
         let crc = frame.get_u32_le();
-        if crc32c::crc32c(&frame) != crc {
+        if crc32c(&frame) != crc {
             return Err(malformed("a frame whose checksum is wrong".to_owned()));
         }
         let (kind, id) = (frame.get_u8(), frame.get_u64_le());
@@ -128,7 +129,7 @@ pub async fn write_steadily<W: AsyncWrite + Unpin>(
     head[..4].copy_from_slice(&(len as u32).to_le_bytes());
     head[8] = kind;
     head[9..].copy_from_slice(&id.to_le_bytes());
-    let crc = pieces.iter().fold(crc32c::crc32c(&head[8..]), |crc, piece| crc32c::crc32c_append(crc, piece));
+    let crc = crc32c_append(crc32c(&head[8..]), pieces);
     head[4..8].copy_from_slice(&crc.to_le_bytes());
     if len <= COPIED_BYTES_MAX {
         let mut whole = Vec::with_capacity(HEAD_BYTES + len);

@@ -8,6 +8,7 @@ use crate::config::limits::{FREE_BYTES_MIN, WRITE_BACK_BYTES};
 use crate::disk::{Disk, File};
 use crate::segments::segment::{IndexBytes, Kind, Measure, Segment};
 use crate::types::RecordBatch;
+use crate::types::checksum::crc32c_append;
 
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
@@ -94,7 +95,7 @@ impl Rewriting {
         let last = batch.base_offset() + i64::from(batch.last_offset_delta());
         let measure = Measure { size_bytes, last, max_timestamp: batch.max_timestamp(), entry_ms: 0 };
         self.segment.note(measure, &mut self.indexes);
-        self.crc = crc32c::crc32c_append(self.crc, batch.bytes());
+        self.crc = crc32c_append(self.crc, [batch.bytes()]);
         self.buffer.extend_from_slice(batch.bytes());
         if self.buffer.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
     }

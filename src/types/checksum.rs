@@ -1,0 +1,36 @@
+//! CRC-32C (Castagnoli, RFC 3720 §12.1): the checksum of Kafka's record batches, and of everything that we write or send.
+//!
+//! A record is summed when it comes and once more for the log, so this uses the widest instructions that the processor has.
+
+use crc_fast::{CrcAlgorithm, Digest};
+
+/// The checksum of `bytes`.
+pub fn crc32c(bytes: &[u8]) -> u32 {
+    crc_fast::crc32_iscsi(bytes)
+}
+
+/// The checksum of what has the checksum `crc` (0 for nothing), with `pieces` behind it.
+pub fn crc32c_append(crc: u32, pieces: impl IntoIterator<Item: AsRef<[u8]>>) -> u32 {
+    // A checksum is the register's complement.
+    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
+    pieces.into_iter().for_each(|piece| digest.update(piece.as_ref()));
+    digest.finalize() as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lengths and alignments choose the instructions. Files of earlier builds have the other crate's sums.
+    #[test]
+    fn every_length_and_alignment_has_the_sum_of_another_implementation() {
+        assert_eq!(crc32c(&[0; 32]), 0x8a91_36aa, "RFC 3720, B.4");
+        let all: Vec<u8> = (0..70_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        for len in (0..2_100).chain([16_384, 69_000]) {
+            let bytes = &all[len % 67..][..len];
+            let (front, back) = bytes.split_at(len / 3);
+            let sums = [crc32c(bytes), crc32c_append(0, [front, back]), crc32c_append(crc32c(front), [back])];
+            assert_eq!(sums, [::crc32c::crc32c(bytes); 3], "{len} bytes");
+        }
+    }
+}
