@@ -18,14 +18,15 @@ wanted() { [[ ,$only, == *",$1,"* ]]; }
 
 admin_of() { echo "127.0.0.1:$((katomic_port + 20 + $1 - 1))"; }
 katomic_start() { # name, further options of `katomic serve`: all nodes, and how long they take to be ready
-  local name=$1 id seeds= began
+  local name=$1 id seeds= began peers=()
   shift
   for ((id = 1; id <= nodes; id++)); do seeds+=${seeds:+,}127.0.0.1:$((katomic_port + 10 + id - 1)); done
-  [ "$nodes" = 1 ] || set -- --seeds "$seeds" "$@"
   began=$(date +%s%N)
   for ((id = 1; id <= nodes; id++)); do
+    # A node alone is measured as it runs without flags: one that listens for peers keeps threads for them.
+    [ "$nodes" = 1 ] || peers=(--seeds "$seeds" --rpc-addr "127.0.0.1:$((katomic_port + 10 + id - 1))")
     "$bin" serve --node-id "$id" --data-dir "$out/katomic-data-$name/$id" --kafka-addr "127.0.0.1:$((katomic_port + id - 1))" \
-      --rpc-addr "127.0.0.1:$((katomic_port + 10 + id - 1))" --admin-addr "$(admin_of "$id")" "$@" \
+      --admin-addr "$(admin_of "$id")" ${peers[@]+"${peers[@]}"} "$@" \
       >>"$out/katomic-$name-$id.log" 2>&1 </dev/null &
     pids+=($!)
   done
