@@ -400,6 +400,13 @@ pub const SYNC_THREADS_MAX: usize = 16;
 /// file that was pulled, ends with one sync of hundreds of MiB, and the log's own syncs wait behind it (0.1 s were measured).
 pub const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
 
+/// Least bytes for one segment that are written past the page cache; at least two blocks. The writer waits for the disk there, which is worth it
+/// for large writes only.
+pub const UNCACHED_WRITE_BYTES_MIN: u64 = if cfg!(test) { 8 << 10 } else { 256 << 10 };
+
+/// Bytes of a partition that go through the page cache after a consumer has read its files: far more than come between two of its fetches.
+pub const CACHED_AFTER_A_READ_BYTES: u64 = if cfg!(test) { 100_000 } else { 1 << 30 };
+
 // --- catch-up ---------------------------------------------------------------------------------------
 
 /// Bytes of a file that a node which catches up asks for at a time. Small, so that the rate limit is smooth and what is lost with a connection is little.

@@ -46,6 +46,7 @@ struct State {
     cut_power_in: Option<u32>,
     syncs: u64,
     write_back_bytes: u64,
+    written_through_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -83,6 +84,7 @@ impl FaultyDisk {
             cut_power_in: None,
             syncs: 0,
             write_back_bytes: 0,
+            written_through_bytes: 0,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -161,6 +163,11 @@ impl FaultyDisk {
     /// Bytes of which was said that they may go to the disk.
     pub fn write_back_bytes(&self) -> u64 {
         self.state.lock().write_back_bytes
+    }
+
+    /// Bytes that were to go past the page cache.
+    pub fn written_through_bytes(&self) -> u64 {
+        self.state.lock().written_through_bytes
     }
 }
 
@@ -417,6 +424,11 @@ impl File for FaultyFile {
         bytes.truncate(room);
         self.change(Change::Write(at, bytes))?;
         if full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    fn write_through_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
+        self.state.lock().written_through_bytes += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
+        self.write_all_at(slices, position)
     }
 
     fn sync_data(&self) -> io::Result<()> {

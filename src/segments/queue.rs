@@ -25,9 +25,9 @@ use crate::config::limits::FREE_BYTES_MIN;
 use crate::types::{LogIndex, Term, TopicId};
 
 /// How long the writer gathers.
-const LINGER: Duration = Duration::from_millis(20);
-/// Bytes at which it stops gathering.
-const EAGER_BYTES: usize = 1 << 20;
+const LINGER: Duration = Duration::from_millis(50);
+/// Bytes at which it stops gathering: enough for a few busy partitions to be written past the page cache (`files`).
+const EAGER_BYTES: usize = 4 << 20;
 
 /// A checkpoint that was asked for.
 pub(super) struct CheckpointJob {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::files::Files;
+use super::files::{Files, keep_cached};
 use super::pieces::FileRange;
 use super::segment::{Kind, Segment};
 use super::tail::Partition;
@@ -220,6 +220,7 @@ impl<'a> Reading<'a> {
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<(ReadBatches, i64), SegmentError> {
+        keep_cached(self.partition);
         let first = match self.find(from)? {
             Some(first) if first.header.base_offset() < until => first,
             // Compaction left nothing there.

@@ -260,6 +260,8 @@ pub(super) struct SegmentList {
     pub pending: VecDeque<Pending>,
     /// Compaction met a file that it could not read: this node, if it leads, does not ask for another one before it has restarted.
     pub unreadable: bool,
+    /// So many more bytes are written through the page cache, for a consumer that has fallen behind the tail. Readers raise it.
+    pub cached_bytes_left: u64,
 }
 
 impl SegmentList {
@@ -285,7 +287,7 @@ pub(super) struct Partition {
     deleted_at: AtomicU64,
     /// Recent batches.
     pub tail: Mutex<Tail>,
-    /// Older ones. Written by the writer thread only.
+    /// Older ones. Only the writer thread changes which there are.
     pub files: Mutex<SegmentList>,
 }
 

@@ -10,6 +10,7 @@ mod space;
 mod time;
 mod transfer;
 mod trim;
+mod uncached;
 
 use std::collections::BTreeMap;
 use std::path::Path;
