@@ -8,11 +8,21 @@ use crate::leader::request::{EndTxn, JoinGroup, MemberRef, OffsetFetch};
 use crate::log::tests::gate::GateDisk;
 use crate::log::tests::{TestNode, acked, answer, caller, is_ack, produce, start};
 
+/// A node with a topic, which has heard all that raft has to say of its election: a late word would undo what a test tells it.
+async fn settled(disk: Arc<dyn crate::disk::Disk>) -> TestNode {
+    let node = start(&disk).await;
+    node.create_topic().await;
+    let Running { raft, runtime } = node.sequencer().running.get().expect("it serves");
+    raft.with_raft_state(|_| ()).await.expect("raft runs");
+    // Behind every task that was woken on raft's one thread.
+    runtime.spawn(tokio::task::yield_now()).await.expect("it only yields");
+    node
+}
+
 /// A node with a topic, whose fsyncs are held back, and a produce request that waits for one.
 async fn with_a_proposal_in_flight(seed: u64) -> (TestNode, GateDisk, oneshot::Receiver<Response>, Ticket, Term) {
     let gate = GateDisk::new(FaultyDisk::new(seed));
-    let node = start(&(Arc::new(gate.clone()) as Arc<dyn crate::disk::Disk>)).await;
-    node.create_topic().await;
+    let node = settled(Arc::new(gate.clone())).await;
     gate.close();
     let waiting = node.log.submit(caller(), produce(b"held"));
     let (ticket, term) = {
@@ -88,8 +98,7 @@ async fn losing_the_term_answers_everyone_and_acknowledges_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_decided_in_another_term_is_never_appended() {
-    let node = start(&(Arc::new(FaultyDisk::new(24)) as Arc<dyn crate::disk::Disk>)).await;
-    node.create_topic().await;
+    let node = settled(Arc::new(FaultyDisk::new(24))).await;
     let real = node.sequencer().serving().expect("it serves");
     node.sequencer().state.lock().term = Some(Term(real.0 + 1));
     let response = node.ask(produce(b"stale")).await;
@@ -101,8 +110,7 @@ async fn a_proposal_decided_in_another_term_is_never_appended() {
 
 /// A node that believes two others vote too, from whom nothing was heard.
 async fn among_three(seed: u64) -> (TestNode, Term) {
-    let node = start(&(Arc::new(FaultyDisk::new(seed)) as Arc<dyn crate::disk::Disk>)).await;
-    node.create_topic().await;
+    let node = settled(Arc::new(FaultyDisk::new(seed))).await;
     let term = node.sequencer().serving().expect("it serves");
     node.sequencer().lease.set_voters(vec![[1, 2, 3].into()]);
     (node, term)
