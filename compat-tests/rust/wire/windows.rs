@@ -64,6 +64,8 @@ fn the_time_of_a_group_runs_out_and_what_expired_is_counted() {
     let times = [soon, soon - 9_000, soon - 9_000, now - HOUR_MS / 2];
     let topic = topic_of(&broker, &times, &[("retention.ms", "3600000")]);
     commit(&broker, &group, &topic, 1);
+    // Until then the record's own time is told, which is earlier.
+    until("it is in its segment", || window(&broker, &group)["newest_timestamp_ms"] != soon - 9_000);
     let first = window(&broker, &group);
     assert_eq!((&first["lag_records"], &first["lost_records"]), (&3.into(), &0.into()), "{first}");
     assert_eq!((&first["newest_timestamp_ms"], &first["expires_at_ms"]), (&soon.into(), &(soon + HOUR_MS).into()));
