@@ -113,7 +113,9 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
 
     let mut acknowledged = fill(&broker, &topic, 1);
     eprintln!("full with {} records of {VALUE_BYTES} bytes", acknowledged.len());
-    assert!(!is_taken(&mut client, &topic));
+    // A small record may still fit into what was too little for one of these.
+    let one_more = batch(NOBODY, -1, &[&"x".repeat(VALUE_BYTES + 100)]);
+    assert_eq!(produce(&mut client, &topic, vec![(0, one_more)], 9)[0].error_code, STORAGE_ERROR);
     assert_eq!(client.ask(&MetadataRequest::default().with_topics(None), 9).expect("an answer").topics.len(), 1);
     assert_kept(&mut client, &topic, &acknowledged);
     make_room(&mut client, &topic);
