@@ -367,6 +367,7 @@ fn api_settings(config: &Config, log: &Log) -> ApiSettings {
         transaction_version: i16::try_from(settings.transaction_version).unwrap_or(2),
         rack_aware_reads: settings.rack_aware_reads(),
         proxy: settings.proxy,
+        fetch_lockstep: settings.fetch_lockstep,
         message_max_bytes: settings.message_max_bytes.unsigned_abs(),
     }
 }

@@ -8,6 +8,7 @@
 //!   last_stable_offset = high_watermark. Aborted transactions: none with read_committed, null without, as Kafka.
 //! - A partition that cannot be read ends the wait at once, an unknown one does not. The first batch is returned whatever its size.
 //! - Soon after an answer that left records behind a fetch waits less than it allows (`backlog`); Kafka always waits it out.
+//! - A worker that would leave the answer lying until its commit returns is answered with that commit (`lockstep`); by Kafka at once.
 //! - A consumer that names its rack is sent to a follower in it, if `replica.selector.class` says so (KIP-392), and is then served by
 //!   any follower in step, at what that has applied. One that has seen more waits, and is told OFFSET_NOT_AVAILABLE when its
 //!   time is over; only the leader can tell that an offset is out of range, and only once it has applied what its followers may
@@ -17,6 +18,7 @@
 
 pub(super) mod backlog;
 mod encoder;
+pub(super) mod lockstep;
 mod session;
 
 use std::sync::Arc;
@@ -38,6 +40,7 @@ use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentEr
 use crate::state::topics::Topic;
 use crate::types::{Offset, TopicId, TopicPartition};
 use encoder::{LEADER_HINTS, PartitionAnswer};
+use lockstep::Hold;
 
 /// First version with the consumer's rack.
 const RACKS: i16 = 11;
@@ -116,11 +119,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let api = call.api.clone();
     let again = (reads_here && !form.follows).then(|| fetch.partitions.clone());
+    let held = api.settings.fetch_lockstep.then(|| api.lockstep.asked(call.caller, &fetch, began.into())).flatten();
     Ok(Reply::later(async move {
-        let Answered { mut fetched, share, waited } = api.reader.fetch(fetch).await;
-        if fetched.iter().any(|found| found.result.as_ref().is_ok_and(|batches| batches.cut)) {
-            api.backlog.seen(Instant::now());
-        }
+        let Answered { mut fetched, share, waited } = read(&api, fetch, held, began).await;
         if let Some(partitions) = again {
             form.level = look_again(&api, &partitions, &mut fetched).await;
         }
@@ -130,6 +131,24 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         metrics::fetch_answered(began.elapsed().saturating_sub(waited));
         Some(hold(encoded, share))
     }))
+}
+
+/// Reads, once a fetch that is held may. The hold is part of the wait that it allows.
+async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -> Answered {
+    let mut held_for = Duration::ZERO;
+    if let Some(held) = held {
+        metrics::hold_ended(held.over().await);
+        held_for = began.elapsed();
+        fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
+    }
+    let mut answered = api.reader.fetch(fetch).await;
+    answered.waited += held_for;
+    let found = || answered.iter().flat_map(|found| &found.result);
+    if found().any(|batches| batches.cut) {
+        api.backlog.seen(Instant::now());
+    }
+    api.lockstep.answered(found().map(|batches| batches.bytes).sum());
+    answered
 }
 
 /// Whether what was read is the newest there is. For a follower it never is; what it may say is up to its log start.

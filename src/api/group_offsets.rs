@@ -28,7 +28,7 @@ use tokio::sync::oneshot;
 
 use super::context::{answered, refused as refused_as};
 use super::{Call, Malformed, Reply, encode, errors};
-use crate::leader::request::{FetchedOffset, MemberRef, OffsetCommit, OffsetFetch, Request, Response};
+use crate::leader::request::{Client, FetchedOffset, MemberRef, OffsetCommit, OffsetFetch, Request, Response};
 use crate::log::Log;
 use crate::state::Machine;
 use crate::state::command::OffsetWrite;
@@ -70,8 +70,11 @@ pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
         },
         offsets: writes(&request.topics, &found),
     };
+    let lockstep = call.api.lockstep.clone();
+    lockstep.committing(Client::of(&caller), &commit.offsets);
     let topics = request.topics;
     let shape = move |response| {
+        lockstep.committed();
         let code = |refusal| errors::code(refusal, ApiKey::OffsetCommit, version, &caller);
         Some(encode(&commit_response(response, topics, &found, code)?, version))
     };

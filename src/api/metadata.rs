@@ -309,6 +309,7 @@ pub(super) mod sample {
             transaction_version: 2,
             rack_aware_reads: false,
             proxy: false,
+            fetch_lockstep: true,
             message_max_bytes: 1_048_588,
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! `redpanda_kafka_handler_latency_seconds{handler}` for every API, `redpanda_kafka_request_latency_seconds{request}`
 //! for produce and consume (a fetch's long poll excluded), bytes and records per topic,
-//! `katomic_api_errors_total{api,error}`.
+//! `katomic_api_errors_total{api,error}`, `katomic_fetch_holds_total{end}`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use metrics::{Histogram, counter, histogram};
+use metrics::{Counter, Histogram, counter, histogram};
 use parking_lot::RwLock;
 
 use super::APIS;
@@ -27,6 +27,8 @@ static PRODUCE: LazyLock<Histogram> =
     LazyLock::new(|| histogram!("redpanda_kafka_request_latency_seconds", "redpanda_request" => "produce"));
 static CONSUME: LazyLock<Histogram> =
     LazyLock::new(|| histogram!("redpanda_kafka_request_latency_seconds", "redpanda_request" => "consume"));
+static HOLDS: LazyLock<[Counter; 2]> =
+    LazyLock::new(|| ["time", "commit"].map(|end| counter!("katomic_fetch_holds_total", "end" => end)));
 static TOPICS: LazyLock<RwLock<BTreeMap<TopicId, Arc<TopicMetrics>>>> = LazyLock::new(RwLock::default);
 
 /// An API's name as Redpanda writes it: `list_offsets`.
@@ -60,6 +62,11 @@ pub fn fetch_answered(took: Duration) {
     if let Some(row) = APIS.iter().position(|row| row.key == ApiKey::Fetch) {
         HANDLERS[row].record(took);
     }
+}
+
+/// A fetch has waited for a commit of its client: until that was answered, or in vain.
+pub fn hold_ended(by_commit: bool) {
+    HOLDS[usize::from(by_commit)].increment(1);
 }
 
 /// An error was told to a client.

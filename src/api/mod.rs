@@ -60,6 +60,7 @@ use crate::log::Log;
 use crate::read::Reader;
 use crate::traces::Trail;
 use fetch::backlog::Backlog;
+use fetch::lockstep::Lockstep;
 use produce::gaps::Gaps;
 use proxy::Link;
 use upstream::RELAYED_TAG;
@@ -82,6 +83,8 @@ pub struct Api {
     gaps: Gaps,
     /// Whether this connection's consumer is behind.
     backlog: Backlog,
+    /// Whether its fetches wait for its commits.
+    lockstep: Lockstep,
 }
 
 /// The settings of this room.
@@ -101,6 +104,8 @@ pub struct ApiSettings {
     pub rack_aware_reads: bool,
     /// `katomic.proxy`: requests for the leader are passed on to it, and clients see this node alone.
     pub proxy: bool,
+    /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
+    pub fetch_lockstep: bool,
     /// `message.max.bytes` where a topic does not say.
     pub message_max_bytes: u32,
 }
@@ -392,6 +397,7 @@ impl Api {
             link: Link::default(),
             gaps: Gaps::default(),
             backlog: Backlog::default(),
+            lockstep: Lockstep::default(),
         }
     }
 
@@ -407,7 +413,8 @@ impl Api {
 
     /// The same for another connection.
     pub fn for_connection(&self) -> Self {
-        Self { link: Link::default(), gaps: Gaps::default(), backlog: Backlog::default(), ..self.clone() }
+        let lockstep = self.lockstep.for_connection();
+        Self { link: Link::default(), gaps: Gaps::default(), backlog: Backlog::default(), lockstep, ..self.clone() }
     }
 
     /// Runs the synchronous half of the request: decodes it and hands it to the leader.

@@ -238,7 +238,9 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
         producer: pair(request.producer_id, request.producer_epoch),
         commit: request.committed,
     };
+    let lockstep = call.api.lockstep.clone();
     Ok(call.answer(Request::EndTxn(end), move |response| {
+        lockstep.committed();
         let answer = EndTxnResponse::default();
         let answer = match response {
             // Older versions cannot carry the pair.
@@ -296,6 +298,10 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         },
         offsets,
     };
+    // The producer's `client.id` is seldom its consumer's.
+    if let Some(consumer) = call.api.log.client_of(&commit.member) {
+        call.api.lockstep.committing(consumer, &commit.offsets);
+    }
     let topics = request.topics;
     let shape = move |response| {
         let code = |refusal| errors::code(refusal, API, version, &caller);

@@ -110,6 +110,8 @@ pub struct Settings {
     pub threads_realtime: bool,
     /// `katomic.proxy`: this node passes on to the leader what only the leader answers, and names itself alone to clients.
     pub proxy: bool,
+    /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
+    pub fetch_lockstep: bool,
 }
 
 /// Values of `replica.selector.class`, by Kafka's names; the first is what Kafka does when none is given.
@@ -176,6 +178,7 @@ impl Settings {
             threads_network: 0,
             threads_realtime: false,
             proxy: false,
+            fetch_lockstep: true,
         }
     }
 
@@ -368,6 +371,7 @@ const TABLE: &[Row] = &[
     ("katomic.threads.network", |s| Int(&mut s.threads_network, 0..=1024)),
     ("katomic.threads.realtime", |s| Flag(&mut s.threads_realtime)),
     ("katomic.proxy", |s| Flag(&mut s.proxy)),
+    ("katomic.fetch.lockstep", |s| Flag(&mut s.fetch_lockstep)),
 ];
 
 fn integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, ConfigError> {

@@ -54,7 +54,7 @@ use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
 use proposals::Purpose;
-use request::{Caller, Request, Response, Token};
+use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub use retention::Kept;
 
 /// Names one proposal until its fate is known.
@@ -395,6 +395,11 @@ impl Leader {
         let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
         let consumers = self.groups.consumers();
         classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
+    }
+
+    /// Whose member that is, if it is one.
+    pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
+        self.groups.client_of(&member.group, &member.member_id)
     }
 
     /// Counts for metrics.

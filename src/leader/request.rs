@@ -49,6 +49,29 @@ impl Caller {
     }
 }
 
+/// Who is behind several connections, as far as a node can tell.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Client {
+    /// As a [`Caller`]'s.
+    pub principal: Arc<str>,
+    /// As a [`Caller`]'s.
+    pub client_id: Arc<str>,
+    /// As a [`Caller`]'s.
+    pub host: Arc<str>,
+}
+
+impl Client {
+    /// The one that asks.
+    pub fn of(caller: &Caller) -> Self {
+        Self { principal: caller.principal.clone(), client_id: caller.client_id.clone(), host: caller.host.clone() }
+    }
+
+    /// Whether it is the one that asks.
+    pub fn is(&self, caller: &Caller) -> bool {
+        self.client_id == caller.client_id && self.principal == caller.principal && self.host == caller.host
+    }
+}
+
 /// Everything that goes through the leader.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {

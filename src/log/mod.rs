@@ -18,7 +18,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 
 use crate::disk::Disk;
-use crate::leader::request::{Caller, Request, Response};
+use crate::leader::request::{Caller, Client, MemberRef, Request, Response};
 use crate::leader::{GroupCounts, Leader, LeaderStats};
 use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::state::Machine;
@@ -397,6 +397,11 @@ impl Log {
     /// The leader's counts.
     pub fn leader_stats(&self) -> LeaderStats {
         self.node.sequencer.stats()
+    }
+
+    /// Whose member that is, if this node leads and it is one.
+    pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
+        self.node.sequencer.client_of(member)
     }
 
     /// The groups that the leader knows.

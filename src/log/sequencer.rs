@@ -32,7 +32,7 @@ use super::raft_types::{Completer, Proposal, TypeConfig};
 use crate::config::limits::{
     ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
 };
-use crate::leader::request::{Caller, Request, Response, Token};
+use crate::leader::request::{Caller, Client, MemberRef, Request, Response, Token};
 use crate::leader::{Action, GroupCounts, Kept, Leader, LeaderSettings, LeaderStats, OutboxStats, Ticket};
 use crate::state::Machine;
 use crate::state::command::Entry;
@@ -457,6 +457,11 @@ impl Sequencer {
     /// The leader's counts of outbox workers.
     pub fn outbox_stats(&self) -> OutboxStats {
         self.state.lock().leader.outbox_stats()
+    }
+
+    /// Whose member that is, if this node leads and it is one.
+    pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
+        self.state.lock().leader.client_of(member)
     }
 
     /// The leader's groups.

@@ -30,6 +30,7 @@ mod group_offsets;
 mod group_states;
 mod groups;
 mod inspecting;
+mod lockstep;
 mod maintenance;
 mod members;
 mod moving;

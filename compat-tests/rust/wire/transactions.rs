@@ -61,6 +61,12 @@ impl Producer {
         )
     }
 
+    /// The code of the first offset.
+    pub fn commit_offsets(&mut self, request: &m::TxnOffsetCommitRequest, version: i16) -> i16 {
+        let ask = || self.client.ask(request, version).expect("an answer").topics[0].partitions[0].error_code;
+        unless_busy(ask, |code| *code)
+    }
+
     pub fn end(&mut self, commit: bool, version: i16) -> m::EndTxnResponse {
         let request = m::EndTxnRequest::default()
             .with_transactional_id(self.id.clone())

@@ -1,6 +1,6 @@
-//! Fetch sessions: whether consumers go on from fetch to fetch, or name all partitions each time because there is no room.
+//! Fetch sessions: whether consumers go on from fetch to fetch, or name all partitions each time because there is no room. And fetches that are held.
 
-use metrics::{describe_counter, describe_gauge, gauge};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::read::Reader;
 
@@ -8,6 +8,10 @@ pub(super) fn describe() {
     describe_gauge!("katomic_fetch_sessions", "Fetch sessions of this node");
     describe_gauge!("katomic_fetch_session_partitions", "Partitions in all fetch sessions");
     describe_counter!("katomic_fetch_session_evictions_total", "Fetch sessions that ended to make room for another");
+    describe_counter!("katomic_fetch_holds_total", "Fetches that waited for their client's commit, by what ended that");
+    for end in ["commit", "time"] {
+        counter!("katomic_fetch_holds_total", "end" => end).increment(0);
+    }
 }
 
 pub(super) fn record(reader: &Reader) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::consumer::heartbeat::put_out;
 use super::group::{Group, Member, State};
 use super::{Context, Groups, consumer};
+use crate::leader::request::Client;
 use crate::leader::{Action, consumer_protocol, rebalance};
 use crate::state::Machine;
 use crate::types::{Now, TopicPartition};
@@ -57,6 +58,15 @@ impl Groups {
     /// The live members of a client: (group, member id).
     pub(in crate::leader) fn live(&self, key: &ClientKey) -> impl Iterator<Item = &Membership> {
         self.shared.clients.live.get(key).into_iter().flatten()
+    }
+
+    /// Whose member that is, if it is one.
+    pub(in crate::leader) fn client_of(&self, group: &str, member_id: &str) -> Option<Client> {
+        let ((principal, client_id), host) = match self.consumers.get(group) {
+            Some(group) => group.members.get(member_id).map(|member| (member.client(), &member.host))?,
+            None => self.table.get(group)?.members.get(member_id).map(|member| (member.client(), &member.host))?,
+        };
+        Some(Client { principal, client_id, host: Arc::clone(host) })
     }
 
     /// What the member was assigned in the generation that is stable; None while there is none, or the assignment is not

@@ -101,6 +101,13 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Free space below which this node takes no more writes; never less than 64 MiB.",
     ),
     setting(
+        "katomic.fetch.lockstep",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether a consumer that reads no answer before its commit returns gets its next records with that commit.",
+    ),
+    setting(
         "katomic.log.cache.bytes",
         Long,
         Some("67108864"),

@@ -1,0 +1,136 @@
+//! A worker that asks for its next records before it commits the last ones, as Java's consumer does, and when it gets them.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::client::{Broker, Client, NOBODY, batch, records_of};
+use super::fetching::request;
+use super::members::{commit_of, first_member, group, subscription, sync};
+use super::producing::produce;
+use super::transactions::{Producer, transactional_id};
+
+/// How long the worker works in the rounds that matter. Twice that is how long a fetch may be held.
+const WORK: Duration = Duration::from_millis(1_500);
+
+struct Worker {
+    topic: m::TopicName,
+    group: m::GroupId,
+    member: StrBytes,
+    feeding: Client,
+    fetching: Client,
+    committing: Client,
+    /// Of a worker in transactions; it has another `client.id`.
+    producer: Option<Producer>,
+    position: i64,
+}
+
+impl Worker {
+    /// One that has shown for nine rounds that it leaves answers lying until it has committed.
+    fn known(broker: &Broker, client_id: &'static str, in_transactions: bool) -> Self {
+        let (topic, group, mut committing) = (broker.topic(1), group(), broker.connect().named(client_id));
+        let member = first_member(&mut committing, &group, "consumer", &subscription(&[&topic]), None);
+        sync(&mut committing, &group, "consumer", &member);
+        let producer = in_transactions.then(|| Producer::new(broker, "apache-kafka-java", &transactional_id()));
+        let (feeding, fetching) = (broker.connect(), broker.connect().named(client_id));
+        let mut worker = Self { topic, group, member, feeding, fetching, committing, producer, position: 0 };
+        for round in 0..9 {
+            worker.feed();
+            worker.ask();
+            let count = worker.receive();
+            if round == 8 {
+                sleep(WORK);
+            }
+            worker.commit();
+            worker.position += count;
+        }
+        worker
+    }
+
+    fn feed(&mut self) {
+        produce(&mut self.feeding, &self.topic, vec![(0, batch(NOBODY, -1, &["x"]))], 9);
+    }
+
+    fn ask(&mut self) {
+        self.fetching.send(&request(&self.topic, &[(0, self.position)]).with_max_wait_ms(20_000), 11);
+    }
+
+    fn receive(&mut self) -> i64 {
+        let (_, mut answer) = self.fetching.receive::<m::FetchRequest>(11).expect("an answer");
+        records_of(answer.responses[0].partitions[0].records.take().expect("records")).len() as i64
+    }
+
+    fn commit(&mut self) {
+        let Some(producer) = &mut self.producer else {
+            let commit = commit_of(&self.group, &self.topic, self.position).with_member_id(self.member.clone());
+            let answer = self.committing.ask(&commit.with_generation_id_or_member_epoch(1), 8).expect("an answer");
+            return assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        };
+        let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(self.position);
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(self.topic.clone()).with_partitions(vec![part]);
+        let offsets = m::TxnOffsetCommitRequest::default()
+            .with_transactional_id(producer.id.clone())
+            .with_producer_id(m::ProducerId(producer.writer.id))
+            .with_producer_epoch(producer.writer.epoch)
+            .with_group_id(self.group.clone())
+            .with_generation_id(1)
+            .with_member_id(self.member.clone())
+            .with_topics(vec![topic]);
+        assert_eq!(producer.commit_offsets(&offsets, 5), 0);
+        let end = producer.end(true, 5);
+        assert_eq!(end.error_code, 0);
+        producer.writer.epoch = end.producer_epoch;
+    }
+
+    /// A round with one record that is there when it asks, and one that comes while it works: how many it gets.
+    fn round(&mut self, meanwhile: impl FnOnce(&Self)) -> i64 {
+        self.feed();
+        self.ask();
+        sleep(WORK / 5);
+        self.feed();
+        meanwhile(self);
+        self.commit();
+        self.receive()
+    }
+}
+
+#[test]
+fn a_worker_gets_with_its_commit_what_came_while_it_worked() {
+    let broker = Broker::start();
+    for (client_id, in_transactions) in [("plain", false), ("in-transactions", true)] {
+        let got = Worker::known(&broker, client_id, in_transactions).round(|worker| {
+            let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(20_000);
+            let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
+            let records = answer.responses[0].partitions[0].records.take().expect("records");
+            assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
+        });
+        assert_eq!(got, if broker.is_kafka() { 1 } else { 2 }, "{client_id}");
+    }
+    let holds = ["commit", "time"].map(|end| broker.metric(&format!("katomic_fetch_holds_total{{end=\"{end}\"}}")));
+    assert!(broker.is_kafka() || holds == [Some(2.0), Some(0.0)], "{holds:?}");
+}
+
+#[test]
+fn a_worker_that_leaves_out_a_commit_waits_two_rounds_and_only_once() {
+    let broker = Broker::start();
+    let mut worker = Worker::known(&broker, "forgetful", false);
+    for is_held in [!broker.is_kafka(), false] {
+        worker.feed();
+        let began = Instant::now();
+        worker.ask();
+        worker.position += worker.receive();
+        let waited = began.elapsed();
+        assert!(if is_held { (2 * WORK..10 * WORK).contains(&waited) } else { waited < 2 * WORK }, "{waited:?}");
+    }
+}
+
+#[test]
+fn an_operator_may_have_every_fetch_answered_at_once() {
+    let broker = Broker::start_with(&["katomic.fetch.lockstep=false"]);
+    assert_eq!(Worker::known(&broker, "at-once", false).round(|_| ()), 1);
+}
