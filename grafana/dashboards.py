@@ -656,9 +656,9 @@ def clients():
                 "Fetches held for a commit",
                 "cps",
                 "A worker that reads no answer before its commit returns gets its next records with that commit. "
-                "time: the commit did not come within twice its usual time. If that is most of them, try "
+                "timed_out: the commit did not come within twice its usual time. If that is most of them, try "
                 "katomic.fetch.lockstep=false.",
-                ("{{end}}", "sum by (end) (rate(katomic_fetch_holds_total{@}[$__rate_interval]))"),
+                ("{{result}}", "sum by (result) (rate(katomic_fetch_holds_total{@}[$__rate_interval]))"),
             ),
             row("Topics"),
             graph(

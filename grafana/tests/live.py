@@ -77,7 +77,7 @@ METRICS = {
     "katomic_group_lag_records": ("group", "topic", "partition"),
     "katomic_group_rebalances_total": ("group",),
     "katomic_api_errors_total": ("api", "error"),
-    "katomic_fetch_holds_total": ("end",),
+    "katomic_fetch_holds_total": ("result",),
     "katomic_fsync_disabled": (),
     "process_cpu_seconds_total": (),
     "process_open_fds": (),

@@ -137,7 +137,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
 async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -> Answered {
     let mut held_for = Duration::ZERO;
     if let Some(held) = held {
-        metrics::hold_ended(held.over().await);
+        let in_time = held.over().await;
+        api.lockstep.released(in_time);
+        metrics::hold_ended(in_time);
         held_for = began.elapsed();
         fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
     }
@@ -147,7 +149,7 @@ async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -
     if found().any(|batches| batches.cut) {
         api.backlog.seen(Instant::now());
     }
-    api.lockstep.answered(found().map(|batches| batches.bytes).sum());
+    api.lockstep.answered(found().map(|batches| batches.bytes).sum(), Instant::now().into());
     answered
 }
 

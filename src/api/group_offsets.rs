@@ -74,7 +74,7 @@ pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
     lockstep.committing(Client::of(&caller), &commit.offsets);
     let topics = request.topics;
     let shape = move |response| {
-        lockstep.committed();
+        lockstep.committed(tokio::time::Instant::now());
         let code = |refusal| errors::code(refusal, ApiKey::OffsetCommit, version, &caller);
         Some(encode(&commit_response(response, topics, &found, code)?, version))
     };

@@ -2,7 +2,7 @@
 //!
 //! `redpanda_kafka_handler_latency_seconds{handler}` for every API, `redpanda_kafka_request_latency_seconds{request}`
 //! for produce and consume (a fetch's long poll excluded), bytes and records per topic,
-//! `katomic_api_errors_total{api,error}`, `katomic_fetch_holds_total{end}`.
+//! `katomic_api_errors_total{api,error}`, `katomic_fetch_holds_total{result}`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +28,7 @@ static PRODUCE: LazyLock<Histogram> =
 static CONSUME: LazyLock<Histogram> =
     LazyLock::new(|| histogram!("redpanda_kafka_request_latency_seconds", "redpanda_request" => "consume"));
 static HOLDS: LazyLock<[Counter; 2]> =
-    LazyLock::new(|| ["time", "commit"].map(|end| counter!("katomic_fetch_holds_total", "end" => end)));
+    LazyLock::new(|| ["timed_out", "released"].map(|result| counter!("katomic_fetch_holds_total", "result" => result)));
 static TOPICS: LazyLock<RwLock<BTreeMap<TopicId, Arc<TopicMetrics>>>> = LazyLock::new(RwLock::default);
 
 /// An API's name as Redpanda writes it: `list_offsets`.
@@ -64,9 +64,9 @@ pub fn fetch_answered(took: Duration) {
     }
 }
 
-/// A fetch has waited for a commit of its client: until that was answered, or in vain.
-pub fn hold_ended(by_commit: bool) {
-    HOLDS[usize::from(by_commit)].increment(1);
+/// A fetch has waited for a commit of its client: until that or another request released it, or in vain.
+pub fn hold_ended(in_time: bool) {
+    HOLDS[usize::from(in_time)].increment(1);
 }
 
 /// An error was told to a client.

@@ -422,6 +422,7 @@ impl Api {
     /// # Errors
     /// If the request cannot be decoded: the connection must be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        self.lockstep.another_request();
         if let Some(called) = proxy::pass_on(self, caller, &frame) {
             return Ok(called);
         }

@@ -240,7 +240,7 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     };
     let lockstep = call.api.lockstep.clone();
     Ok(call.answer(Request::EndTxn(end), move |response| {
-        lockstep.committed();
+        lockstep.committed(tokio::time::Instant::now());
         let answer = EndTxnResponse::default();
         let answer = match response {
             // Older versions cannot carry the pair.

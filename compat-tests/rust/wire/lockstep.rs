@@ -111,7 +111,8 @@ fn a_worker_gets_with_its_commit_what_came_while_it_worked() {
         });
         assert_eq!(got, if broker.is_kafka() { 1 } else { 2 }, "{client_id}");
     }
-    let holds = ["commit", "time"].map(|end| broker.metric(&format!("katomic_fetch_holds_total{{end=\"{end}\"}}")));
+    let holds = ["released", "timed_out"]
+        .map(|result| broker.metric(&format!("katomic_fetch_holds_total{{result=\"{result}\"}}")));
     assert!(broker.is_kafka() || holds == [Some(2.0), Some(0.0)], "{holds:?}");
 }
 
@@ -127,6 +128,19 @@ fn a_worker_that_leaves_out_a_commit_waits_two_rounds_and_only_once() {
         let waited = began.elapsed();
         assert!(if is_held { (2 * WORK..10 * WORK).contains(&waited) } else { waited < 2 * WORK }, "{waited:?}");
     }
+}
+
+#[test]
+fn a_request_behind_a_held_fetch_does_not_wait_for_the_commit() {
+    let broker = Broker::start();
+    let mut worker = Worker::known(&broker, "curious", false);
+    worker.feed();
+    let began = Instant::now();
+    worker.ask();
+    worker.fetching.send(&m::MetadataRequest::default(), 9);
+    assert_eq!(worker.receive(), 1);
+    assert!(worker.fetching.receive::<m::MetadataRequest>(9).is_some());
+    assert!(began.elapsed() < 2 * WORK, "{:?}", began.elapsed());
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //!
 //! This file finds the connections of one client, and `rounds` says which of its fetches are held. Only speed depends on either.
 //! - Nobody waits for anybody else's commit: of two connections that fetch as one [`Client`] neither is held.
-//! - Nor is one that commits on the connection on which it fetches, since that answer would wait behind the fetch.
+//! - Answers leave a connection in order, so any request behind a held fetch ends the hold, and who commits there is not held at all.
 
 mod rounds;
 #[cfg(test)]
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::leader::request::{Caller, Client};
@@ -32,8 +32,8 @@ type Clients = Mutex<HashMap<Client, Fetching>>;
 struct Fetching {
     connections: usize,
     rounds: Rounds,
-    /// Changes with each answer to a commit of theirs, whatever it says: the application goes on then.
-    commits: watch::Sender<()>,
+    /// Dropped to end the hold of their fetch.
+    hold: Option<oneshot::Sender<()>>,
 }
 
 /// What one connection has to do with workers in lockstep; clones are of the same connection.
@@ -80,14 +80,14 @@ impl Drop for Place {
 /// What a fetch waits for before it reads.
 #[derive(Debug)]
 pub(super) struct Hold {
-    commits: watch::Receiver<()>,
+    released: oneshot::Receiver<()>,
     until: Instant,
 }
 
 impl Hold {
-    /// Waits until the client's next commit is answered, or the time for that is over. Whether it was the commit.
-    pub(super) async fn over(mut self) -> bool {
-        matches!(tokio::time::timeout_at(self.until, self.commits.changed()).await, Ok(Ok(())))
+    /// Waits until the client's next commit is answered or it asks for something else. False if the time for that ran out.
+    pub(super) async fn over(self) -> bool {
+        tokio::time::timeout_at(self.until, self.released).await.is_ok()
     }
 }
 
@@ -105,34 +105,52 @@ impl Lockstep {
         let mut clients = self.clients.lock();
         let alone = clients.get_mut(&place.client).filter(|fetching| fetching.connections == 1)?;
         let hold = alone.rounds.asked(&fetch.partitions, now.into())?.min(fetch.wait_max);
-        (hold > Duration::ZERO).then(|| Hold { commits: alone.commits.subscribe(), until: now + hold })
+        (hold > Duration::ZERO).then(|| {
+            let (release, released) = oneshot::channel();
+            alone.hold = Some(release);
+            Hold { released, until: now + hold }
+        })
+    }
+
+    /// That fetch is held no more, in time or not.
+    pub(super) fn released(&self, in_time: bool) {
+        self.with_own(|fetching| fetching.rounds.released(in_time));
     }
 
     /// That fetch is answered with so many bytes of records.
-    pub(super) fn answered(&self, bytes: usize) {
-        if let Some(place) = &self.own.lock().fetches_as {
-            self.with(&place.client, |fetching| fetching.rounds.answered(bytes));
-        }
+    pub(super) fn answered(&self, bytes: usize, now: Instant) {
+        self.with_own(|fetching| fetching.rounds.answered(bytes, now.into()));
+    }
+
+    /// Any request comes on this connection.
+    pub(in crate::api) fn another_request(&self) {
+        self.with_own(|fetching| fetching.hold = None);
     }
 
     /// These offsets of a client are to be committed, by themselves or in this connection's transaction.
     pub(in crate::api) fn committing(&self, client: Client, offsets: &[OffsetWrite]) {
         let mut own = self.own.lock();
-        if own.fetches_as.is_none() {
+        if own.fetches_as.is_none() && own.commits_for.is_none() {
             self.with(&client, |fetching| fetching.rounds.committing(offsets));
-            own.commits_for = Some(client);
         } else {
             self.with(&client, |fetching| fetching.rounds = Rounds::default());
         }
+        own.commits_for = Some(client);
     }
 
-    /// This connection's OffsetCommit or EndTxn is answered.
-    pub(in crate::api) fn committed(&self) {
+    /// This connection's OffsetCommit or EndTxn is answered, whatever that says: the application goes on then.
+    pub(in crate::api) fn committed(&self, now: Instant) {
         let Some(client) = self.own.lock().commits_for.take() else { return };
         self.with(&client, |fetching| {
-            fetching.rounds.committed();
-            fetching.commits.send_replace(());
+            fetching.rounds.committed(now.into());
+            fetching.hold = None;
         });
+    }
+
+    fn with_own(&self, change: impl FnOnce(&mut Fetching)) {
+        if let Some(place) = &self.own.lock().fetches_as {
+            self.with(&place.client, change);
+        }
     }
 
     fn with(&self, client: &Client, change: impl FnOnce(&mut Fetching)) {

@@ -1,26 +1,30 @@
 //! Each kind of client is a script of one round, played many times. Every answer has one record.
 
-use super::rounds::{ANSWER_BYTES_MAX, PARTITIONS_MAX, ROUNDS_PER_PROBE, ROUNDS_SHOWN};
+use super::rounds::{ANSWER_BYTES_MAX, PARTITIONS_MAX, ROUNDS_SHOWN};
 use super::*;
 use crate::read::FetchPartition;
 use crate::types::{Offset, TopicId, TopicPartition};
 
-const ROUND: Duration = Duration::from_millis(10);
+const WORK: Duration = Duration::from_millis(10);
 
-/// What a client does after it has asked, in order.
+/// What happens after a client has asked, in order.
 #[derive(Clone, Copy)]
 enum Step {
-    /// It is answered with so many bytes; a held fetch only after a commit.
+    /// It is answered with so many bytes; where the fetch is held, after its next commit.
     Answer(usize),
-    /// The same, but it does nothing before the answer is there.
+    /// The same, but it does nothing before the answer is there: a hold runs out.
     Await(usize),
-    /// It commits so far beyond the offset that it asked for, and is answered.
+    /// It works, commits so far beyond the offset that it asked for, and is answered.
     Commit(i64),
+    /// Its next fetch comes so many milliseconds after the records were sent, and not before the step before.
+    Trip(u64),
+    /// So many milliseconds pass.
+    Pass(u64),
 }
-use Step::{Answer, Await, Commit};
+use Step::{Answer, Await, Commit, Pass, Trip};
 
 /// Java's consumer in a loop with `commitSync` or a transaction.
-const IN_LOCKSTEP: &[Step] = &[Answer(100), Commit(0)];
+const IN_LOCKSTEP: &[Step] = &[Answer(100), Commit(0), Pass(1)];
 
 struct Worker {
     caller: Caller,
@@ -37,7 +41,7 @@ impl Worker {
             caller: Caller { client_id: client_id.into(), ..Caller::this_node() },
             fetching: node.for_connection(),
             committing: node.for_connection(),
-            fetch: Fetch { partitions, wait_max: 50 * ROUND, bytes_min: 1, bytes_max: 1 << 20, may_be_ahead: false },
+            fetch: Fetch { partitions, wait_max: 50 * WORK, bytes_min: 1, bytes_max: 1 << 20, may_be_ahead: false },
             now: Instant::now(),
         }
     }
@@ -46,15 +50,20 @@ impl Worker {
         Self::of(&Lockstep::default(), "worker")
     }
 
+    fn known() -> Self {
+        let mut worker = Self::new();
+        assert_eq!(worker.play(20, IN_LOCKSTEP).last(), Some(&19));
+        worker
+    }
+
     fn ask(&self) -> Option<Hold> {
         self.fetching.asked(&self.caller, &self.fetch, self.now)
     }
 
-    fn commit(&self, beyond: i64) {
+    fn ask_to_commit(&self, beyond: i64) {
         let FetchPartition { partition: of, from, .. } = self.fetch.partitions[0];
         let write = OffsetWrite { of, offset: Offset(from.0 + beyond), leader_epoch: -1, metadata: String::new() };
         self.committing.committing(Client::of(&self.caller), &[write]);
-        self.committing.committed();
     }
 
     /// The numbers of the rounds that were held.
@@ -63,25 +72,35 @@ impl Worker {
     }
 
     fn round(&mut self, script: &[Step]) -> bool {
-        let held = self.ask().is_some();
-        let mut later = None;
+        let hold = self.ask();
+        let (mut later, mut sent) = (None, self.now);
         for step in script {
             match *step {
-                Answer(bytes) if held => later = Some(bytes),
-                Answer(bytes) | Await(bytes) => self.fetching.answered(bytes),
-                Commit(beyond) => self.commit(beyond),
+                Answer(bytes) if hold.is_some() => later = Some(bytes),
+                Answer(bytes) | Await(bytes) => {
+                    if let Some(hold) = &hold {
+                        self.now = hold.until;
+                        self.fetching.released(false);
+                    }
+                    self.fetching.answered(bytes, self.now);
+                    sent = self.now;
+                }
+                Commit(beyond) => {
+                    self.now += WORK;
+                    self.ask_to_commit(beyond);
+                    self.committing.committed(self.now);
+                    if let Some(bytes) = later.take() {
+                        self.fetching.released(true);
+                        self.fetching.answered(bytes, self.now);
+                        sent = self.now;
+                    }
+                }
+                Trip(ms) => self.now = self.now.max(sent + Duration::from_millis(ms)),
+                Pass(ms) => self.now += Duration::from_millis(ms),
             }
         }
-        later.inspect(|bytes| self.fetching.answered(*bytes));
         self.fetch.partitions[0].from.0 += 1;
-        self.now += ROUND;
-        held
-    }
-
-    fn known() -> Self {
-        let mut worker = Self::new();
-        assert_eq!(worker.play(20, IN_LOCKSTEP).last(), Some(&19));
-        worker
+        hold.is_some()
     }
 }
 
@@ -90,16 +109,21 @@ fn partition(partition: i32) -> FetchPartition {
     FetchPartition { partition, from: Offset(1), bytes_max: 1 << 20 }
 }
 
+fn is_released(hold: &mut Hold) -> bool {
+    hold.released.try_recv() == Err(oneshot::error::TryRecvError::Closed)
+}
+
 #[test]
-fn who_has_shown_lockstep_is_held_but_for_the_probes() {
-    let expected: Vec<u64> = (ROUNDS_SHOWN + 1..200).filter(|round| round % ROUNDS_PER_PROBE != 0).collect();
+fn who_has_shown_lockstep_is_held_but_for_the_probes_however_far_away() {
+    let expected: Vec<u64> = (ROUNDS_SHOWN + 1..200).filter(|round| ![17, 81, 145].contains(round)).collect();
     assert_eq!(Worker::new().play(200, IN_LOCKSTEP), expected);
+    assert_eq!(Worker::new().play(200, &[Answer(100), Commit(0), Pass(30)]), expected);
 }
 
 #[test]
 fn no_other_client_is_ever_held() {
     let others: [(&str, &[Step]); 7] = [
-        ("never commits", &[Await(100)]),
+        ("never commits", &[Await(100), Pass(1)]),
         ("fetches after its commit", &[Await(100), Commit(1)]),
         ("does not wait for its commits", &[Await(100), Commit(-1)]),
         ("commits twice, and works on the answer between", &[Answer(100), Commit(0), Commit(1)]),
@@ -122,19 +146,35 @@ fn who_fetches_in_the_background_is_not_held_for_what_a_race_shows() {
 }
 
 #[test]
-fn who_only_looks_like_it_waits_in_vain_ever_more_seldom() {
-    // It waits for each record and commits that record's own offset, not the next.
-    assert_eq!(Worker::new().play(10_000, &[Await(100), Commit(0)]), [9, 10, 43, 172, 685, 2734]);
+fn who_fetches_in_the_background_from_far_away_is_found_out_by_the_first_probe() {
+    // Its commit is answered while its next fetch is on the way.
+    let held = Worker::new().play(8_000, &[Answer(100), Commit(0), Trip(20)]);
+    assert_eq!(held, (9..17).chain(4_104..4_112).collect::<Vec<_>>());
 }
 
 #[test]
-fn one_slow_round_ends_nothing_and_one_without_a_commit_does() {
+fn who_only_looks_like_it_waits_in_vain_ever_more_seldom() {
+    // It waits for each record and commits that record's own offset, not the next.
+    assert_eq!(Worker::new().play(10_000, &[Await(100), Commit(0)]), [9, 10, 11, 44, 173, 686, 2735]);
+}
+
+#[test]
+fn who_often_leaves_out_a_commit_is_soon_held_no_more() {
     let mut worker = Worker::known();
-    for _ in 0..3 {
-        assert!(worker.round(&[Await(100), Commit(0)]) && worker.round(IN_LOCKSTEP));
-    }
-    assert!(worker.round(&[Await(100)]));
-    assert_eq!(worker.play(ROUNDS_SHOWN + 1, IN_LOCKSTEP), [ROUNDS_SHOWN]);
+    let waits_in_vain = |_: &u64| {
+        worker.play(11, IN_LOCKSTEP);
+        worker.round(&[Await(100)])
+    };
+    assert!((0..100).filter(waits_in_vain).all(|time| time < 5));
+}
+
+#[test]
+fn a_slow_round_now_and_then_ends_nothing_and_makes_no_hold_longer() {
+    let mut worker = Worker::known();
+    let slow: &[Step] = &[Await(100), Commit(0), Pass(1)];
+    let held: usize = (0..50).map(|_| worker.play(19, IN_LOCKSTEP).len() + usize::from(worker.round(slow))).sum();
+    assert!(held > 980, "{held}");
+    assert_eq!(worker.ask().map(|hold| hold.until - worker.now), Some(2 * WORK));
 }
 
 #[test]
@@ -148,7 +188,7 @@ fn a_fetch_after_an_empty_or_large_answer_is_not_held() {
 
 #[test]
 fn a_hold_lasts_two_rounds_and_no_longer_than_the_fetch_allows() {
-    for (wait_max, expected) in [(50 * ROUND, Some(2 * ROUND)), (ROUND, Some(ROUND)), (Duration::ZERO, None)] {
+    for (wait_max, expected) in [(50 * WORK, Some(2 * WORK)), (WORK, Some(WORK)), (Duration::ZERO, None)] {
         let mut worker = Worker::known();
         worker.fetch.wait_max = wait_max;
         assert_eq!(worker.ask().map(|hold| hold.until - worker.now), expected);
@@ -156,14 +196,24 @@ fn a_hold_lasts_two_rounds_and_no_longer_than_the_fetch_allows() {
 }
 
 #[test]
-fn only_its_own_commit_ends_a_hold() {
+fn the_answer_to_its_own_commit_ends_a_hold_and_nobody_elses() {
     let worker = Worker::known();
     let mut other = Worker::of(&worker.fetching, "other");
-    let hold = worker.ask().unwrap();
+    let mut hold = worker.ask().unwrap();
     other.play(3, IN_LOCKSTEP);
-    assert!(!hold.commits.has_changed().unwrap());
-    worker.commit(0);
-    assert!(hold.commits.has_changed().unwrap());
+    worker.committing.another_request();
+    worker.ask_to_commit(0);
+    assert!(!is_released(&mut hold));
+    worker.committing.committed(worker.now);
+    assert!(is_released(&mut hold));
+}
+
+#[test]
+fn a_request_behind_the_fetch_ends_its_hold() {
+    let worker = Worker::known();
+    let mut hold = worker.ask().unwrap();
+    worker.fetching.another_request();
+    assert!(is_released(&mut hold));
 }
 
 #[test]
@@ -177,10 +227,15 @@ fn two_that_fetch_as_one_are_not_held_until_one_is_gone() {
 }
 
 #[test]
-fn who_commits_behind_its_fetch_is_not_held() {
+fn who_commits_behind_its_fetch_or_behind_a_commit_is_not_held() {
     let mut worker = Worker::new();
     worker.committing = worker.fetching.clone();
     assert_eq!(worker.play(20, IN_LOCKSTEP), [0; 0]);
+    let mut worker = Worker::new();
+    for _ in 0..20 {
+        worker.ask_to_commit(-1);
+        assert!(!worker.round(IN_LOCKSTEP));
+    }
 }
 
 #[test]
