@@ -32,14 +32,15 @@ use super::raft_types::{Completer, Proposal, TypeConfig};
 use crate::config::limits::{
     ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
 };
-use crate::leader::request::{Caller, Client, MemberRef, Request, Response, Token};
-use crate::leader::{Action, GroupCounts, Kept, Leader, LeaderSettings, LeaderStats, OutboxStats, Ticket};
+use crate::leader::request::{Caller, Request, Response, Token};
+use crate::leader::{Action, Leader, LeaderSettings, Ticket};
 use crate::state::Machine;
 use crate::state::command::Entry;
 use crate::traces::Trail;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 
 mod answers;
+mod looks;
 mod parting;
 mod space;
 mod timing;
@@ -429,11 +430,6 @@ impl Sequencer {
         self.state.lock().leader.change_settings(settings);
     }
 
-    /// What this node keeps of topics of which nobody says.
-    pub fn kept(&self) -> Kept {
-        self.state.lock().leader.kept()
-    }
-
     /// The node in maintenance, by what is applied here.
     pub fn maintenance(&self) -> Option<u64> {
         self.replica.read().configs().maintenance()
@@ -447,26 +443,6 @@ impl Sequencer {
     /// How long this node's proposals took, from being proposed to being applied.
     pub fn felt(&self) -> Felt {
         self.in_flight.felt()
-    }
-
-    /// The leader's counts.
-    pub fn stats(&self) -> LeaderStats {
-        self.state.lock().leader.stats()
-    }
-
-    /// The leader's counts of outbox workers.
-    pub fn outbox_stats(&self) -> OutboxStats {
-        self.state.lock().leader.outbox_stats()
-    }
-
-    /// Whose member that is, if this node leads and it is one.
-    pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
-        self.state.lock().leader.client_of(member)
-    }
-
-    /// The leader's groups.
-    pub fn group_counts(&self) -> Vec<GroupCounts> {
-        self.state.lock().leader.group_counts().collect()
     }
 
     /// Waits until more requests may come in. Neither a full disk nor a lost quorum is waited for: both refuse
