@@ -15,6 +15,8 @@ package=@confluentinc/kafka-javascript@1.10.1 version=2.15.1
 checksum=ada7d703bb1d3237e2292bfabf438d663b6160c9f1ac2a2406b5dc4257c81b66
 source=$cache/librdkafka-$version
 if [ ! -e "$source/built" ]; then
+  # Without it the suite builds all the same, and its tests of transactional consumers do nothing.
+  c++ -E -x c++ - <<<'#include <rapidjson/document.h>' >/dev/null 2>&1 || die "RapidJSON is missing; install it with: apt-get install g++ rapidjson-dev"
   rm -rf "$source"
   mkdir -p "$source"
   (
