@@ -9,13 +9,13 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, NOBODY, batch, records_of};
+use super::client::{Broker, Client, NOBODY, batch, records_of, until};
 use super::fetching::request;
 use super::members::{commit_of, first_member, group, subscription, sync};
 use super::producing::produce;
 use super::transactions::{Producer, transactional_id};
 
-/// How long the worker works in the rounds that matter. Twice that is how long a fetch may be held.
+/// How long the worker works in its last round before a test. Twice that is how long a fetch may be held.
 const WORK: Duration = Duration::from_millis(1_500);
 
 struct Worker {
@@ -87,15 +87,13 @@ impl Worker {
         producer.writer.epoch = end.producer_epoch;
     }
 
-    /// A round with one record that is there when it asks, and one that comes while it works: how many it gets.
-    fn round(&mut self, meanwhile: impl FnOnce(&Self)) -> i64 {
+    /// A round without a commit: how long it waits for a record that is there.
+    fn wait(&mut self) -> Duration {
         self.feed();
+        let began = Instant::now();
         self.ask();
-        sleep(WORK / 5);
-        self.feed();
-        meanwhile(self);
-        self.commit();
-        self.receive()
+        self.position += self.receive();
+        began.elapsed()
     }
 }
 
@@ -103,13 +101,23 @@ impl Worker {
 fn a_worker_gets_with_its_commit_what_came_while_it_worked() {
     let broker = Broker::start();
     for (client_id, in_transactions) in [("plain", false), ("in-transactions", true)] {
-        let got = Worker::known(&broker, client_id, in_transactions).round(|worker| {
-            let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(20_000);
-            let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
-            let records = answer.responses[0].partitions[0].records.take().expect("records");
-            assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
-        });
-        assert_eq!(got, if broker.is_kafka() { 1 } else { 2 }, "{client_id}");
+        let mut worker = Worker::known(&broker, client_id, in_transactions);
+        if broker.is_kafka() {
+            assert!(worker.wait() < 2 * WORK, "Kafka waits for no commit");
+            continue;
+        }
+        worker.feed();
+        let received = || broker.metric("redpanda_rpc_received_bytes{redpanda_server=\"kafka\"}");
+        let before = received();
+        worker.ask();
+        until("the node has the fetch", || received() > before);
+        worker.feed();
+        let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(20_000);
+        let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
+        let records = answer.responses[0].partitions[0].records.take().expect("records");
+        assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
+        worker.commit();
+        assert_eq!(worker.receive(), 2, "{client_id}");
     }
     let holds = ["released", "timed_out"]
         .map(|result| broker.metric(&format!("katomic_fetch_holds_total{{result=\"{result}\"}}")));
@@ -121,11 +129,7 @@ fn a_worker_that_leaves_out_a_commit_waits_two_rounds_and_only_once() {
     let broker = Broker::start();
     let mut worker = Worker::known(&broker, "forgetful", false);
     for is_held in [!broker.is_kafka(), false] {
-        worker.feed();
-        let began = Instant::now();
-        worker.ask();
-        worker.position += worker.receive();
-        let waited = began.elapsed();
+        let waited = worker.wait();
         assert!(if is_held { (2 * WORK..10 * WORK).contains(&waited) } else { waited < 2 * WORK }, "{waited:?}");
     }
 }
@@ -146,5 +150,5 @@ fn a_request_behind_a_held_fetch_does_not_wait_for_the_commit() {
 #[test]
 fn an_operator_may_have_every_fetch_answered_at_once() {
     let broker = Broker::start_with(&["katomic.fetch.lockstep=false"]);
-    assert_eq!(Worker::known(&broker, "at-once", false).round(|_| ()), 1);
+    assert!(Worker::known(&broker, "at-once", false).wait() < 2 * WORK);
 }
