@@ -13,8 +13,9 @@
 #
 # Needs the benchmark driver, the Kafka launcher and the floor: BENCH_TOOLS names the folder with yardstick/, peers/kafka/ and
 # floor/ (default: shared/ beside this repository). Output: target/bench/<time>/ with each run's JSON lines; the table at
-# the end holds the worst round of each ratio, the targets, and a verdict. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the
-# ports, KATOMIC_BIN=path does not build.
+# the end holds the worst round of each ratio, the targets, and a verdict; under a must that is missed stand its rounds, with the
+# share of the cores that a virtual machine's host took in each. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the ports,
+# KATOMIC_BIN=path does not build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -56,6 +57,7 @@ bin=${KATOMIC_BIN:-}
 counting=yes
 plan
 counting=
+watch_host
 plan
 
 echo "{\"nodes\": $nodes, \"quick\": $([ -n "$quick" ] && echo true || echo false), \"stages\": \"$only\"}" >"$out/form.json"

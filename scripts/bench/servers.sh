@@ -8,7 +8,7 @@ tools=$(cd "$tools" && pwd)
 kafka_port=${BENCH_KAFKA_PORT:-19392} katomic_port=${BENCH_KATOMIC_PORT:-19592}
 floor_port=$((katomic_port + 100)) beside_port=$((katomic_port + 40))
 export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
-pids=() kafka= floor= counting= to_do=0 katomic=
+pids=() watcher= kafka= floor= counting= to_do=0 katomic=
 for ((id = 1; id <= nodes; id++)); do katomic+=${katomic:+,}127.0.0.1:$((katomic_port + id - 1)); done
 
 say() { [ -n "$counting" ] || printf '\n== %s (%ss)\n' "$*" "$SECONDS" >&2; }
@@ -91,12 +91,24 @@ floor_up() { # further options of the floor
 }
 floor_down() { [ -n "$counting" ] || "$tools/floor/floor" down >/dev/null 2>&1 || true; }
 cleanup() {
+  [ -z "$watcher" ] || kill "$watcher" 2>/dev/null || true
   katomic_down
   kafka_down
   floor_down
 }
 
 # === Runs ===
+
+# A virtual machine's host may take cores away for seconds, and a round that it hits decides its row. Each second: the time, the ticks of
+# all cores, and those of them that were stolen (proc_stat(5)). Without /proc/stat the table says nothing of the host.
+watch_host() {
+  [ -r /proc/stat ] || return 0
+  while read -r _ user nice system idle iowait irq softirq steal _ </proc/stat; do
+    echo "$EPOCHSECONDS $((user + nice + system + idle + iowait + irq + softirq + steal)) $steal"
+    sleep 1
+  done >>"$out/host.txt" &
+  watcher=$!
+}
 
 y() { "$tools/yardstick/yardstick" "$@" --duration "$duration"; }
 is_there() { [ -s "$out/$1.done" ]; }

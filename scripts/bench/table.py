@@ -3,6 +3,7 @@
 Exit status 1 if a *must* is missed, or a run that should be there broke off. A row whose stage was left out says so.
 """
 
+import datetime
 import json
 import pathlib
 import re
@@ -44,6 +45,26 @@ def worst(name, figure, higher_is_better):
     return (min if higher_is_better else max)(ratios) if ratios else None
 
 
+def stolen(run):
+    """The share of the cores that the host took while a round was measured; None if nobody watched."""
+    file = out / "host.txt"
+    ticks = [[int(word) for word in line.split()] for line in file.read_text().splitlines()] if file.exists() else []
+    # A round's time is that of its end.
+    end = datetime.datetime.fromisoformat(run["at"].replace("Z", "+00:00")).timestamp()
+    within = [tick for tick in ticks if end - float(run["options"]["duration"]) - 1 <= tick[0] <= end]
+    return (within[-1][2] - within[0][2]) / (within[-1][1] - within[0][1]) if len(within) > 1 else None
+
+
+def round_by_round(name, figure):
+    """Whether a miss is one round's or every round's, and what the host did meanwhile. No round is left out for that."""
+    runs = [run for run in lines(name) if figure in run.get("metrics", {})]
+    for number, (ours, peer) in enumerate(zip(runs[::2], runs[1::2]), 1):
+        shares = [stolen(ours), stolen(peer)]
+        host = "" if None in shares else f", the host took {shares[0]:.0%} / {shares[1]:.0%}"
+        first, second = ours["metrics"][figure], peer["metrics"][figure]
+        say(f"    round {number}{host}", first, second, first / second if second else None, "", "")
+
+
 def verdict(good, must=True):
     return "ok" if good else "MISSED" if must else "goal missed"
 
@@ -69,7 +90,8 @@ def row(title, name, figure, target=None, more=False, must=True):
     if target is None:
         return say(title, middle["katomic"], peer, ratio, sign, "")
     good = ratio >= target if more else ratio <= target
-    return say(title, middle["katomic"], peer, ratio, sign, verdict(good, must))
+    say(title, middle["katomic"], peer, ratio, sign, verdict(good, must))
+    return round_by_round(name, figure) if must and not good else None
 
 
 def held(title, name, rate):
