@@ -119,7 +119,7 @@ impl Leader {
             Purpose::Expire => self.expired(turn, true),
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, Some((index, outcome))),
             Purpose::Fused(key) => self.fused_applied(turn, &key, ticket, index, &outcome),
-            Purpose::Nothing => {}
+            Purpose::FeatureLevel | Purpose::Nothing => {}
         }
     }
 
@@ -154,7 +154,7 @@ impl Leader {
             }
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, None),
             Purpose::Fused(key) => self.fused_discarded(turn, &key, ticket),
-            Purpose::LateTopics | Purpose::Nothing => {}
+            Purpose::LateTopics | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
     }
 
@@ -180,6 +180,7 @@ impl Leader {
             | Purpose::Configs(_)
             | Purpose::Deletion(..)
             | Purpose::LateOffsetCommit(_)
+            | Purpose::FeatureLevel
             | Purpose::Nothing => {}
         }
         if let Some(token) = purpose.waits() {
@@ -251,6 +252,7 @@ impl Purpose {
             | Purpose::Expire
             | Purpose::Arm(_)
             | Purpose::Fused(_)
+            | Purpose::FeatureLevel
             | Purpose::Nothing => None,
         }
     }

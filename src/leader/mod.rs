@@ -49,7 +49,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::state::Machine;
-use crate::state::command::{Command, Entry, Outcome};
+use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
@@ -366,6 +366,18 @@ impl Leader {
         let (Role::Leading(term), Some(purpose)) = (self.role, self.proposals.take(ticket)) else { return Vec::new() };
         let mut turn = Turn { machine, now, term, out: Vec::new() };
         tell(self, &mut turn, purpose);
+        turn.out
+    }
+
+    /// Proposes to raise the feature level to `level`, unless the cluster has reached it or a raise is in flight.
+    ///
+    /// The caller must know that every member supports `level`.
+    pub fn raise_feature_level(&mut self, machine: &Machine, now: Now, level: FeatureLevel) -> Vec<Action> {
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut turn = Turn { machine, now, term, out: Vec::new() };
+        if machine.feature_level() < level && !self.proposals.raises_feature_level() {
+            self.proposals.propose(&mut turn, Command::RaiseFeatureLevel(level), Purpose::FeatureLevel);
+        }
         turn.out
     }
 

@@ -46,6 +46,8 @@ pub(super) enum Purpose {
     Arm(ClientKey),
     /// A flush or a commit of that outbox worker.
     Fused(ClientKey),
+    /// Raises the feature level.
+    FeatureLevel,
     /// Nobody waits.
     Nothing,
 }
@@ -60,6 +62,7 @@ pub(super) struct Proposals {
 impl Proposals {
     /// Proposes an entry.
     pub fn propose(&mut self, turn: &mut Turn<'_>, command: Command, purpose: Purpose) -> Ticket {
+        assert!(command.feature_level() <= turn.machine.feature_level(), "every member can read what is proposed");
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
         self.in_flight.insert(ticket, purpose);
@@ -76,6 +79,11 @@ impl Proposals {
     /// The last ticket given out: what is proposed from now on has a greater one.
     pub fn last_ticket(&self) -> Ticket {
         Ticket(self.last_ticket)
+    }
+
+    /// Returns whether a raise of the feature level is in flight.
+    pub fn raises_feature_level(&self) -> bool {
+        self.in_flight.values().any(|purpose| matches!(purpose, Purpose::FeatureLevel))
     }
 
     /// How many there are.

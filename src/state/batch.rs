@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::command::{Command, StampedStep};
 use crate::types::{BatchKeys, RecordBatch, SentKeys, TopicPartition};
 
 /// One record batch for one partition.
@@ -64,5 +65,75 @@ impl Batch {
     /// The header view.
     pub fn view(&self) -> RecordBatch {
         RecordBatch::stored(self.records.clone())
+    }
+}
+
+impl Command {
+    /// Every batch of the command, in the order in which their bytes follow the metadata.
+    pub fn batches(&self) -> &[Batch] {
+        match self {
+            Command::Produce(batches) => batches,
+            Command::TxnChunk(chunk) => &chunk.batches,
+            Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => &commit.batches,
+            Command::ProduceBehind(produce) => &produce.batches,
+            Command::Fused(fused) | Command::StampedFused(_, fused) => &fused.batches,
+            Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
+            Command::OffsetCommit(_)
+            | Command::InitProducerId(_)
+            | Command::TxnBegin(_)
+            | Command::TxnAbort(_)
+            | Command::CreateTopics(_)
+            | Command::DeleteTopics(_)
+            | Command::AlterConfigs(_)
+            | Command::Expire(_)
+            | Command::DropStages(_)
+            | Command::TrimPartitions(_)
+            | Command::HandOver(_)
+            | Command::CreatePartitions(_)
+            | Command::DeleteRecords(_)
+            | Command::DeleteOffsets(_)
+            | Command::Compact(_)
+            | Command::FusedArm(_)
+            | Command::FusedForget(_)
+            | Command::TxnStaging { .. }
+            | Command::RaiseFeatureLevel(_)
+            | Command::RevokeGrants(_)
+            | Command::StampedOffsetCommit(..)
+            | Command::Group(_) => &[],
+        }
+    }
+
+    /// The same, to fill in the bytes after decoding.
+    pub fn batches_mut(&mut self) -> &mut [Batch] {
+        match self {
+            Command::Produce(batches) => batches,
+            Command::TxnChunk(chunk) => &mut chunk.batches,
+            Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => &mut commit.batches,
+            Command::ProduceBehind(produce) => &mut produce.batches,
+            Command::Fused(fused) | Command::StampedFused(_, fused) => &mut fused.batches,
+            Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &mut step.batches,
+            Command::OffsetCommit(_)
+            | Command::InitProducerId(_)
+            | Command::TxnBegin(_)
+            | Command::TxnAbort(_)
+            | Command::CreateTopics(_)
+            | Command::DeleteTopics(_)
+            | Command::AlterConfigs(_)
+            | Command::Expire(_)
+            | Command::DropStages(_)
+            | Command::TrimPartitions(_)
+            | Command::HandOver(_)
+            | Command::CreatePartitions(_)
+            | Command::DeleteRecords(_)
+            | Command::DeleteOffsets(_)
+            | Command::Compact(_)
+            | Command::FusedArm(_)
+            | Command::FusedForget(_)
+            | Command::TxnStaging { .. }
+            | Command::RaiseFeatureLevel(_)
+            | Command::RevokeGrants(_)
+            | Command::StampedOffsetCommit(..)
+            | Command::Group(_) => &mut [],
+        }
     }
 }

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 pub use super::batch::Batch;
 pub use super::compact::Compact;
-pub use super::stages::TxnStep;
+pub use super::feature_level::FeatureLevel;
+pub use super::groups::GroupChange;
+pub use super::step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 
 /// A decision of the leader, with its time: everything an apply may depend on besides the state itself.
@@ -33,7 +35,7 @@ pub enum Command {
     InitProducerId(InitProducerId),
     /// The gated begin marker of a TV1 transaction.
     TxnBegin(TxnBegin),
-    /// Hidden part of a transaction that is larger than one entry.
+    /// Hidden part of a transaction that is larger than one entry. Only earlier builds write it.
     TxnChunk(TxnChunk),
     /// EndTxn(commit): all of it or nothing.
     TxnCommit(TxnCommit),
@@ -47,7 +49,7 @@ pub enum Command {
     AlterConfigs(Vec<ConfigChange>),
     /// Removes what has expired; the leader decides what, so that replicas agree.
     Expire(Expire),
-    /// Frees chunks of stages that a new term made impossible to commit.
+    /// Frees the chunks of stages that cannot commit. Only earlier builds write it.
     DropStages(Vec<LogIndex>),
     /// Moves log starts up, as retention does. Each is judged alone.
     TrimPartitions(Vec<Trim>),
@@ -76,6 +78,20 @@ pub enum Command {
         /// In the log, or in memory.
         replicated: bool,
     },
+    /// Allows the entry kinds of that level from here on.
+    RaiseFeatureLevel(FeatureLevel),
+    /// What a logged transaction took in. Replaces [`Command::TxnStep`] from [`FeatureLevel::RESTARTS`] on.
+    StampedStep(StampedStep),
+    /// EndTxn(commit) that, if it commits, lets this term's leader keep the id's next transactions in memory.
+    TxnCommitAndGrant(TxnCommit),
+    /// Revokes this term's grants of these transactional ids.
+    RevokeGrants(Vec<String>),
+    /// [`Command::OffsetCommit`] with the stamp of its offsets.
+    StampedOffsetCommit(LogIndex, GroupOffsets),
+    /// [`Command::Fused`] with the stamp of its offsets.
+    StampedFused(LogIndex, Fused),
+    /// Changes the membership of a group.
+    Group(GroupChange),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -114,8 +130,7 @@ pub struct DeletedOffsets {
 pub struct StagedOffsets {
     /// The group.
     pub group: String,
-    /// The last index applied when they were staged, or of a plain commit that was in flight then: one with a later index
-    /// wins (T21).
+    /// Their stamp ([`CommittedOffset::index`](super::group_offsets::CommittedOffset::index)).
     pub staged_at: LogIndex,
     /// What it has read.
     pub offsets: Vec<OffsetWrite>,
@@ -361,68 +376,6 @@ pub struct FusedForget {
     pub workers: Vec<WorkerId>,
     /// None that was used at or after this time is forgotten.
     pub idle_since_ms: i64,
-}
-
-impl Command {
-    /// Every batch of the command, in the order in which their bytes follow the metadata.
-    pub fn batches(&self) -> &[Batch] {
-        match self {
-            Command::Produce(batches) => batches,
-            Command::TxnChunk(chunk) => &chunk.batches,
-            Command::TxnCommit(commit) => &commit.batches,
-            Command::ProduceBehind(produce) => &produce.batches,
-            Command::Fused(fused) => &fused.batches,
-            Command::TxnStep(step) => &step.batches,
-            Command::OffsetCommit(_)
-            | Command::InitProducerId(_)
-            | Command::TxnBegin(_)
-            | Command::TxnAbort(_)
-            | Command::CreateTopics(_)
-            | Command::DeleteTopics(_)
-            | Command::AlterConfigs(_)
-            | Command::Expire(_)
-            | Command::DropStages(_)
-            | Command::TrimPartitions(_)
-            | Command::HandOver(_)
-            | Command::CreatePartitions(_)
-            | Command::DeleteRecords(_)
-            | Command::DeleteOffsets(_)
-            | Command::Compact(_)
-            | Command::FusedArm(_)
-            | Command::FusedForget(_)
-            | Command::TxnStaging { .. } => &[],
-        }
-    }
-
-    /// The same, to fill in the bytes after decoding.
-    pub fn batches_mut(&mut self) -> &mut [Batch] {
-        match self {
-            Command::Produce(batches) => batches,
-            Command::TxnChunk(chunk) => &mut chunk.batches,
-            Command::TxnCommit(commit) => &mut commit.batches,
-            Command::ProduceBehind(produce) => &mut produce.batches,
-            Command::Fused(fused) => &mut fused.batches,
-            Command::TxnStep(step) => &mut step.batches,
-            Command::OffsetCommit(_)
-            | Command::InitProducerId(_)
-            | Command::TxnBegin(_)
-            | Command::TxnAbort(_)
-            | Command::CreateTopics(_)
-            | Command::DeleteTopics(_)
-            | Command::AlterConfigs(_)
-            | Command::Expire(_)
-            | Command::DropStages(_)
-            | Command::TrimPartitions(_)
-            | Command::HandOver(_)
-            | Command::CreatePartitions(_)
-            | Command::DeleteRecords(_)
-            | Command::DeleteOffsets(_)
-            | Command::Compact(_)
-            | Command::FusedArm(_)
-            | Command::FusedForget(_)
-            | Command::TxnStaging { .. } => &mut [],
-        }
-    }
 }
 
 /// A batch that got its place: what the tails, the segments and the readers need to know.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::command::{Batch, Effects, TxnAbort, TxnCommit, TxnFence};
+use super::command::{Batch, Effects, FeatureLevel, TxnAbort, TxnCommit, TxnFence};
 use super::transactions::{LastEnd, StageChunks, TransactionalId, TxnResult};
 use super::{At, Machine};
 use crate::types::record_batch::sequence_plus;
@@ -29,7 +29,12 @@ impl Machine {
         let chunked = if steps.is_some() { None } else { self.chunks_of(commit)? };
         let earlier = steps.as_deref().or(chunked.as_ref().map(|stage| &stage.batches[..])).unwrap_or_default();
         let batches = || earlier.iter().chain(&commit.batches);
-        self.check_batches(at, commit.producer, batches())?;
+        self.check_batches(commit.producer, batches())?;
+        // A logged transaction dropped only duplicates of stored records, and clients such as Flink cannot repeat it.
+        let is_sifted = steps.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
+        if !is_sifted && !self.have_originals(at, batches()) {
+            return Err(Refusal::TransactionLost);
+        }
         let written = commit.offsets.iter().flat_map(|staged| &staged.offsets);
         if written.into_iter().any(|offset| self.topics.partition(offset.of).is_none()) {
             return Err(Refusal::TransactionLost);
@@ -42,6 +47,17 @@ impl Machine {
             self.group_offsets.apply_staged(at, staged);
         }
         Ok(self.end(at, &commit.transactional_id, commit.producer, TxnResult::Commit, commit.bump))
+    }
+
+    pub(super) fn apply_txn_commit_and_grant(
+        &mut self,
+        at: At,
+        commit: &TxnCommit,
+        effects: &mut Effects,
+    ) -> Result<ProducerIdAndEpoch, Refusal> {
+        let next = self.apply_txn_commit(at, commit, effects)?;
+        self.transactions.apply_grant(at, &commit.transactional_id);
+        Ok(next)
     }
 
     pub(super) fn apply_txn_abort(&mut self, at: At, abort: &TxnAbort) -> Result<ProducerIdAndEpoch, Refusal> {
@@ -68,7 +84,8 @@ impl Machine {
     fn is_open(&self, at: At, known: &TransactionalId, commit: &TxnCommit) -> bool {
         let id = &commit.transactional_id;
         if let Some(stage) = self.transactions.replicated_stage(id) {
-            return !stage.doomed && commit.fence == TxnFence::Epoch && commit.chunks == Some(stage.named());
+            let complete = !stage.doomed && !self.transactions.stages.is_partial(id);
+            return complete && commit.fence == TxnFence::Epoch && commit.chunks == Some(stage.named());
         }
         match (commit.fence, known.open_begin) {
             (TxnFence::Begin(index), Some(open)) => open.index == index && open.term == at.term,
@@ -94,17 +111,12 @@ impl Machine {
         }
     }
 
-    /// Every partition exists, each one's batches follow one another and what is committed (T13), and what was dropped from
-    /// them as duplicates is stored or comes in front of them.
+    /// Checks that every partition exists, and that its batches continue the committed sequences without a gap.
     fn check_batches<'a>(
         &self,
-        at: At,
         producer: ProducerIdAndEpoch,
-        batches: impl Iterator<Item = &'a Batch> + Clone,
+        batches: impl Iterator<Item = &'a Batch>,
     ) -> Result<(), Refusal> {
-        if !self.have_originals(at, batches.clone()) {
-            return Err(Refusal::TransactionLost);
-        }
         let mut next: BTreeMap<TopicPartition, i32> = BTreeMap::new();
         for batch in batches {
             let view = batch.view();
@@ -144,6 +156,10 @@ impl Machine {
         });
         self.transactions.own(next.producer_id, transactional_id);
         self.transactions.free_stage_of(transactional_id);
+        // A grant of this term carries over to the next TV2 transaction.
+        if self.transactions.grant(transactional_id).is_some_and(|granted| granted < at.term || !bump) {
+            self.transactions.grants.remove(transactional_id);
+        }
         next
     }
 }

@@ -1,4 +1,4 @@
-//! Committed offsets per group. Members and generations are soft and live in `leader/groups`: apply never checks them (T11).
+//! Committed offsets per group. The leader checks members and generations before it proposes; apply never does.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +22,9 @@ pub struct CommittedOffset {
     pub metadata: String,
     /// When, for expiry.
     pub committed_ms: i64,
-    /// How new it is: the index of the plain commit that wrote it, or the index at which the transaction that wrote it had
-    /// staged it. A stage older than this does not overwrite it (T21; Kafka's `CommitRecordMetadataAndOffset.olderThan`).
+    /// Its stamp. A transaction does not overwrite an offset whose stamp is greater than that of its own (Kafka's
+    /// `CommitRecordMetadataAndOffset.olderThan`). The leader stamps offsets in the order in which they are staged or
+    /// committed plainly. At feature level 0 the stamp is the index of the entry that carried the offset.
     pub index: LogIndex,
 }
 
@@ -83,10 +84,16 @@ impl GroupOffsetsTable {
         self.groups.iter().map(|(group, state)| (group.as_str(), &**state))
     }
 
-    pub(super) fn apply_commit(&mut self, at: At, commit: &GroupOffsets, topics: &Topics) -> Vec<Result<(), Refusal>> {
+    pub(super) fn apply_commit(
+        &mut self,
+        at: At,
+        stamp: LogIndex,
+        commit: &GroupOffsets,
+        topics: &Topics,
+    ) -> Vec<Result<(), Refusal>> {
         let mut write_one = |write: &OffsetWrite| {
             topics.partition(write.of).ok_or(Refusal::UnknownTopicOrPartition)?;
-            self.put(at.now_ms, at.index, &commit.group, write);
+            self.put(at.now_ms, stamp, &commit.group, write);
             Ok(())
         };
         commit.offsets.iter().map(&mut write_one).collect()

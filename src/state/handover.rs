@@ -1,10 +1,8 @@
-//! What a leader leaves to the next one when it goes as planned: which transactions are open (transactions.md §2,
-//! «Planned transfer»).
+//! The hand-over list: which transactions a leader with `memory` staging leaves open at a planned stop.
 //!
-//! A stage dies with its term, so a transactional id that was last clean in another term counts as lost. Where the
-//! leader says before it goes what is open, and stages nothing more in its term (T10), everyone else is as clean in the
-//! next term as in its own. A chain of such terms (a rolling restart) hands that on. It ends with the first term that
-//! begins otherwise: then the terms before say nothing about what the last one staged.
+//! Such a leader's stages are lost with its term, so a transactional id that was last clean in another term counts as lost.
+//! If the leader lists what is open and stages nothing more in its term, every other id stays clean in the next term. A
+//! chain of such terms (a rolling restart) passes that on. The chain ends with the first term that begins without a list.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +27,9 @@ pub struct Handed {
 impl Transactions {
     /// Whether nothing that the id's producer was acknowledged can have been lost with a term before `term`.
     pub fn is_clean(&self, transactional_id: &str, state: &TransactionalId, term: Term) -> bool {
+        if self.has_inherited_grant(transactional_id, term) {
+            return false;
+        }
         if state.clean_term == term || self.stages.kept_since(state.clean_term) {
             return true;
         }

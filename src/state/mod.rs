@@ -17,7 +17,10 @@ pub mod configs;
 pub mod dedupe;
 mod end_txn;
 mod expiry;
+mod feature_level;
+mod grants;
 pub mod group_offsets;
+pub mod groups;
 pub mod handover;
 pub mod outbox;
 pub mod partitions;
@@ -25,6 +28,7 @@ mod produce;
 pub mod producers;
 pub mod snapshot;
 pub mod stages;
+mod step;
 pub mod topics;
 pub mod transactions;
 mod trim;
@@ -33,7 +37,7 @@ mod trim;
 mod tests;
 
 use crate::types::{LogIndex, Term};
-use command::{Command, Effects, Entry, Outcome};
+use command::{Command, Effects, Entry, FeatureLevel, Outcome};
 
 /// The whole replicated state of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -54,6 +58,12 @@ pub struct Machine {
     pub(crate) outbox: outbox::Outbox,
     /// What deduplicated topics have stored of late.
     pub(crate) dedupe: dedupe::Dedupe,
+    /// Which kinds of entries the log may contain. State format 6 stores it.
+    #[serde(skip)]
+    pub(crate) feature_level: FeatureLevel,
+    /// Members of groups. State format 6 stores them.
+    #[serde(skip)]
+    pub(crate) groups: groups::GroupsTable,
 }
 
 /// Where and when an entry is applied: all that its command may depend on besides itself and the state.
@@ -73,69 +83,63 @@ impl Machine {
         self.advance(index, term);
         let at = At { index, term, now_ms: entry.now_ms };
         let mut effects = Effects { now_ms: entry.now_ms, ..Effects::default() };
-        let outcome = match &entry.command {
-            Command::Produce(batches) => self.apply_produce(at, batches, &[], &mut effects),
-            Command::ProduceBehind(behind) => self.apply_produce(at, &behind.batches, &behind.gaps, &mut effects),
+        let outcome = self.apply_command(at, &entry.command, &mut effects);
+        (effects, outcome)
+    }
+
+    #[allow(clippy::unit_arg, reason = "`done` keeps each command without a result to one line")]
+    fn apply_command(&mut self, at: At, command: &Command, effects: &mut Effects) -> Outcome {
+        let done = |()| Outcome::Done;
+        match command {
+            Command::Produce(batches) => self.apply_produce(at, batches, &[], effects),
+            Command::ProduceBehind(behind) => self.apply_produce(at, &behind.batches, &behind.gaps, effects),
             Command::OffsetCommit(commit) => {
-                Outcome::Offsets(self.group_offsets.apply_commit(at, commit, &self.topics))
+                Outcome::Offsets(self.group_offsets.apply_commit(at, at.index, commit, &self.topics))
+            }
+            Command::StampedOffsetCommit(stamp, commit) => {
+                Outcome::Offsets(self.group_offsets.apply_commit(at, *stamp, commit, &self.topics))
             }
             Command::InitProducerId(init) => {
                 Outcome::ProducerId(self.transactions.apply_init(at, init, &mut self.producers))
             }
             Command::TxnBegin(begin) => Outcome::Staged(self.transactions.apply_begin(at, begin)),
             Command::TxnChunk(chunk) => Outcome::Staged(self.transactions.apply_chunk(at, chunk)),
-            Command::TxnCommit(commit) => Outcome::Ended(self.apply_txn_commit(at, commit, &mut effects)),
+            Command::TxnStep(step) => Outcome::Staged(self.transactions.apply_step(at, step)),
+            Command::StampedStep(step) => Outcome::Staged(self.transactions.apply_stamped_step(at, step)),
+            Command::TxnCommit(commit) => Outcome::Ended(self.apply_txn_commit(at, commit, effects)),
+            Command::TxnCommitAndGrant(commit) => Outcome::Ended(self.apply_txn_commit_and_grant(at, commit, effects)),
             Command::TxnAbort(abort) => Outcome::Ended(self.apply_txn_abort(at, abort)),
+            Command::TxnStaging { replicated } => done(self.transactions.apply_staging(at, *replicated)),
+            Command::RevokeGrants(ids) => done(self.transactions.apply_revoke_grants(at, ids)),
+            Command::DropStages(stages) => done(self.transactions.apply_drop_stages(stages)),
+            Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list)),
             Command::CreateTopics(topics) => {
-                let results = self.topics.apply_create(topics, &mut effects);
-                self.follow_partitions(&effects);
+                let results = self.topics.apply_create(topics, effects);
+                self.follow_partitions(effects);
                 Outcome::Topics(results)
             }
             Command::CreatePartitions(more) => {
-                let results = self.topics.apply_grow(more, &mut effects);
-                self.follow_partitions(&effects);
+                let results = self.topics.apply_grow(more, effects);
+                self.follow_partitions(effects);
                 Outcome::Topics(results)
             }
-            Command::DeleteTopics(ids) => self.apply_delete_topics(ids, &mut effects),
-            Command::AlterConfigs(changes) => {
-                self.apply_alter_configs(changes, &mut effects);
-                Outcome::Done
-            }
-            Command::Expire(expire) => {
-                self.apply_expire(expire);
-                Outcome::Done
-            }
-            Command::DropStages(stages) => {
-                self.transactions.apply_drop_stages(stages);
-                Outcome::Done
-            }
-            Command::TrimPartitions(trims) => self.apply_trim(trims, &mut effects),
-            Command::DeleteRecords(trims) => self.apply_delete_records(trims, &mut effects),
-            Command::DeleteOffsets(gone) => {
-                self.group_offsets.apply_delete(gone);
-                Outcome::Done
-            }
-            Command::Compact(list) => {
-                self.apply_compact(list, &mut effects);
-                Outcome::Done
-            }
-            Command::HandOver(list) => {
-                self.transactions.apply_hand_over(at, list);
-                Outcome::Done
-            }
+            Command::DeleteTopics(ids) => self.apply_delete_topics(ids, effects),
+            Command::AlterConfigs(changes) => done(self.apply_alter_configs(changes, effects)),
+            Command::Expire(expire) => done(self.apply_expire(expire)),
+            Command::TrimPartitions(trims) => self.apply_trim(trims, effects),
+            Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
+            Command::DeleteOffsets(gone) => done(self.group_offsets.apply_delete(gone)),
+            Command::Compact(list) => done(self.apply_compact(list, effects)),
             Command::FusedArm(arm) => Outcome::Fused(self.outbox.apply_arm(at, arm)),
-            Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, fused, &mut effects)),
-            Command::FusedForget(forget) => {
-                self.outbox.apply_forget(forget);
+            Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, at.index, fused, effects)),
+            Command::StampedFused(stamp, fused) => Outcome::Fused(self.apply_fused(at, *stamp, fused, effects)),
+            Command::FusedForget(forget) => done(self.outbox.apply_forget(forget)),
+            Command::RaiseFeatureLevel(level) => {
+                self.feature_level = self.feature_level.max(*level);
                 Outcome::Done
             }
-            Command::TxnStep(step) => Outcome::Staged(self.transactions.apply_step(at, step)),
-            Command::TxnStaging { replicated } => {
-                self.transactions.apply_staging(at, *replicated);
-                Outcome::Done
-            }
-        };
-        (effects, outcome)
+            Command::Group(change) => done(self.groups.apply(change)),
+        }
     }
 
     /// Notes a blank or membership entry: the applied index moves, and a new term frees what only the old one could commit.
@@ -161,6 +165,11 @@ impl Machine {
     /// The last entry applied.
     pub fn applied(&self) -> Option<(LogIndex, Term)> {
         self.applied
+    }
+
+    /// Returns which kinds of entries the log may contain.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.feature_level
     }
 
     /// Topics and partitions, to read.

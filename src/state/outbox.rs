@@ -91,7 +91,13 @@ impl Outbox {
 impl Machine {
     /// A flush, or a worker's OffsetCommit with its records. 25 where it may not be applied: the worker starts anew from
     /// the offsets that are committed.
-    pub(super) fn apply_fused(&mut self, at: At, fused: &Fused, effects: &mut Effects) -> Result<(), Refusal> {
+    pub(super) fn apply_fused(
+        &mut self,
+        at: At,
+        stamp: LogIndex,
+        fused: &Fused,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
         let builds_on = |armed: &&Armed| armed.index == fused.armed && armed.next == fused.number;
         self.outbox.get(&fused.worker).filter(builds_on).ok_or(Refusal::UnknownMemberId)?;
         self.check_fused(fused)?;
@@ -107,7 +113,7 @@ impl Machine {
             self.append(at, batch, effects);
         }
         if let Some(offsets) = &fused.offsets {
-            self.group_offsets.apply_commit(at, offsets, &self.topics);
+            self.group_offsets.apply_commit(at, stamp, offsets, &self.topics);
         }
         let armed = self.outbox.armed.get_mut(&fused.worker).expect("it was just found");
         let armed = Arc::make_mut(armed);

@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! 0 format u8 | 1 crc32c u32, little-endian, of all that follows | 5 the Machine in postcard
-//! | format 5 only: the replicated stages in postcard
+//! | from format 5 on: the replicated stages in postcard
+//! | format 6 only: feature level, grants, details of the stages and group members in postcard
 //! | of the batches of all open chunks, by stage id, in order, and of all replicated stages, by transactional id:
 //!   their keys in postcard | their records
 //! ```
 //!
-//! Format 5 is written while stages are replicated, and until the last of them has ended; otherwise format 4, which earlier
-//! builds read.
+//! Format 6 is written from feature level 1 on. At level 0 the state stays readable for builds without feature levels: format 5
+//! if logged transactions are in use, otherwise format 4.
 //!
 //! The checksum comes first of all. What it does not catch, bytes of a build with a fault, is read within their size all the same.
 //! Keys and record bytes stand behind the rest, as in an entry: lengths are in the metadata (`Batch::records_len`).
@@ -22,9 +23,11 @@ use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
 use super::Machine;
-use super::command::Batch;
-use crate::types::BatchKeys;
+use super::command::{Batch, FeatureLevel};
+use super::groups::GroupsTable;
+use super::stages::StagesExtension;
 use crate::types::checksum::crc32c;
+use crate::types::{BatchKeys, Term};
 
 /// Why checkpointed state cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -34,8 +37,8 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old}, {FORMAT} and {FORMAT_WITH_STAGES}: start it with the build that \
-         wrote it",
+        "the checkpoint's state has format {0}, this build reads {old}, {FORMAT}, {FORMAT_WITH_STAGES} and \
+         {FORMAT_WITH_FEATURES}: start it with the build that wrote it",
         old = format2::FORMAT
     )]
     Format(u8),
@@ -54,6 +57,37 @@ pub enum SnapshotError {
 pub const FORMAT: u8 = 4;
 /// The format of one with them.
 pub const FORMAT_WITH_STAGES: u8 = 5;
+/// The format of a state above feature level 0.
+const FORMAT_WITH_FEATURES: u8 = 6;
+
+/// What format 6 adds to format 5.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Extension {
+    feature_level: FeatureLevel,
+    #[serde(deserialize_with = "ordered")]
+    grants: imbl::OrdMap<String, Term>,
+    stages: StagesExtension,
+    groups: GroupsTable,
+}
+
+impl Extension {
+    /// Shares the machine's persistent maps, so it copies nothing.
+    fn of(machine: &Machine) -> Self {
+        Self {
+            feature_level: machine.feature_level,
+            grants: machine.transactions.grants.clone(),
+            stages: machine.transactions.stages.extension.clone(),
+            groups: machine.groups.clone(),
+        }
+    }
+
+    fn add_to(self, machine: &mut Machine) {
+        machine.feature_level = self.feature_level;
+        machine.transactions.grants = self.grants;
+        machine.transactions.stages.extension = self.stages;
+        machine.groups = self.groups;
+    }
+}
 
 const BODY_AT: usize = 5;
 
@@ -66,17 +100,24 @@ impl Machine {
     /// # Panics
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let stages = Some(&self.transactions.stages).filter(|stages| !stages.are_unused());
+        let format = match self.feature_level {
+            FeatureLevel::INITIAL if self.transactions.stages.are_unused() => FORMAT,
+            FeatureLevel::INITIAL => FORMAT_WITH_STAGES,
+            _ => FORMAT_WITH_FEATURES,
+        };
         // A buffer that grows by and by is copied again and again.
         let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + self.dedupe.packed_bytes());
-        head.extend_from_slice(&[if stages.is_some() { FORMAT_WITH_STAGES } else { FORMAT }, 0, 0, 0, 0]);
+        head.extend_from_slice(&[format, 0, 0, 0, 0]);
         let chunked = self.transactions.open_chunks().flat_map(|(_, stage)| &stage.batches);
         let staged = self.transactions.replicated_stages().flat_map(|(_, stage)| &stage.batches);
         let batches: Vec<&Batch> = chunked.chain(staged).collect();
         let keys: Vec<_> = batches.iter().map(|batch| &batch.keys).collect();
         let mut out = postcard::to_extend(self, head).expect("the state can be encoded into memory");
-        if let Some(stages) = stages {
-            out = postcard::to_extend(stages, out).expect("the state can be encoded into memory");
+        if format >= FORMAT_WITH_STAGES {
+            out = postcard::to_extend(&self.transactions.stages, out).expect("the state can be encoded into memory");
+        }
+        if format >= FORMAT_WITH_FEATURES {
+            out = postcard::to_extend(&Extension::of(self), out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for batch in batches {
@@ -100,7 +141,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if ![format2::FORMAT, FORMAT, FORMAT_WITH_STAGES].contains(&format) {
+        if ![format2::FORMAT, FORMAT, FORMAT_WITH_STAGES, FORMAT_WITH_FEATURES].contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -179,8 +220,13 @@ type Decoded<'a> = (Machine, Vec<Option<Arc<BatchKeys>>>, &'a [u8]);
 
 fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     let (mut machine, mut rest) = postcard::take_from_bytes::<Machine>(body)?;
-    if format == FORMAT_WITH_STAGES {
+    if format >= FORMAT_WITH_STAGES {
         (machine.transactions.stages, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if format >= FORMAT_WITH_FEATURES {
+        let extension: Extension;
+        (extension, rest) = postcard::take_from_bytes(rest)?;
+        extension.add_to(&mut machine);
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

@@ -1,12 +1,12 @@
-//! Open transactions that outlive their leader (`katomic.txn.staging=replicated`, transactions.md §1).
+//! Logged transactions: open transactions that outlive their leader.
 //!
-//! The log has such a stage in steps: what a client was acknowledged of it, a doom included, is applied here before the
-//! acknowledgement. The next leader takes it up from here, whatever its own setting says, and the transaction's one commit
-//! entry names it. Neither a new term nor the term fence touches it; it goes with its EndTxn, a new epoch, or its id.
+//! The log receives such a transaction in steps. Everything that its client was acknowledged is applied here first. The
+//! next leader resumes the transaction from here, and one commit entry makes all of it visible. The stage is removed by
+//! its EndTxn, by a new epoch, or with its id.
 //!
-//! A doomed stage keeps its name without its data: were it forgotten, the rest of its transaction would pass for a new one.
+//! An aborted stage keeps its name and loses its data. Without the name, the rest of its transaction would pass for a new one.
 //!
-//! `Run` tells in which terms nothing was staged otherwise. Whoever was clean in one of them has lost nothing since.
+//! `Run` records the terms whose leaders acknowledged nothing from memory without a grant or a begin marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,31 +17,10 @@ use super::At;
 use super::command::{Batch, Chunks, GroupOffsets, OffsetWrite, StagedOffsets};
 use super::producers::{Producers, sequences_between};
 use super::snapshot::ordered;
+pub use super::step::TxnStep;
+use super::step::{StagingMember, StampedStep};
 use super::transactions::{Transactions, chunks_crc};
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term, TopicPartition};
-
-/// What a stage took in since the step before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TxnStep {
-    /// Whose.
-    pub transactional_id: String,
-    /// The pair that must be current at apply.
-    pub producer: ProducerIdAndEpoch,
-    /// None on the first step: its own index becomes the stage id.
-    pub stage_id: Option<LogIndex>,
-    /// Number of this step, from 0.
-    pub number: u32,
-    /// The transaction must never commit: what is there of it is freed.
-    pub doomed: bool,
-    /// Partitions added by AddPartitionsToTxn.
-    pub partitions: Vec<TopicPartition>,
-    /// Groups added by AddOffsetsToTxn.
-    pub groups: Vec<String>,
-    /// Offsets; a later one for the same partition replaces an earlier one.
-    pub offsets: Vec<GroupOffsets>,
-    /// Batches, in the order in which they came.
-    pub batches: Vec<Batch>,
-}
 
 /// An open transaction as the log has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,13 +41,29 @@ pub struct ReplicatedStage {
     pub partitions: BTreeSet<TopicPartition>,
     /// Groups added by AddOffsetsToTxn.
     pub groups: BTreeSet<String>,
-    /// Offsets, each once, with the index of their step: whatever was proposed before they came is older.
+    /// Offsets, each once, with their stamp. Those of a [`TxnStep`] have its index for a stamp.
     pub offsets: Vec<StagedOffsets>,
     /// Batches, in the order in which they came. Record bytes are part of the checkpoint, as those of chunks are.
     pub batches: Vec<Batch>,
 }
 
-/// Terms that followed one another, whose leaders staged in the log alone.
+/// What [`StampedStep`]s add to a stage. It is kept apart because state format 5 has no place for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StageDetails {
+    /// The last step was partial: the leader's memory holds the rest.
+    partial: bool,
+    /// The members that staged the offsets, by stamp.
+    members: BTreeMap<LogIndex, StagingMember>,
+}
+
+/// The part of the stages that state format 6 adds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct StagesExtension {
+    #[serde(deserialize_with = "ordered")]
+    details: imbl::OrdMap<String, Arc<StageDetails>>,
+}
+
+/// Consecutive terms whose leaders declared `auto` or `replicated` staging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Run {
     /// The first of them.
@@ -83,6 +78,8 @@ pub struct Stages {
     #[serde(deserialize_with = "ordered")]
     pub(super) by_id: imbl::OrdMap<String, Arc<ReplicatedStage>>,
     run: Option<Run>,
+    #[serde(skip)]
+    pub(super) extension: StagesExtension,
 }
 
 impl ReplicatedStage {
@@ -110,28 +107,31 @@ impl ReplicatedStage {
         self.count += 1;
         self.crc = chunks_crc(self.crc, &step.batches);
         if step.doomed {
-            self.doomed = true;
-            self.partitions.clear();
-            self.groups.clear();
-            (self.offsets, self.batches) = (Vec::new(), Vec::new());
-            return;
+            return self.abort();
         }
         self.partitions.extend(&step.partitions);
         self.groups.extend(step.groups.iter().cloned());
-        for newer in &step.offsets {
-            self.replace_offsets(at, newer);
+        for GroupOffsets { group, offsets } in &step.offsets {
+            self.replace_offsets(group, at.index, offsets);
         }
         self.batches.extend(step.batches.iter().cloned());
     }
 
-    fn replace_offsets(&mut self, at: At, GroupOffsets { group, offsets }: &GroupOffsets) {
+    fn abort(&mut self) {
+        self.doomed = true;
+        self.partitions.clear();
+        self.groups.clear();
+        (self.offsets, self.batches) = (Vec::new(), Vec::new());
+    }
+
+    fn replace_offsets(&mut self, group: &str, staged_at: LogIndex, offsets: &[OffsetWrite]) {
         let newest: BTreeMap<TopicPartition, &OffsetWrite> = offsets.iter().map(|write| (write.of, write)).collect();
         for older in self.offsets.iter_mut().filter(|older| older.group == *group) {
             older.offsets.retain(|write| !newest.contains_key(&write.of));
         }
         self.offsets.retain(|older| !older.offsets.is_empty());
         let offsets = newest.into_values().cloned().collect();
-        self.offsets.push(StagedOffsets { group: group.clone(), staged_at: at.index, offsets });
+        self.offsets.push(StagedOffsets { group: group.to_owned(), staged_at, offsets });
     }
 
     /// Its batches as the commit appends them: one that came late stands behind its successors here (T13).
@@ -157,9 +157,29 @@ impl Stages {
         self.run.is_some_and(|run| run.since <= term)
     }
 
-    /// Another term begins.
+    /// Begins another term, and aborts the stages whose promotion the last leader did not finish.
     pub(super) fn begin_term(&mut self) {
         self.run = self.run.filter(|run| !run.ends);
+        let details = self.extension.details.iter();
+        let partial: Vec<String> = details.filter(|(_, details)| details.partial).map(|(id, _)| id.clone()).collect();
+        for id in partial {
+            self.extension.details.remove(&id);
+            if let Some(stage) = self.by_id.get_mut(&id) {
+                Arc::make_mut(stage).abort();
+            }
+        }
+    }
+
+    /// Removes the stage of an id.
+    pub(super) fn remove(&mut self, transactional_id: &str) {
+        if self.by_id.remove(transactional_id).is_some() {
+            self.extension.details.remove(transactional_id);
+        }
+    }
+
+    /// Returns whether the log holds only a part of what the stage's client was acknowledged.
+    pub(super) fn is_partial(&self, transactional_id: &str) -> bool {
+        self.extension.details.get(transactional_id).is_some_and(|details| details.partial)
     }
 }
 
@@ -174,7 +194,13 @@ impl Transactions {
         self.stages.by_id.iter().map(|(id, stage)| (id.as_str(), &**stage))
     }
 
-    /// Whether every stage is promised to be in the log: a leader that stages in memory has to say so first.
+    /// Returns the member that staged the offsets with this stamp, if the log names it.
+    pub(crate) fn staging_member(&self, transactional_id: &str, stamp: LogIndex) -> Option<&StagingMember> {
+        self.stages.extension.details.get(transactional_id)?.members.get(&stamp)
+    }
+
+    /// Returns whether the log promises that every transaction is logged, or else has a grant or a begin marker. A leader
+    /// with `memory` staging withdraws the promise before it stages anything.
     pub fn staging_is_replicated(&self) -> bool {
         self.stages.run.is_some_and(|run| !run.ends)
     }
@@ -187,22 +213,55 @@ impl Transactions {
         }
     }
 
-    /// Takes in the next step. One that does not continue its stage is refused.
+    /// Applies a step of feature level 0, which cannot continue a transaction that began in memory.
     pub(super) fn apply_step(&mut self, at: At, step: &TxnStep) -> Result<(), Refusal> {
         let known = self.current(&step.transactional_id, step.producer)?;
+        let may_begin = known.open_begin.is_none();
+        self.append_step(at, step, may_begin).map(drop)
+    }
+
+    /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
+    pub(super) fn apply_stamped_step(&mut self, at: At, stamped: &StampedStep) -> Result<(), Refusal> {
+        let StampedStep { step, offsets, partial } = stamped;
+        let id = &step.transactional_id;
+        let known = self.current(id, step.producer)?;
+        let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
+        let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
+        let stage = self.append_step(at, step, may_begin)?;
+        for newer in offsets.iter().filter(|_| !step.doomed) {
+            stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
+        }
+        let stamps: BTreeSet<LogIndex> = stage.offsets.iter().map(|staged| staged.staged_at).collect();
+        let partial = *partial && !step.doomed;
+        if partial || !stamps.is_empty() {
+            let details = Arc::make_mut(self.stages.extension.details.entry(id.clone()).or_default());
+            details.partial = partial;
+            details.members.extend(offsets.iter().map(|newer| (newer.staged.staged_at, newer.member.clone())));
+            details.members.retain(|stamp, _| stamps.contains(stamp));
+        } else {
+            self.stages.extension.details.remove(id);
+        }
+        if !partial {
+            self.grants.remove(id);
+            self.edit(id, |state| state.open_begin = None);
+        }
+        Ok(())
+    }
+
+    /// Adds the next step to its stage. Refuses one that does not continue the stage.
+    fn append_step(&mut self, at: At, step: &TxnStep, may_begin: bool) -> Result<&mut ReplicatedStage, Refusal> {
         let fits = match self.stages.by_id.get(&step.transactional_id) {
             Some(stage) => Some(stage.stage_id) == step.stage_id && stage.count == step.number && !stage.doomed,
-            // What a marker opened was staged in memory, by this leader or one before it.
-            None => step.stage_id.is_none() && step.number == 0 && known.open_begin.is_none(),
+            None => step.stage_id.is_none() && step.number == 0 && may_begin,
         };
         if !fits {
             return Err(Refusal::InvalidTxnState);
         }
+        self.edit(&step.transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
         let begun = || Arc::new(ReplicatedStage::begin(at, step.producer));
         // In place: a stage has many steps, and is copied only while a checkpoint holds on to it.
-        let stage = self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun);
-        Arc::make_mut(stage).take(at, step);
-        self.edit(&step.transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
-        Ok(())
+        let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
+        stage.take(at, step);
+        Ok(stage)
     }
 }

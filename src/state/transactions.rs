@@ -136,6 +136,9 @@ pub struct Transactions {
     /// Stages that outlive their leader. `snapshot.rs` writes them, where there are any.
     #[serde(skip)]
     pub(super) stages: Stages,
+    /// The term that gave each grant ([`super::grants`]). State format 6 stores them.
+    #[serde(skip)]
+    pub(super) grants: imbl::OrdMap<String, Term>,
     #[serde(skip)]
     pub(super) epoch_max: EpochMax,
     /// What the ids take as names, each once for itself and once for every producer id; counted, not stored.
@@ -225,6 +228,7 @@ impl Transactions {
     /// Forgets a transactional id; its producer ids are the caller's to disown.
     pub(super) fn forget(&mut self, transactional_id: &str) {
         self.name_bytes -= self.by_id.remove(transactional_id).map_or(0, |_| transactional_id.len());
+        self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
     }
 
@@ -269,6 +273,7 @@ impl Transactions {
             self.name_bytes += transactional_id.len();
         }
         self.own(producer.producer_id, transactional_id);
+        self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
         Ok(producer)
     }
@@ -367,7 +372,7 @@ impl Transactions {
 
     /// A transactional id has one transaction open at a time, so all its chunks and steps are of that one.
     pub(super) fn free_stage_of(&mut self, transactional_id: &str) {
-        self.stages.by_id.remove(transactional_id);
+        self.stages.remove(transactional_id);
         if self.chunks.is_empty() {
             return;
         }

@@ -23,6 +23,7 @@
 //!   A planned transfer: `drain`, `drained`, `undrain`, `handover`.
 //! Many: `flood N COMMAND`: the request N times over, all of which wait.
 //! `staging memory|replicated`: how nodes stage from their next term on.
+//! `level N`: the feature level that the cluster starts with, by default the latest; `raise`: every member supports the latest.
 //! Set-up: `topic NAME PARTITIONS [SETTING=VALUE …]`, `alter NAME SETTING=VALUE|SETTING …`, `set NAME VALUE` (leader settings),
 //!   `epoch_max N`.
 //! To see: `outbox`, `log a-0` (records), `keys` (how many are remembered), `show ID`, `offsets GROUP`, `stats`, `deadline`.
@@ -37,7 +38,7 @@ use std::fmt::Write as _;
 use super::super::request::*;
 use super::super::{Action, Leader, LeaderSettings, Ticket};
 use crate::state::Machine;
-use crate::state::command::{Appended, Command, ConfigChange, ConfigResource, Entry, NewTopic, Outcome};
+use crate::state::command::{Appended, Command, ConfigChange, ConfigResource, Entry, FeatureLevel, NewTopic, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};
 use nodes::{Committed, Node};
 use requests::Line;
@@ -66,6 +67,11 @@ pub fn settings() -> LeaderSettings {
         log_retention_bytes: -1,
         outbox: Default::default(),
     }
+}
+
+/// The state of a new cluster whose members all run this build.
+fn new_machine() -> Machine {
+    Machine { feature_level: FeatureLevel::LATEST, ..Machine::default() }
 }
 
 /// A proposal not applied yet, or applied without the leader knowing.
@@ -102,7 +108,7 @@ impl Player {
     /// A node that leads term 1.
     pub fn new() -> Self {
         let mut player = Self {
-            machine: Machine::default(),
+            machine: new_machine(),
             leader: Leader::new(settings()),
             settings: settings(),
             pending: VecDeque::new(),
@@ -169,6 +175,11 @@ impl Player {
             }
             "set" => self.set(words[0], words[1]),
             "staging" => self.stage_replicated(words[0] == "replicated"),
+            "level" => self.machine.feature_level = FeatureLevel(line.number(0)),
+            "raise" => {
+                let actions = self.leader.raise_feature_level(&self.machine, self.now, FeatureLevel::LATEST);
+                return self.carry_out(actions);
+            }
             "epoch_max" => self.machine.transactions.set_epoch_max(line.number(0)),
             "log" => return self.show_log(words[0]),
             "show" => return self.show_id(words[0]),
@@ -429,7 +440,7 @@ impl Player {
 
     /// A machine that applies the same log, as peers get it, is the same.
     pub fn check_replay(&self) {
-        let mut replica = Machine::default();
+        let mut replica = new_machine();
         for committed in &self.log {
             match &committed.entry {
                 Some(entry) => drop(replica.apply(committed.index, committed.term, entry)),

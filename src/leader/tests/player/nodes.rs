@@ -42,7 +42,7 @@ impl Player {
             return;
         }
         let fresh = || Node {
-            machine: Machine::default(),
+            machine: super::new_machine(),
             leader: Leader::new(self.settings.clone()),
             pending: VecDeque::new(),
             applied: 0,

@@ -3,7 +3,9 @@
 use super::Player;
 use crate::leader::inspect::Standing;
 use crate::leader::request::*;
-use crate::state::command::{Appended, Command, Compact, DeletedOffsets, Gap, OffsetWrite, Trim, TxnFence, TxnStep};
+use crate::state::command::{
+    Appended, Command, Compact, DeletedOffsets, Gap, GroupOffsets, OffsetWrite, Trim, TxnFence, TxnStep,
+};
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition, keys};
 
 /// The ids of real records, with the offset delta of each that is not at its place.
@@ -139,7 +141,7 @@ impl Player {
         let told = |pair: ProducerIdAndEpoch| format!("{}/{}", pair.producer_id, pair.epoch);
         match command {
             Command::Produce(batches) => format!("Produce{}", self.batches(batches)),
-            Command::OffsetCommit(commit) => {
+            Command::OffsetCommit(commit) | Command::StampedOffsetCommit(_, commit) => {
                 format!("OffsetCommit{}", self.writes_told(&commit.group, &commit.offsets))
             }
             Command::InitProducerId(init) => {
@@ -226,7 +228,7 @@ impl Player {
             Command::FusedArm(arm) => {
                 format!("FusedArm {} as {} of {} at {}", arm.worker.client_id, arm.member, arm.group, arm.host)
             }
-            Command::Fused(fused) => {
+            Command::Fused(fused) | Command::StampedFused(_, fused) => {
                 let offsets = fused.offsets.as_ref();
                 let offsets = offsets.map(|group| self.writes_told(&group.group, &group.offsets)).unwrap_or_default();
                 let (gaps, batches) = (self.gaps(&fused.gaps), self.batches(&fused.batches));
@@ -235,6 +237,18 @@ impl Player {
             Command::FusedForget(forget) => format!("FusedForget {}", forget.workers.len()),
             Command::AlterConfigs(changes) => format!("AlterConfigs {}", changes.len()),
             Command::TxnStep(step) => self.step_told(step),
+            Command::StampedStep(stamped) => {
+                let staged = stamped.offsets.iter().map(|of| &of.staged);
+                let offsets = staged.map(|of| GroupOffsets { group: of.group.clone(), offsets: of.offsets.clone() });
+                let step = TxnStep { offsets: offsets.collect(), ..stamped.step.clone() };
+                format!("{}{}", self.step_told(&step), if stamped.partial { " partial" } else { "" })
+            }
+            Command::TxnCommitAndGrant(commit) => {
+                format!("{} and grant", self.command(&Command::TxnCommit(commit.clone())))
+            }
+            Command::RevokeGrants(ids) => format!("RevokeGrants {}", ids.join(" ")),
+            Command::RaiseFeatureLevel(level) => format!("RaiseFeatureLevel {level}"),
+            Command::Group(change) => format!("Group {change:?}"),
             Command::TxnStaging { replicated } => {
                 format!("TxnStaging {}", if *replicated { "replicated" } else { "memory" })
             }

@@ -1,0 +1,70 @@
+//! The feature level: which kinds of entries the log may contain.
+//!
+//! The leader raises the level by an entry once every member can read the new kinds. It never goes down. Until then
+//! the leader proposes only what the oldest member understands, so a cluster upgrades node by node.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::Command;
+
+/// A set of entry kinds and apply rules. Each level includes the levels below it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct FeatureLevel(pub u16);
+
+impl FeatureLevel {
+    /// What builds without feature levels read.
+    pub const INITIAL: Self = Self(0);
+    /// Replicated group membership, staging grants, promotion, offset stamps and logged batches on disk.
+    pub const RESTARTS: Self = Self(1);
+    /// The highest level that this build reads.
+    pub const LATEST: Self = Self::RESTARTS;
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Command {
+    /// Returns the level that the cluster must have reached before this command is proposed.
+    ///
+    /// [`Command::RaiseFeatureLevel`] is the exception: it needs every member to support the level that it names.
+    pub fn feature_level(&self) -> FeatureLevel {
+        match self {
+            Command::Produce(_)
+            | Command::OffsetCommit(_)
+            | Command::InitProducerId(_)
+            | Command::TxnBegin(_)
+            | Command::TxnChunk(_)
+            | Command::TxnCommit(_)
+            | Command::TxnAbort(_)
+            | Command::CreateTopics(_)
+            | Command::DeleteTopics(_)
+            | Command::AlterConfigs(_)
+            | Command::Expire(_)
+            | Command::DropStages(_)
+            | Command::TrimPartitions(_)
+            | Command::HandOver(_)
+            | Command::CreatePartitions(_)
+            | Command::ProduceBehind(_)
+            | Command::FusedArm(_)
+            | Command::Fused(_)
+            | Command::FusedForget(_)
+            | Command::DeleteRecords(_)
+            | Command::DeleteOffsets(_)
+            | Command::Compact(_)
+            | Command::TxnStep(_)
+            | Command::TxnStaging { .. }
+            | Command::RaiseFeatureLevel(_) => FeatureLevel::INITIAL,
+            Command::StampedStep(_)
+            | Command::TxnCommitAndGrant(_)
+            | Command::RevokeGrants(_)
+            | Command::StampedOffsetCommit(..)
+            | Command::StampedFused(..)
+            | Command::Group(_) => FeatureLevel::RESTARTS,
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Grants: which transactional ids may have records acknowledged from a leader's memory.
+//!
+//! Under `katomic.txn.staging=auto` a TV2 transaction stays in memory only if its id holds a grant of the current term.
+//! A later leader therefore knows that an id without a grant has lost nothing, and that an id with an inherited grant may
+//! have. TV1 needs no grant, because its begin marker says the same about each single transaction.
+//!
+//! An inherited grant is removed only by the end of the transaction, by an InitProducerId that bumps the epoch, or with
+//! its id. Removing it in any other way would let the rest of a lost transaction commit.
+
+use super::At;
+use super::transactions::Transactions;
+use crate::types::Term;
+
+impl Transactions {
+    /// Returns the term that granted in-memory staging to this id, if it holds a grant.
+    pub(crate) fn grant(&self, transactional_id: &str) -> Option<Term> {
+        self.grants.get(transactional_id).copied()
+    }
+
+    /// Returns the ids that hold a grant of `term`.
+    pub(crate) fn granted_in(&self, term: Term) -> impl Iterator<Item = &str> {
+        self.grants.iter().filter(move |(_, granted)| **granted == term).map(|(id, _)| id.as_str())
+    }
+
+    /// Returns whether a leader before `term` may have acknowledged records of this id from its memory.
+    pub(crate) fn has_inherited_grant(&self, transactional_id: &str, term: Term) -> bool {
+        self.grant(transactional_id).is_some_and(|granted| granted < term)
+    }
+
+    pub(super) fn apply_grant(&mut self, at: At, transactional_id: &str) {
+        self.grants.insert(transactional_id.to_owned(), at.term);
+    }
+
+    /// Revokes grants of this term. Inherited grants stay.
+    pub(super) fn apply_revoke_grants(&mut self, at: At, transactional_ids: &[String]) {
+        for id in transactional_ids {
+            if self.grant(id) == Some(at.term) {
+                self.grants.remove(id);
+            }
+        }
+    }
+}

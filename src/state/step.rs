@@ -1,0 +1,59 @@
+//! The entries that carry a logged transaction to the log, step by step. [`super::stages`] applies them.
+
+use serde::{Deserialize, Serialize};
+
+use super::command::{Batch, GroupOffsets, StagedOffsets};
+use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
+
+/// What a stage took in since the step before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TxnStep {
+    /// Whose.
+    pub transactional_id: String,
+    /// The pair that must be current at apply.
+    pub producer: ProducerIdAndEpoch,
+    /// None on the first step: its own index becomes the stage id.
+    pub stage_id: Option<LogIndex>,
+    /// Number of this step, from 0.
+    pub number: u32,
+    /// The transaction must never commit: what is there of it is freed.
+    pub doomed: bool,
+    /// Partitions added by AddPartitionsToTxn.
+    pub partitions: Vec<TopicPartition>,
+    /// Groups added by AddOffsetsToTxn.
+    pub groups: Vec<String>,
+    /// Offsets; a later one for the same partition replaces an earlier one.
+    pub offsets: Vec<GroupOffsets>,
+    /// Batches, in the order in which they came.
+    pub batches: Vec<Batch>,
+}
+
+/// A step whose offsets name their stamp and member, and that can be part of a promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StampedStep {
+    /// Partitions, groups and batches. Its own list of offsets is empty.
+    pub step: TxnStep,
+    /// Offsets; a later one for the same partition replaces an earlier one.
+    pub offsets: Vec<MemberOffsets>,
+    /// The leader has acknowledged more than the steps so far contain: a promotion is under way, and this is not its last
+    /// step. Only a step that is not partial revokes the id's grant and removes its begin marker.
+    pub partial: bool,
+}
+
+/// The offsets of one TxnOffsetCommit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberOffsets {
+    /// Group, stamp and offsets.
+    pub staged: StagedOffsets,
+    /// The member that staged them.
+    pub member: StagingMember,
+}
+
+/// A group member as its TxnOffsetCommit named it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagingMember {
+    /// Its member id, empty for none.
+    pub member_id: String,
+    /// Its generation or member epoch, −1 for none.
+    pub generation: i32,
+}
