@@ -332,6 +332,7 @@ impl Leader {
 
     /// After every call that may change groups: dooms stages whose member is gone or lost a partition (T20).
     pub(super) fn follow_groups(&mut self, turn: &mut Turn<'_>) {
+        self.groups.drain_expelled();
         for group in self.groups.drain_changed() {
             // Its last member may have come and gone between two looks at what expires.
             self.expiry.saw_members(&group, turn.now.wall_ms);

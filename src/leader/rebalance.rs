@@ -144,7 +144,7 @@ fn complete_join(group: &mut Group, cx: &mut Context<'_>) {
     let gone = |member: &&Member| !member.is_joining() && member.instance_id.is_none();
     let missing: Vec<Arc<str>> = group.members.values().filter(gone).map(|member| Arc::clone(&member.id)).collect();
     for member_id in missing {
-        remove_member(group, &member_id, cx);
+        expel(group, &member_id, cx);
     }
     if !group.elect_joined_leader() && !group.members.is_empty() {
         // Only static members are left and none of them came: ask again rather than hand out a generation nobody leads.
@@ -263,9 +263,17 @@ pub(super) fn sync_time_is_up(group: &mut Group, cx: &mut Context<'_>) {
         return;
     }
     for member_id in std::mem::take(&mut group.pending_sync) {
-        remove_member(group, &member_id, cx);
+        expel(group, &member_id, cx);
     }
     prepare(group, cx);
+}
+
+/// Removes a member that did not ask to leave.
+pub(super) fn expel(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
+    if group.members.contains_key(member_id) {
+        cx.note_expelled(&group.id, member_id);
+    }
+    remove_member(group, member_id, cx);
 }
 
 /// Lets a member go: what it waits for is answered (25: it may join again), its session ends, its stages are looked at.
@@ -299,7 +307,7 @@ pub(super) fn session_is_up(group: &mut Group, member_id: &Arc<str>, cx: &mut Co
     if parked && !member.is_new {
         return;
     }
-    remove_member(group, member_id, cx);
+    expel(group, member_id, cx);
     members_left(group, cx);
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::consumer::heartbeat::put_out;
+use super::consumer::heartbeat::expel;
 use super::group::{Group, Member, State};
 use super::{Context, Groups, consumer};
 use crate::leader::request::Client;
@@ -107,12 +107,12 @@ impl Groups {
         members: &[Arc<str>],
         out: &mut Vec<Action>,
     ) {
-        if self.with_consumers(now, group, out, |group, cx| put_out(group, members, cx)).is_some() {
+        if self.with_consumers(now, group, out, |group, cx| expel(group, members, cx)).is_some() {
             return self.follow_protocol(machine, now, group, out);
         }
         self.with(now, group, out, |group, cx: &mut Context<'_>| {
             for member_id in members {
-                rebalance::remove_member(group, member_id, cx);
+                rebalance::expel(group, member_id, cx);
             }
             rebalance::members_left(group, cx);
         });

@@ -56,7 +56,7 @@ fn accepts(group: &Group, member_id: &str, size_max: usize) -> bool {
 /// A member that found no room is out, also if it was one until now.
 fn forget(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     drop_pending(group, member_id, cx);
-    rebalance::remove_member(group, member_id, cx);
+    rebalance::expel(group, member_id, cx);
     rebalance::continue_join(group, cx);
 }
 
@@ -182,6 +182,7 @@ fn replace_static(
     for fenced in joining.into_iter().chain(syncing) {
         cx.refuse(fenced, Refusal::FencedInstanceId);
     }
+    cx.note_expelled(&group.id, old_id);
     cx.shared.changed.insert(Arc::clone(&group.id));
     update(group, &new_id, token, &request, cx);
     cx.restart_session(group, &new_id);
@@ -260,6 +261,9 @@ pub(super) fn leave(
         }
         let outcome = leaving_id(group, member_id, instance_id.as_ref());
         if let Ok(id) = &outcome {
+            if member_id.is_empty() {
+                cx.note_expelled(&group.id, id);
+            }
             rebalance::remove_member(group, id, cx);
             left = true;
         }

@@ -54,6 +54,8 @@ pub(super) struct Shared {
     pub(super) timers: Timers,
     /// See [`Groups::drain_changed`].
     pub(super) changed: BTreeSet<Arc<str>>,
+    /// See [`Groups::drain_expelled`].
+    expelled: Vec<(Arc<str>, Arc<str>)>,
     /// EndTxns in flight per group; of groups without members too.
     holds: BTreeMap<Arc<str>, u32>,
     /// Whose members they are.
@@ -95,6 +97,11 @@ impl Context<'_> {
         let first = (Arc::clone(&group.id), Arc::from(""));
         let of_group = self.shared.returning.range(first..).take_while(|((id, _), _)| *id == group.id);
         of_group.into_iter().any(|(_, until_ms)| self.now.mono_ms < *until_ms)
+    }
+
+    /// Records that a member is removed without having asked to leave.
+    pub(super) fn note_expelled(&mut self, group: &Arc<str>, member_id: &Arc<str>) {
+        self.shared.expelled.push((Arc::clone(group), Arc::clone(member_id)));
     }
 
     /// Answers a request.
@@ -389,6 +396,12 @@ impl Groups {
     /// gone or no longer own a partition must be doomed.
     pub fn drain_changed(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.shared.changed).into_iter().collect()
+    }
+
+    /// Returns (group, member id) of the members removed since the last call other than by their own leave: by a session or
+    /// rebalance timeout, a static replacement, an administrator who names their instance id, or [`Groups::evict`].
+    pub(in crate::leader) fn drain_expelled(&mut self) -> Vec<(Arc<str>, Arc<str>)> {
+        std::mem::take(&mut self.shared.expelled)
     }
 
     /// Whether the group has members now.

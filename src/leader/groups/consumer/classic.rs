@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::heartbeat::{advance, is_now, put_out, replace_static, session};
+use super::heartbeat::{advance, expel, is_now, note_expelled, put_out, replace_static, session};
 use super::member::{Classic, Member, MemberState};
 use super::{ConsumerGroup, FIRST_EPOCH};
 use crate::leader::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
@@ -116,7 +116,7 @@ impl Groups {
         };
         if let Some(last) = self.consumers.get(&id).and_then(restarts) {
             // The last member of the consumer protocol comes back with the classic one: so does the group.
-            self.with_consumers(now, &id, out, |group, cx| put_out(group, &[last], cx));
+            self.with_consumers(now, &id, out, |group, cx| expel(group, &[last], cx));
             self.follow_protocol(machine, now, &id, out);
             return self.join(machine, now, caller, token, request, out);
         }
@@ -360,6 +360,9 @@ pub(in crate::leader::groups) fn leave(
         let by_instance = instance_id.as_ref().filter(|_| member_id.is_empty());
         let current = by_instance.and_then(|instance_id| group.static_members.get(instance_id));
         let found = group.validate(current.unwrap_or(member_id), instance_id.as_ref())?;
+        if member_id.is_empty() {
+            note_expelled(group, &found.id, cx);
+        }
         gone.push(Arc::clone(&found.id));
         Ok(())
     };

@@ -266,6 +266,7 @@ pub(super) fn replace_static(
     cx: &mut Context<'_>,
 ) {
     cancel_timers(group, old_id, cx);
+    note_expelled(group, old_id, cx);
     if let Some(old) = group.members.get(old_id) {
         cx.shared.clients.went(&group.id, &old.client(), old_id);
         cx.shared.clients.came(&group.id, old.client(), new_id);
@@ -345,6 +346,21 @@ fn leave(
     }
     let member_epoch = request.member_epoch;
     Ok(ConsumerGroupStanding { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None })
+}
+
+/// Removes members that did not ask to leave.
+pub(in crate::leader) fn expel(group: &mut ConsumerGroup, member_ids: &[Arc<str>], cx: &mut Context<'_>) {
+    for member_id in member_ids {
+        note_expelled(group, member_id, cx);
+    }
+    put_out(group, member_ids, cx);
+}
+
+/// A static member at epoch -2 has left by itself, so it does not count as expelled.
+pub(super) fn note_expelled(group: &ConsumerGroup, member_id: &Arc<str>, cx: &mut Context<'_>) {
+    if group.members.get(member_id).is_some_and(|member| member.epoch != AWAY) {
+        cx.note_expelled(&group.id, member_id);
+    }
 }
 
 /// Lets members go; the others share what they had with their next heartbeats (Kafka's `consumerGroupFenceMembers`).
