@@ -1,0 +1,101 @@
+"""What every application goes through: start, restarts of the broker with progress in between, and the comparison."""
+
+import abc
+import random
+import time
+from collections.abc import Callable
+
+from brokers import new_cluster
+from case import Case, Failure, Process
+from records import KEYS, Feed, Reader, TopicWriter, compare, read_all
+
+
+class Application(abc.ABC):
+    """Subclasses start the application and add their own assertions."""
+
+    outputs: tuple[str, ...] = ("out",)
+    # Input records a second.
+    rate = 100
+    # Whether the application appends the count of each key, from a state store.
+    counted = False
+    # Whether the brokers advertise other ports than they listen on, for a relay.
+    relayed = False
+
+    restarts_begun = 0
+
+    process: Process
+    feed: Feed
+    reader: Reader
+
+    def __init__(self, case: Case) -> None:
+        self.case = case
+        self.cluster = new_cluster(case, self.relayed)
+
+    @abc.abstractmethod
+    def start(self) -> Process:
+        """Starts the application."""
+
+    @abc.abstractmethod
+    def check(self) -> None:
+        """Raises Failure if the application has suffered from a restart. Runs during every wait."""
+
+    def open_input(self) -> Callable[[range], None]:
+        """Returns the function that gives numbers to the application."""
+        return TopicWriter(self.case, self.cluster.bootstrap).write
+
+    def restart_broker(self, number: int) -> None:
+        self.cluster.stop_leader()
+        self.cluster.start()
+
+    def finish(self) -> str:
+        """Makes the last assertions, and returns a remark for the result line."""
+        return ""
+
+    def limit_aborts(self, aborts: list[str]) -> None:
+        """Takes a log line for each abort. A crash may abort one transaction of a busy producer, a stop none."""
+        if self.case.planned and aborts:
+            raise Failure(f"a planned restart aborted a transaction: {aborts[0]}")
+        if len(aborts) > self.restarts_begun:
+            raise Failure(f"{self.restarts_begun} kills aborted {len(aborts)} transactions: {aborts[-1]}")
+
+    def wait_for_progress(self) -> None:
+        """Waits until a record of every key that is written from now on has been committed to the output."""
+        numbers = range(self.feed.count, self.feed.count + KEYS)
+        self.case.wait(f"records {numbers[0]} to {numbers[-1]} in the output", lambda: self.reader.has(numbers))
+        self.case.check()
+
+    def wait_until_caught_up(self) -> None:
+        """Waits for the last record of every key. Each key's records are processed in order."""
+        self.case.wait(
+            "the last records in the output", lambda: self.reader.has(range(self.feed.count - KEYS, self.feed.count))
+        )
+
+    def run(self) -> str:
+        case = self.case
+        self.cluster.start()
+        self.cluster.create_topics("in", *self.outputs)
+        self.process = self.start()
+        case.checks += [self.process.check_running, self.check]
+        self.reader = Reader(case, self.cluster.bootstrap, self.outputs)
+        self.feed = Feed(case, self.rate, self.open_input())
+        # Twice: the first wait covers the application's start, the second shows that it has caught up.
+        self.wait_for_progress()
+        self.wait_for_progress()
+        case.say("the application is running")
+        for number in range(1, case.options.restarts + 1):
+            # So that the signal meets another phase of the application's commit cycle each time.
+            time.sleep(random.random())
+            began = time.monotonic()
+            self.restarts_begun = number
+            self.restart_broker(number)
+            back = time.monotonic()
+            self.wait_for_progress()
+            times = f"broker back in {back - began:.1f} s, new output {time.monotonic() - back:.1f} s later"
+            case.say(f"restart {number} of {case.options.restarts}: {times}")
+        self.feed.stop()
+        self.wait_until_caught_up()
+        stored = read_all(case, self.cluster.bootstrap, self.outputs)
+        if differences := compare(stored, self.feed.count, self.counted):
+            raise Failure(f"of {self.feed.count} records, {', '.join(differences)}")
+        case.check()
+        return ", ".join(filter(None, [f"{self.feed.count} records stored once", self.finish()]))

@@ -1,0 +1,21 @@
+"""The fan-out worker, a busy plain producer: a crash may abort one transaction, a planned restart may not."""
+
+import sys
+
+from application import Application
+from case import APPS, Process
+
+
+class Fanout(Application):
+    outputs = ("shard-0", "shard-1", "shard-2", "shard-3")
+    rate = 400
+
+    def start(self) -> Process:
+        command = [sys.executable, APPS / "fanout/worker.py", self.cluster.bootstrap, *self.outputs]
+        return self.case.spawn("fanout", command)
+
+    def check(self) -> None:
+        self.limit_aborts(self.process.lines("APP aborts"))
+
+    def finish(self) -> str:
+        return f"{len(self.process.lines('APP aborts'))} aborted transactions"

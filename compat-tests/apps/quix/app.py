@@ -1,0 +1,27 @@
+"""app.py BOOTSTRAP: copies `in` to `out` exactly once, and appends to each value the count of its key."""
+
+import sys
+
+from quixstreams import Application, State
+
+
+def count(value: str, state: State) -> str:
+    seen = state.get("count", 0) + 1
+    state.set("count", seen)
+    return f"{value} {seen}"
+
+
+def main() -> None:
+    app = Application(
+        broker_address=sys.argv[1],
+        consumer_group="quix",
+        auto_offset_reset="earliest",
+        processing_guarantee="exactly-once",
+    )
+    source = app.topic("in", value_deserializer="str")
+    app.dataframe(source).apply(count, stateful=True).to_topic(app.topic("out", value_serializer="str"))
+    app.run()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Runs real applications on default settings while the broker is restarted, and checks what they stored.
+#
+#   compat-tests/apps/run.sh APP...|all [--target katomic|kafka] [--nodes 1|3|both] [--signal term|kill|both]
+#                            [--restarts N] [--patience SECONDS] [--set KEY=VALUE]... [--keep]
+#
+#   APP          flink, flink-commit, streams, debezium, spring, quix or fanout
+#   --target     the broker (default katomic: KATOMIC_BIN, or a release build of this tree)
+#   --nodes      the size of the cluster; of three nodes the leader is restarted (default both)
+#   --signal     term is a planned restart, kill is kill -9 (default both)
+#   --restarts   restarts in each case (default 3)
+#   --patience   the longest wait for any one event (default 180)
+#   --set        a broker setting; may be repeated
+#   --keep       keeps the logs and data of cases that pass, too
+#
+# A case is one application, one cluster size and one signal. The last line is `N passed, N failed`; the exit code is 1
+# if a case failed.
+set -euo pipefail
+. "$(dirname "$0")/../lib.sh"
+HERE=$COMPAT/apps
+CACHE=$COMPAT_CACHE/apps
+ALL=(flink flink-commit streams debezium spring quix fanout)
+
+usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+
+apps=() options=() target=katomic
+while [ $# -gt 0 ]; do
+  case $1 in
+    --target) target=${2:?}; shift ;;
+    --nodes | --signal | --restarts | --patience | --set) options+=("$1" "${2:?}"); shift ;;
+    --keep) options+=("$1") ;;
+    all) apps+=("${ALL[@]}") ;;
+    *) [[ " ${ALL[*]} " == *" $1 "* ]] || usage; apps+=("$1") ;;
+  esac
+  shift
+done
+[ ${#apps[@]} -gt 0 ] || usage
+
+install_python() {
+  ! cmp -s "$HERE/requirements.txt" "$CACHE/venv/installed.txt" || return 0
+  echo "apps: installing the Python packages"
+  need python3 "apt-get install python3 python3-venv"
+  python3 -m venv --clear "$CACHE/venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
+  "$CACHE/venv/bin/pip" install -q --disable-pip-version-check -r "$HERE/requirements.txt" || die "pip install failed"
+  cp "$HERE/requirements.txt" "$CACHE/venv/installed.txt"
+}
+
+# build_java FOLDER: copies its jars and compiles its sources into the cache, unless the same files were built before.
+build_java() {
+  local build=$CACHE/$1 sum sources
+  need_java
+  sum=$(cat "$HERE/$1"/* | cksum)
+  [ "$sum" != "$(cat "$build/built" 2>/dev/null)" ] || return 0
+  echo "apps: building $1"
+  rm -rf "$build"
+  MAVEN_OPTS="-Xmx300m -XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B -Dstyle.color=never -f "$HERE/$1/pom.xml" \
+    org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
+    -DincludeScope=runtime -DoutputDirectory="$build/libs" -DmarkersDirectory="$build/markers" ||
+    die "the jars of $1 could not be resolved"
+  mapfile -t sources < <(find "$HERE/$1" -name '*.java')
+  if [ ${#sources[@]} -gt 0 ]; then
+    javac -proc:none -parameters -cp "$build/libs/*" -d "$build/classes" "${sources[@]}" || die "$1 does not compile"
+  fi
+  echo "$sum" >"$build/built"
+}
+
+mkdir -p "$CACHE"
+install_python
+for app in "${apps[@]}"; do
+  folder=${app%-commit}
+  [ ! -e "$HERE/$folder/pom.xml" ] || build_java "$folder"
+done
+case $target in
+  katomic) need curl "apt-get install curl"; program=$(katomic_bin) ;;
+  kafka) need_java; program=$(kafka_peer) ;;
+  *) usage ;;
+esac
+
+# -B keeps byte code out of the tree.
+python=("$CACHE/venv/bin/python" -B)
+output=$(cd "$HERE/driver" && "${python[@]}" -m unittest test_records 2>&1) || die "the checker fails its own tests: $output"
+exec "${python[@]}" "$HERE/driver/main.py" --target "$target" --program "$program" --cache "$CACHE" "${options[@]}" "${apps[@]}"
