@@ -3,9 +3,9 @@
 # usage: scripts/test.sh [--full]    builds what it needs, starts and stops what it needs, on loopback only
 #
 #   --full    the long forms behind them: faults, kills and the fan-out worker for hours, the mutants, 10,000 seeds, lost leaders,
-#             an upgrade from the commit before (UPGRADE_FROM names another), others' test suites. What needs the benchmark driver
-#             (BENCH_TOOLS, see scripts/bench.sh) is left out where there is none, and the end says so. Broken off, or after a failure,
-#             it goes on where it was, as long as the commit is the same.
+#             an upgrade from 11dadd3 (UPGRADE_FROM names another commit), others' test suites, every application of compat-tests/apps.
+#             What needs the benchmark driver (BENCH_TOOLS, see scripts/bench.sh) or Apache Kafka (KAFKA_PEER) is left out where there is
+#             none, and the end says so. Broken off, or after a failure, it goes on where it was, as long as the commit is the same.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -29,13 +29,16 @@ need go "your Go toolchain, 1.26 or later"
 need python3 "apt-get install python3 python3-venv"
 need node "your Node.js, 20 or later"
 need npm "it comes with Node.js"
+need shellcheck "apt-get install shellcheck"
+[ -z "$full" ] || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
+  { echo "missing: PostgreSQL. Install it with: apt-get install postgresql" >&2; exit 1; }
 python3 -c 'import ensurepip, venv' 2>/dev/null || { echo "missing: Python's venv. Install it with: apt-get install python3-venv" >&2; exit 1; }
 
 # What a run with --full has done of this very commit: a changed tree begins anew.
 passed=
 [ -z "$full" ] || passed=${CARGO_TARGET_DIR:-$PWD/target}/test/$(git rev-parse HEAD)-$(git diff HEAD | cksum | cut -d ' ' -f 1)
 report=() number=0
-stages=$(if [ -n "$full" ]; then cat scripts/test.sh; else sed '/ || end$/q' scripts/test.sh; fi | grep -cE '^(stage|driven) "')
+stages=$(if [ -n "$full" ]; then cat scripts/test.sh; else sed '/ || end$/q' scripts/test.sh; fi | grep -cE '^(stage|driven|with_kafka) "')
 stage() { # name, command...
   local name=$1 from=$SECONDS; shift
   number=$((number + 1))
@@ -53,12 +56,18 @@ driven() { # likewise, with the benchmark driver, which is no part of this repos
   number=$((number + 1))
   report+=("$1: LEFT OUT, there is no benchmark driver")
 }
+with_kafka() { # likewise, with Apache Kafka's launcher
+  if (. compat-tests/lib.sh && kafka_peer) >/dev/null 2>&1; then stage "$@"; return; fi
+  number=$((number + 1))
+  report+=("$1: LEFT OUT, KAFKA_PEER names no launcher of Apache Kafka")
+}
 end() {
   printf '\n=== stages\n'
   printf '%s\n' "${report[@]}"
   exit 0
 }
 
+stage "linters (lint.sh)"    scripts/lint.sh
 stage "gate (check.sh)"      scripts/check.sh
 stage "simulation, 200 seeds" cargo test --locked --test sim
 stage "release build"        cargo build --locked --release
@@ -71,6 +80,9 @@ stage "real faults, 90 s"    scripts/faults.sh --seconds 90 --seed "${CRASH_SEED
 stage "fan-out worker, 30 s" timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "${CRASH_SEED:-1}"
 stage "compat cases"         compat-tests/run.sh all
 stage "compat, three nodes"  compat-tests/run.sh all --nodes 3 --failover
+stage "Flink, planned restarts" compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
+stage "Flink, kills before commits" compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
+stage "Kafka Streams, restarts" compat-tests/apps/run.sh streams --restarts 2
 [ -n "$full" ] || end
 
 stage "simulation, 10,000 seeds" scripts/sim.sh
@@ -85,6 +97,13 @@ stage "real faults, five nodes"  scripts/faults.sh --nodes 5 --seconds 300 --see
 stage "real faults, replicated staging" scripts/faults.sh --seconds 300 --seed 6 --pace 60 --patience 150 -- --set katomic.txn.staging=replicated
 stage "crash proof, 10 min"      scripts/crash.sh --seconds 600 --seed 7
 stage "fan-out worker, 30 min"   compat-tests/outbox/run.sh --seconds 1800 --seed 7 --patience 300
+stage "Flink, 10 restarts"       compat-tests/apps/run.sh flink flink-commit --restarts 10
+stage "Kafka Streams, 10 restarts" compat-tests/apps/run.sh streams --restarts 10
+stage "Debezium, 10 restarts"    compat-tests/apps/run.sh debezium --restarts 10
+stage "Spring, 10 restarts"      compat-tests/apps/run.sh spring --restarts 10
+stage "Quix Streams, 10 restarts" compat-tests/apps/run.sh quix --restarts 10
+stage "fan-out worker, 10 restarts" compat-tests/apps/run.sh fanout --restarts 10
+with_kafka "applications on Kafka" compat-tests/apps/run.sh all --target kafka --restarts 2
 stage "full disk"                scripts/full_disk.sh
 stage "little memory"            scripts/low_memory.sh
 stage "mutants"                  scripts/mutants.sh
@@ -95,7 +114,7 @@ stage "10,000 partitions"        scripts/partitions.sh
 stage "10,000 partitions, three nodes" scripts/partitions.sh --nodes 3
 stage "lost leaders"             scripts/failover.sh
 stage "two hours of transactions" scripts/soak.sh --seconds 7200 --kill-every 300
-stage "upgrade"                  scripts/upgrade.sh --from "${UPGRADE_FROM:-HEAD~1}"
+stage "upgrade"                  scripts/upgrade.sh --from "${UPGRADE_FROM:-11dadd3}"
 stage "the page for people"      scripts/status_page.sh
 stage "others' suites"           compat-tests/run.sh upstream
 # Four nodes with 8 GiB each, and their logs.

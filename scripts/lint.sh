@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# Lints what is not Rust: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go. Never writes to the tree.
+# usage: scripts/lint.sh
+#
+# It checks every file that git does not ignore, except those in scripts/lint/exempt.txt. mypy leaves out tests
+# (test_*.py, conftest.py). The last line is `lint: PASS ...` or `lint: FAIL ...`.
+set -euo pipefail
+. "$(dirname "$0")/../compat-tests/lib.sh"
+[ $# = 0 ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+cd "$ROOT"
+CONFIG=$ROOT/scripts/lint
+VENV=$COMPAT_CACHE/lint-venv
+
+need git "apt-get install git"
+need shellcheck "apt-get install shellcheck"
+need python3 "apt-get install python3 python3-venv"
+if ! cmp -s "$CONFIG/requirements.txt" "$VENV/installed.txt"; then
+  python3 -m venv --clear "$VENV" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
+  "$VENV/bin/pip" install -q --disable-pip-version-check -r "$CONFIG/requirements.txt" || die "pip install failed"
+  cp "$CONFIG/requirements.txt" "$VENV/installed.txt"
+fi
+
+python=() shell=()
+# By folder: mypy takes the files of one folder together, and go vet takes a package.
+declare -A typed=() go_packages=()
+files=$(git -c core.quotePath=false ls-files --cached --others --exclude-standard | grep -vxFf "$CONFIG/exempt.txt")
+while read -r file; do
+  # Deleted, but not committed yet.
+  [ -f "$file" ] || continue
+  case /$file in
+    */test_*.py | */conftest.py) python+=("$file") ;;
+    *.py) python+=("$file"); typed[$(dirname "$file")]+=$file$'\n' ;;
+    *.sh) shell+=("$file") ;;
+    *.go) go_packages[$(dirname "$file")]=yes ;;
+    *) [[ ${file##*/} == *.* ]] || ! grep -qE '^#!.*\b(ba)?sh$' <(head -n 1 "$file") || shell+=("$file") ;;
+  esac
+done <<<"$files"
+
+failed=()
+"$VENV/bin/ruff" check --quiet --no-cache --config "$CONFIG/ruff.toml" "${python[@]}" || failed+=(ruff)
+# The source path lets it follow `. "$(dirname "$0")/lib.sh"`.
+shellcheck --external-sources --source-path=SCRIPTDIR "${shell[@]}" || failed+=(shellcheck)
+for folder in "${!typed[@]}"; do
+  mapfile -t sources < <(printf '%s' "${typed[$folder]}")
+  "$VENV/bin/mypy" --config-file "$CONFIG/mypy.ini" --cache-dir "$VENV/mypy-cache" --no-error-summary "${sources[@]}" ||
+    failed+=("mypy in $folder")
+done
+for folder in "${!go_packages[@]}"; do
+  need go "your Go toolchain, 1.26 or later"
+  (cd "$folder" && go vet -mod=readonly .) || failed+=("go vet in $folder")
+done
+
+if [ ${#failed[@]} -gt 0 ]; then
+  echo "lint: FAIL$(printf ' [%s]' "${failed[@]}")"
+  exit 1
+fi
+echo "lint: PASS ${#python[@]} Python files, ${#shell[@]} shell scripts, ${#go_packages[@]} Go packages"
