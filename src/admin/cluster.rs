@@ -2,7 +2,7 @@
 //!
 //! | | |
 //! |---|---|
-//! | `GET /v1/cluster/status` | leader, members, how far each is |
+//! | `GET /v1/cluster/status` | leader, members, how far each is, and this node's feature levels |
 //! | `POST /v1/cluster/nodes` | `{"address": "host:port", "node_id": 4}` adds a node; the id is optional |
 //! | `DELETE /v1/cluster/nodes/{id}`, `PUT` or `POST /v1/brokers/{id}/decommission` | removes one |
 //! | `POST /v1/cluster/transfer_leadership` | `{"to": 2}` moves leadership; the target is optional |
@@ -48,6 +48,8 @@ pub async fn status(State(state): State<AdminState>) -> Answer {
 pub(super) async fn overview(rooms: &Rooms) -> Value {
     let overview = rooms.log.overview().await;
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));
+    let levels = rooms.log.feature_levels();
+    value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
     let maintenance = rooms.log.maintenance();
     for member in value["members"].as_array_mut().into_iter().flatten() {
         let of_it = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);

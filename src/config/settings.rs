@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::{ConfigError, Mode};
+use crate::state::command::FeatureLevel;
 
 /// Every broker setting that this node acts on.
 #[derive(Clone, Debug, PartialEq)]
@@ -112,6 +113,9 @@ pub struct Settings {
     pub proxy: bool,
     /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
     pub fetch_lockstep: bool,
+    /// `katomic.feature.level.max`: the highest feature level that this node lets its cluster reach. 0 keeps a rollback
+    /// to a release without feature levels possible. The level never goes down.
+    pub feature_level_max: i32,
 }
 
 /// Values of `replica.selector.class`, by Kafka's names; the first is what Kafka does when none is given.
@@ -179,6 +183,7 @@ impl Settings {
             threads_realtime: false,
             proxy: false,
             fetch_lockstep: true,
+            feature_level_max: FeatureLevel::LATEST.0.into(),
         }
     }
 
@@ -229,6 +234,7 @@ impl Settings {
             log_retention_hours: new.log_retention_hours,
             log_retention_bytes: new.log_retention_bytes,
             slow_request_ms: new.slow_request_ms,
+            feature_level_max: new.feature_level_max,
             ..self.clone()
         }
     }
@@ -237,6 +243,11 @@ impl Settings {
     pub fn changes(&self, new: &Self) -> super::reload::Changes {
         let changed = Self::names().filter(|name| self.get(name) != new.get(name));
         changed.map(|name| (name, new.get(name))).collect()
+    }
+
+    /// Returns `katomic.feature.level.max` as a level.
+    pub(crate) fn feature_level_max(&self) -> FeatureLevel {
+        FeatureLevel(u16::try_from(self.feature_level_max).unwrap_or_default())
     }
 
     /// Whether a consumer that names its rack is sent to a follower in it (KIP-392).
@@ -372,6 +383,7 @@ const TABLE: &[Row] = &[
     ("katomic.threads.realtime", |s| Flag(&mut s.threads_realtime)),
     ("katomic.proxy", |s| Flag(&mut s.proxy)),
     ("katomic.fetch.lockstep", |s| Flag(&mut s.fetch_lockstep)),
+    ("katomic.feature.level.max", |s| Int(&mut s.feature_level_max, 0..=u16::MAX as i64)),
 ];
 
 fn integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, ConfigError> {

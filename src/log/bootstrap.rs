@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 
 use super::entry::Node;
 use super::identity::{Identity, IdentityError, Role};
+use super::peers::handshake::Capabilities;
 use super::peers::link::{Link, greet};
 use super::peers::message::{self, Answer, Ask, Class, Discovered, Founding, Hello, Members, Standing};
 use super::peers::{ANSWER_WITHIN, Peers, frame, server};
@@ -294,13 +295,16 @@ impl Answering<'_> {
         stream.set_nodelay(true)?;
         let (reader, mut writer) = stream.into_split();
         let mut reader = frame::FrameReader::new(reader);
-        let hello = server::hello(&mut reader).await?;
-        if hello.version != message::VERSION || hello.class != Class::Control {
-            let why = "this node has no cluster yet";
-            frame::write(&mut writer, message::REFUSED, 0, &[bytes::Bytes::from_static(why.as_bytes())]).await?;
+        let (hello, caller) = server::hello_with_capabilities(&mut reader).await?;
+        let accepted = match hello.class {
+            Class::Control => Capabilities::WITHOUT_LOG.accept(&hello, caller),
+            Class::Append | Class::Heartbeat | Class::Bulk => Err("this node has no cluster yet".to_owned()),
+        };
+        if let Err(why) = accepted {
+            frame::write(&mut writer, message::REFUSED, 0, &[why.into()]).await?;
             return Ok(());
         }
-        frame::write(&mut writer, message::WELCOME, 0, &[]).await?;
+        frame::write(&mut writer, message::WELCOME, 0, &[Capabilities::WITHOUT_LOG.encode()]).await?;
         while let Some(frame) = reader.next().await? {
             let answer = match message::decode::<Ask>(frame.body).map_err(io::Error::other)?.0 {
                 Ask::Discover => Answer::Discovered(self.me.clone()),

@@ -1,7 +1,7 @@
 //! The bytes of one log entry, as the log stores them and peers receive them.
 //!
 //! ```text
-//! 0  version   u8   1
+//! 0  version   u8   1, or 2 for a command that builds without feature levels cannot read; the layout is the same
 //! 1  kind      u8   0 blank, 1 command, 3 membership (2: the same without directories, read only), 4 command with keys
 //! 2  meta len  u32  little endian
 //! 6  meta           postcard (its own specification, v1): nothing, an `Entry`, or the members; with keys, behind the `Entry`
@@ -18,12 +18,16 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::state::command::Entry;
+use super::features::check_supported;
+use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::BatchKeys;
 use crate::types::record_batch::HEADER_BYTES;
 
-/// The version written by this build.
+/// The version of entries that every release reads.
 pub const VERSION: u8 = 1;
+/// The version of a raise of the feature level, and of the commands that need one. An earlier build then reports a
+/// version that it does not read, and not a damaged entry.
+const VERSION_WITH_FEATURES: u8 = 2;
 
 const PREFIX_BYTES: usize = 6;
 const KIND_BLANK: u8 = 0;
@@ -40,7 +44,7 @@ pub enum EntryError {
     #[error("the entry is cut short")]
     Truncated,
     /// Written by a build that knows more.
-    #[error("the entry has version {0}, this build reads up to {VERSION}")]
+    #[error("the entry has version {0}, this build reads up to {VERSION_WITH_FEATURES}")]
     Version(u8),
     /// No such kind of entry.
     #[error("unknown kind {0} of entry")]
@@ -54,6 +58,12 @@ pub enum EntryError {
     /// Metadata and bytes disagree about lengths.
     #[error("the entry's lengths contradict each other")]
     Lengths,
+    /// The log or checkpoint has a feature level above this build's.
+    #[error(
+        "the cluster is at feature level {0}, and this build supports up to {latest}: start a newer release",
+        latest = FeatureLevel::LATEST
+    )]
+    FeatureLevel(FeatureLevel),
 }
 
 /// One member of the cluster, as membership entries carry it.
@@ -133,7 +143,12 @@ pub fn encode(entry: &Entry) -> Vec<Bytes> {
     let mut pieces = Vec::with_capacity(1 + batches.len());
     let keys: Vec<_> = (0u32..).zip(batches).filter_map(|(at, batch)| Some((at, batch.keys.as_deref()?))).collect();
     // Without keys an entry is what it was before there were any.
-    pieces.push(if keys.is_empty() { head(KIND_COMMAND, entry) } else { head(KIND_KEYED, &(entry, keys)) });
+    let version = version_of(&entry.command);
+    pieces.push(if keys.is_empty() {
+        head(version, KIND_COMMAND, entry)
+    } else {
+        head(version, KIND_KEYED, &(entry, keys))
+    });
     for batch in batches {
         assert_eq!(batch.records_len as usize, batch.records.len(), "a batch knows the length of its records");
         pieces.push(batch.records.clone());
@@ -141,18 +156,23 @@ pub fn encode(entry: &Entry) -> Vec<Bytes> {
     pieces
 }
 
+fn version_of(command: &Command) -> u8 {
+    let is_raise = matches!(command, Command::RaiseFeatureLevel(_));
+    if is_raise || command.feature_level() > FeatureLevel::INITIAL { VERSION_WITH_FEATURES } else { VERSION }
+}
+
 /// The bytes of a blank entry.
 pub fn encode_blank() -> Bytes {
-    head(KIND_BLANK, &())
+    head(VERSION, KIND_BLANK, &())
 }
 
 /// The bytes of a membership entry.
 pub fn encode_members(members: &Members) -> Bytes {
-    head(KIND_MEMBERSHIP, members)
+    head(VERSION, KIND_MEMBERSHIP, members)
 }
 
-fn head(kind: u8, meta: &impl Serialize) -> Bytes {
-    let prefix = vec![VERSION, kind, 0, 0, 0, 0];
+fn head(version: u8, kind: u8, meta: &impl Serialize) -> Bytes {
+    let prefix = vec![version, kind, 0, 0, 0, 0];
     let mut out = postcard::to_extend(meta, prefix).expect("a Vec takes any number of bytes");
     let meta_len = u32::try_from(out.len() - PREFIX_BYTES).expect("metadata is smaller than a request");
     out[2..PREFIX_BYTES].copy_from_slice(&meta_len.to_le_bytes());
@@ -177,7 +197,7 @@ pub fn decode(bytes: Bytes) -> Result<Entry, EntryError> {
 /// If the bytes are not one entry, whole and with nothing behind it.
 pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
     let Some(prefix) = bytes.get(..PREFIX_BYTES) else { return Err(EntryError::Truncated) };
-    if prefix[0] != VERSION {
+    if !(VERSION..=VERSION_WITH_FEATURES).contains(&prefix[0]) {
         return Err(EntryError::Version(prefix[0]));
     }
     let meta_len = u32::from_le_bytes([prefix[2], prefix[3], prefix[4], prefix[5]]) as usize;
@@ -192,6 +212,9 @@ pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
         }
         kind @ (KIND_COMMAND | KIND_KEYED) => {
             let mut entry = if kind == KIND_KEYED { keyed(meta)? } else { whole(meta)? };
+            if let Command::RaiseFeatureLevel(level) = entry.command {
+                check_supported(level)?;
+            }
             let mut at = meta_end;
             for batch in entry.command.batches_mut() {
                 let end = at.checked_add(batch.records_len as usize).ok_or(EntryError::Lengths)?;
@@ -389,5 +412,7 @@ mod tests {
         // Variants have their numbers for good: logs are full of them.
         let entry = Entry { now_ms: 0, command: Command::TxnStaging { replicated: true } };
         assert_eq!(&concat(&encode(&entry))[..], &[1, 1, 3, 0, 0, 0, 0, 23, 1]);
+        let entry = Entry { now_ms: 0, command: Command::RaiseFeatureLevel(FeatureLevel::RESTARTS) };
+        assert_eq!(&concat(&encode(&entry))[..], &[2, 1, 3, 0, 0, 0, 0, 24, 1]);
     }
 }

@@ -30,6 +30,7 @@ use super::transfer::Transfer;
 pub use failure::MembershipError;
 pub(super) use failure::ended;
 
+mod discovery;
 mod failure;
 
 /// A learner this close to the end of the log becomes a voter: what is in flight under load.
@@ -41,8 +42,6 @@ pub(super) const CHANGED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a node that passes a change on waits for the leader: a transfer of leadership may come first.
 const PASSED_ON_WITHIN: Duration = Duration::from_secs(30);
 
-/// How often a node to be added is asked who it is before it counts as unreachable.
-const FIND_TRIES: u32 = 3;
 /// How often the members are looked after.
 pub(super) const TEND_EVERY: Duration = Duration::from_millis(200);
 /// A node that has heard from no leader for that long asks whether it still is a member, and as often again.
@@ -203,7 +202,7 @@ impl Membership {
             return Err(MembershipError::Busy);
         }
         let not = |why: String| MembershipError::NotAddable { address: address.to_owned(), why };
-        let found = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
+        let (found, capabilities) = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
         let (found_id, node) = (found.node_id, found.node);
         if id.is_some_and(|id| id != found_id) {
             return Err(not(format!("it is node {found_id}")));
@@ -228,30 +227,11 @@ impl Membership {
             }
             (None, Standing::Invited(_) | Standing::Formed(..) | Standing::Removed(_)) => {}
         }
+        self.check_joining(address, capabilities).await?;
         tracing::info!(node = found_id, address = node.rpc, "a node is added; it learns first");
         let added = self.raft.add_learner(found_id, node, false);
         ended(tokio::time::timeout(CHANGED_WITHIN, added).await, found_id)?;
         Ok(Changed::Learns(found_id))
-    }
-
-    /// Asks a node who it is; a busy machine may need a second call.
-    async fn find(&self, id: Option<u64>, address: &str) -> std::io::Result<Discovered> {
-        let mut tries = 1..=FIND_TRIES;
-        loop {
-            let last = tries.next().is_none_or(|this| this == FIND_TRIES);
-            match self.discover(id, address).await {
-                Err(error) if error.kind() == std::io::ErrorKind::TimedOut && !last => {}
-                found => return found,
-            }
-        }
-    }
-
-    pub(super) async fn discover(&self, id: Option<u64>, address: &str) -> std::io::Result<Discovered> {
-        let mut link = Link::open(self.peers.clone(), id, address, Class::Control).await?;
-        match link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0 {
-            Answer::Discovered(discovered) => Ok(discovered),
-            other => Err(std::io::Error::other(format!("{other:?}"))),
-        }
     }
 
     /// How a node is removed; None if it is no member.

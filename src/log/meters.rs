@@ -9,6 +9,7 @@ use metrics::{Histogram, counter, gauge, histogram};
 use openraft::EntryPayload;
 
 use super::LogStatus;
+use super::peers::handshake::Capabilities;
 use super::raft_types::RaftEntry;
 use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
@@ -75,6 +76,12 @@ impl Meters {
         gauge!("katomic_txn_buffered_bytes").set(stats.staged_bytes as f64);
         let oldest_ms = stats.oldest_open_mono_ms.map_or(0, |opened| now_mono_ms.saturating_sub(opened));
         gauge!("katomic_txn_oldest_open_seconds").set(oldest_ms as f64 / 1000.0);
+    }
+
+    /// Publishes the feature level, and the highest one that this build reads.
+    pub(super) fn publish_feature_levels(levels: Capabilities) {
+        gauge!("katomic_feature_level").set(levels.current.0);
+        gauge!("katomic_feature_level_supported").set(levels.supported.0);
     }
 
     /// Publishes the counts of outbox workers.

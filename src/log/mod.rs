@@ -34,6 +34,7 @@ pub mod clock;
 mod compaction;
 pub mod entry;
 pub mod fatal;
+mod features;
 pub mod house;
 pub mod identity;
 pub mod in_flight;
@@ -295,6 +296,7 @@ impl Log {
         let lease = Arc::new(Lease::new(identity.node_id, store.has_followed(identity.node_id)));
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity.clone(), entry, options.seeds, lease.clone(), catch_up);
+        peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
         let parts = start::Parts {
             store: store.clone(),
             replica: replica.clone(),
@@ -421,6 +423,7 @@ impl Log {
         let stats = self.leader_stats();
         self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
         *scraped = now;
+        Meters::publish_feature_levels(self.feature_levels());
         Meters::publish_outbox(&self.node.sequencer.outbox_stats());
         metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let written = self.node.checkpoints.written();

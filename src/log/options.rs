@@ -9,6 +9,7 @@ use super::inline::SoleMember;
 use super::recovery::ReplayProgress;
 use super::{Log, Member};
 use crate::leader::LeaderSettings;
+use crate::state::command::FeatureLevel;
 use crate::wal::WalOptions;
 
 /// Where the log lives, and how it behaves.
@@ -50,6 +51,8 @@ pub struct LogOptions {
     pub catch_up_bytes_per_second: u64,
     /// Whether Raft's threads and the log's writer go before what computes, where the system permits it.
     pub runs_first: bool,
+    /// The highest feature level that this node lets its cluster reach.
+    pub feature_level_max: FeatureLevel,
     /// Shows how far the replay is, while [`Log::open`](super::Log::open) has not returned yet.
     pub progress: Arc<ReplayProgress>,
 }
@@ -76,6 +79,7 @@ impl LogOptions {
             log_retained_bytes: 4 << 30,
             catch_up_bytes_per_second: 100 << 20,
             runs_first: false,
+            feature_level_max: FeatureLevel::LATEST,
             progress: Arc::default(),
         }
     }

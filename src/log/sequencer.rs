@@ -40,6 +40,7 @@ use crate::traces::Trail;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 
 mod answers;
+mod features;
 mod looks;
 mod parting;
 mod space;
@@ -85,6 +86,8 @@ pub struct Sequencer {
     meters: Arc<Meters>,
     /// How long a proposal may take, where its request does not say less.
     proposal_timeout: Duration,
+    /// Notified when the start of a term waits for a check of the members' feature levels.
+    feature_check: Notify,
 }
 
 struct State {
@@ -121,6 +124,7 @@ struct State {
     /// Who is told to ask elsewhere once it has.
     parked: Vec<Waiting>,
     stopping: bool,
+    raise: features::Raise,
 }
 
 impl Sequencer {
@@ -152,6 +156,7 @@ impl Sequencer {
             handing_over: false,
             parked: Vec::new(),
             stopping: false,
+            raise: features::Raise::default(),
         };
         Arc::new(Self {
             replica,
@@ -166,6 +171,7 @@ impl Sequencer {
             armed_ms: AtomicU64::new(0),
             meters,
             proposal_timeout,
+            feature_check: Notify::new(),
         })
     }
 
@@ -306,6 +312,9 @@ impl Sequencer {
     fn start_term_if_due(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
         let (None, Some(leading)) = (state.term, state.leading) else { return };
         if state.stopping || machine.applied().is_none_or(|(_, term)| term != leading) {
+            return;
+        }
+        if self.awaits_feature_check(state, machine, leading) {
             return;
         }
         tracing::info!(term = leading.0, "this node leads and serves");

@@ -261,6 +261,7 @@ pub fn membership(
     let membership = Arc::new(Membership { raft: raft.clone(), peers: peers.clone(), transfer, one, caught_up });
     peers.tend(&membership);
     runtime.spawn(membership.clone().run());
+    runtime.spawn(membership.clone().raise_feature_level());
     runtime.spawn(membership.clone().catch_up(replica.segments().clone()));
     runtime.spawn(membership.clone().keep_in_touch(fatal.clone()));
     membership

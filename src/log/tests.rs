@@ -21,6 +21,7 @@ use crate::types::{ConnectionId, Offset, Refusal, TopicId, TopicPartition};
 
 mod catch_up;
 mod cluster;
+mod features;
 pub(super) mod gate;
 mod hostile;
 mod leaders;

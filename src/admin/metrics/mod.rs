@@ -204,7 +204,13 @@ fn describe() {
     );
     describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State bytes of that checkpoint");
     describe_catch_up();
+    describe_features();
     describe_traces();
+}
+
+fn describe_features() {
+    describe_gauge!("katomic_feature_level", "Feature level of the cluster, as this node has applied it");
+    describe_gauge!("katomic_feature_level_supported", "Highest feature level that this node's build reads");
 }
 
 fn describe_traces() {

@@ -76,7 +76,7 @@ impl Client {
 
     /// The open connection; opens one if there is none. Dropping the future leaves the opening under way.
     async fn link(&mut self, class: Class) -> io::Result<&mut Link> {
-        if self.link.as_ref().is_none_or(|link| link.torn) {
+        if self.link.as_ref().is_none_or(|link| !link.is_usable()) {
             self.link = None;
             let opening = self.opening.get_or_insert_with(|| {
                 let (peers, target, node) = (self.peers.clone(), self.target, self.node.clone());

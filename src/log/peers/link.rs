@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::frame::{self, Frame, FrameReader};
+use super::handshake::{Agreement, Capabilities};
 use super::message::{self, Answer, Ask, Class, Hello};
 use super::{CONNECT_WITHIN, Counted, Peers, WRITE_WITHIN};
 use crate::log::entry::Node;
@@ -21,6 +22,7 @@ pub struct Link {
     pub(super) peers: Arc<Peers>,
     reader: FrameReader<OwnedReadHalf>,
     writer: OwnedWriteHalf,
+    agreement: Agreement,
     next_id: u64,
     /// A write was begun and not finished: what follows could not be read.
     pub(super) torn: bool,
@@ -53,10 +55,21 @@ impl Link {
     ) -> io::Result<Self> {
         let cluster_id = Some(peers.identity.cluster_id);
         let from = peers.identity.node_id;
-        let hello = Hello { version: message::VERSION, class, cluster_id, from, to, directory };
-        let (reader, writer) = greet(address, &hello).await?;
+        let mine = peers.features.capabilities();
+        let hello = Hello { version: mine.version_min(), class, cluster_id, from, to, directory };
+        let (reader, writer, agreement) = handshake(address, &hello, mine).await?;
         let counted = Counted::new(&peers);
-        Ok(Self { peers, reader, writer, next_id: 0, torn: false, _counted: counted })
+        Ok(Self { peers, reader, writer, agreement, next_id: 0, torn: false, _counted: counted })
+    }
+
+    /// Returns the protocol version of this connection, and what the peer can do.
+    pub(crate) fn agreement(&self) -> Agreement {
+        self.agreement
+    }
+
+    /// Returns whether the connection is intact, and the peer can read the cluster's present feature level.
+    pub(super) fn is_usable(&self) -> bool {
+        !self.torn && self.agreement.peer.supported >= self.peers.features.capabilities().current
     }
 
     /// Sends a frame; its id.
@@ -108,18 +121,36 @@ impl Link {
 /// # Errors
 /// If the peer cannot be reached in time, or refuses: then in its words.
 pub async fn greet(address: &str, hello: &Hello) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf)> {
+    let (reader, writer, _) = handshake(address, hello, Capabilities::WITHOUT_LOG).await?;
+    Ok((reader, writer))
+}
+
+/// Opens a connection and negotiates its protocol version.
+async fn handshake(
+    address: &str,
+    hello: &Hello,
+    mine: Capabilities,
+) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf, Agreement)> {
+    let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
     let connecting = async {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let (reader, mut writer) = stream.into_split();
         let mut reader = FrameReader::new(reader);
-        frame::write(&mut writer, message::HELLO, 0, &message::encode(hello, None)).await?;
+        frame::write(&mut writer, message::HELLO, 0, &message::encode(hello, Some(mine.encode()))).await?;
         let answer = reader.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         match answer.kind {
-            message::WELCOME => Ok((reader, writer)),
+            message::WELCOME => {
+                let peer = Capabilities::decode(&answer.body).map_err(io::Error::other)?;
+                Ok((reader, writer, mine.agree(peer, hello.version).map_err(refused)?))
+            }
             message::REFUSED => {
                 let why = String::from_utf8_lossy(&answer.body).into_owned();
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+                // A build of version 2 refuses in its own words, which do not name the remedy.
+                if why.starts_with("this node speaks version 2 ") {
+                    mine.agree(Capabilities::VERSION_2, hello.version).map_err(refused)?;
+                }
+                Err(refused(why))
             }
             other => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a greeting of kind {other}"))),
         }

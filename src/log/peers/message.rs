@@ -21,12 +21,12 @@ use super::super::raft_types::{self, LogId, TypeConfig, Vote, index_and_term, lo
 use crate::segments::{Offer, Want};
 use crate::types::{LogIndex, Term};
 
-/// The protocol spoken by this build; peers with another are refused in words.
+/// The lowest protocol version that this build speaks. Each connection negotiates its own in the handshake.
 pub const VERSION: u16 = 2;
 
 /// Opens a connection.
 pub const HELLO: u8 = 1;
-/// The hello is accepted.
+/// The hello is accepted; the body holds the node's capabilities, from version 3 on.
 pub const WELCOME: u8 = 2;
 /// The hello is not accepted; the body says why.
 pub const REFUSED: u8 = 3;
@@ -55,7 +55,7 @@ pub enum Class {
 /// Who calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// [`VERSION`] of the caller.
+    /// The lowest protocol version that the caller accepts.
     pub version: u16,
     /// What the connection is for.
     pub class: Class,

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Files: [`frame`] (bytes on the wire), [`message`] (what they say), [`link`] (one connection), [`client`] (calls and append streams),
-//! [`server`] (accepts and answers), [`book`] (where nodes are that have moved).
+//! [`server`] (accepts and answers), [`book`] (where nodes are that have moved), `handshake` (version negotiation).
 //!
 //! - Appends are pipelined, bounded in bytes, on a connection of their own; heartbeats have another, so that they never
 //!   stand behind data; votes and transfers a third.
@@ -15,6 +15,7 @@
 pub mod book;
 pub mod client;
 pub mod frame;
+pub(crate) mod handshake;
 pub mod link;
 pub mod message;
 pub mod server;
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 
 use super::catch_up::CatchUp;
 use super::entry::Node;
+use super::features::Features;
 use super::identity::Identity;
 use super::lease::Lease;
 use super::membership::Membership;
@@ -74,6 +76,7 @@ pub struct Peers {
     told: Mutex<Told>,
     /// Where nodes are that have moved.
     book: Book,
+    features: Features,
     meters: Meters,
 }
 
@@ -173,6 +176,7 @@ impl Peers {
             removed: AtomicBool::new(false),
             told: Mutex::default(),
             book: Book::default(),
+            features: Features::default(),
             meters,
         })
     }
@@ -269,6 +273,11 @@ impl Peers {
     /// Where nodes are that have moved.
     pub fn book(&self) -> &Book {
         &self.book
+    }
+
+    /// Returns this node's feature levels.
+    pub(super) fn features(&self) -> &Features {
+        &self.features
     }
 
     /// The members as the newest entry about them names them, committed or not.

@@ -14,6 +14,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::frame::{self, Frame, FrameReader};
+use super::handshake::{Agreement, Capabilities};
 use super::message::{self, Answer, Ask, Ballot, Class, Hello, Standing};
 use super::{CONNECT_WITHIN, Counted, Peers};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
@@ -61,13 +62,18 @@ async fn connection(stream: TcpStream, peers: &Arc<Peers>) -> io::Result<()> {
     socket2::SockRef::from(&stream).set_keepalive(true)?;
     let (reader, mut writer) = stream.into_split();
     let mut reader = FrameReader::new(reader);
-    let hello = hello(&mut reader).await?;
-    if let Err(why) = judge(&hello, peers) {
-        tracing::warn!(from = hello.from, why, "a peer is refused");
-        frame::write(&mut writer, message::REFUSED, 0, &[Bytes::from(why)]).await?;
-        return Ok(());
-    }
-    frame::write(&mut writer, message::WELCOME, 0, &[]).await?;
+    let (hello, caller) = hello_with_capabilities(&mut reader).await?;
+    let mine = peers.features.capabilities();
+    let agreement = match admit(&hello, caller, mine, peers) {
+        Ok(agreement) => agreement,
+        Err(why) => {
+            tracing::warn!(from = hello.from, why, "a peer is refused");
+            frame::write(&mut writer, message::REFUSED, 0, &[Bytes::from(why)]).await?;
+            return Ok(());
+        }
+    };
+    tracing::trace!(from = hello.from, class = ?hello.class, version = agreement.version, "a peer is connected");
+    frame::write(&mut writer, message::WELCOME, 0, &[mine.encode()]).await?;
     match (hello.class, peers.raft.get()) {
         (Class::Append, Some(raft)) => appends(reader, writer, raft, peers).await,
         (Class::Append, None) => Ok(()),
@@ -91,6 +97,13 @@ async fn heartbeats(reader: FrameReader<OwnedReadHalf>, writer: OwnedWriteHalf, 
 /// # Errors
 /// If it does not come in time, or is something else.
 pub async fn hello(reader: &mut FrameReader<OwnedReadHalf>) -> io::Result<Hello> {
+    Ok(hello_with_capabilities(reader).await?.0)
+}
+
+/// Reads the first frame of a connection, with the caller's capabilities.
+pub(crate) async fn hello_with_capabilities(
+    reader: &mut FrameReader<OwnedReadHalf>,
+) -> io::Result<(Hello, Capabilities)> {
     let first = tokio::time::timeout(CONNECT_WITHIN, reader.next()).await??;
     let first = first.ok_or(io::ErrorKind::UnexpectedEof)?;
     if first.kind != message::HELLO {
@@ -99,19 +112,27 @@ pub async fn hello(reader: &mut FrameReader<OwnedReadHalf>) -> io::Result<Hello>
             "the connection opens with something else than a hello",
         ));
     }
-    // Another version may have another form; only its number is always there, first.
+    // Version 1 had another form; only its number is always there, first.
     let (version, _) = message::decode::<u16>(first.body.clone()).map_err(io::Error::other)?;
-    if version != message::VERSION {
-        return Ok(Hello { version, class: Class::Control, cluster_id: None, from: 0, to: None, directory: [0; 16] });
+    if version < message::VERSION {
+        let hello = Hello { version, class: Class::Control, cluster_id: None, from: 0, to: None, directory: [0; 16] };
+        return Ok((hello, Capabilities::VERSION_2));
     }
-    Ok(message::decode::<Hello>(first.body).map_err(io::Error::other)?.0)
+    let (hello, attached) = message::decode::<Hello>(first.body).map_err(io::Error::other)?;
+    Ok((hello, Capabilities::decode(&attached).map_err(io::Error::other)?))
+}
+
+/// Accepts a caller, or returns the reason why it is refused.
+fn admit(hello: &Hello, caller: Capabilities, mine: Capabilities, peers: &Peers) -> Result<Agreement, String> {
+    judge(hello, peers)?;
+    if hello.cluster_id.is_some() {
+        peers.features.stop_if_unsupported(caller.current);
+    }
+    mine.accept(hello, caller)
 }
 
 fn judge(hello: &Hello, peers: &Peers) -> Result<(), String> {
     let me = peers.identity();
-    if hello.version != message::VERSION {
-        return Err(format!("this node speaks version {} to its peers, not {}", message::VERSION, hello.version));
-    }
     if hello.to.is_some_and(|to| to != me.node_id) {
         return Err(format!("this is node {}, not {}", me.node_id, hello.to.unwrap_or_default()));
     }

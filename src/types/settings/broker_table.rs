@@ -100,6 +100,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "Free space below which this node takes no more writes; never less than 64 MiB.",
     ),
+    setting("katomic.feature.level.max", Int, Some("1"), Any, "The highest feature level that this node agrees to."),
     setting(
         "katomic.fetch.lockstep",
         Boolean,

@@ -1,0 +1,148 @@
+//! Version negotiation: what two nodes learn about each other when a connection opens.
+//!
+//! The hello names the lowest protocol version that the caller accepts, and has the caller's [`Capabilities`] attached.
+//! The welcome's body is the other node's. Both sides then use the lower of their highest versions.
+//!
+//! | version | |
+//! |---|---|
+//! | 2 | Sends no capabilities, ignores those it gets, and refuses a hello with any other version. |
+//! | 3 | Exchanges capabilities. All other messages are those of version 2. |
+//!
+//! Above feature level 0 a node accepts nothing below version 3. A build that only speaks version 2 therefore refuses
+//! its calls and logs why, instead of failing to decode entries.
+//!
+//! The form of the hello is fixed for all versions. Later versions may append fields to the capabilities.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::message::{self, Hello};
+use crate::log::entry::EntryError;
+use crate::state::command::FeatureLevel;
+
+/// The first protocol version with capabilities.
+const VERSION_WITH_CAPABILITIES: u16 = 3;
+/// The highest protocol version that this build speaks. [`message::VERSION`] is the lowest.
+pub(crate) const VERSION_MAX: u16 = VERSION_WITH_CAPABILITIES;
+
+/// What a process can do. Valid for the connection that carried it: the node may restart with another build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Capabilities {
+    /// The highest protocol version that it speaks.
+    pub version_max: u16,
+    /// The highest feature level that it can read.
+    pub supported: FeatureLevel,
+    /// The highest feature level that its operator lets the cluster reach, at most `supported`.
+    pub allowed: FeatureLevel,
+    /// The feature level that it has applied.
+    pub current: FeatureLevel,
+}
+
+/// The result of a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Agreement {
+    /// The protocol version of this connection.
+    pub version: u16,
+    /// What the other side can do.
+    pub peer: Capabilities,
+}
+
+impl Capabilities {
+    /// Of a build that sends none.
+    pub const VERSION_2: Self = Self {
+        version_max: message::VERSION,
+        supported: FeatureLevel::INITIAL,
+        allowed: FeatureLevel::INITIAL,
+        current: FeatureLevel::INITIAL,
+    };
+
+    /// Of this build while it has no log. It cannot know its cluster's level yet, and agrees to no raise.
+    pub const WITHOUT_LOG: Self = Self { version_max: VERSION_MAX, supported: FeatureLevel::LATEST, ..Self::VERSION_2 };
+
+    /// Returns the lowest protocol version that this node accepts.
+    pub fn version_min(&self) -> u16 {
+        if self.current == FeatureLevel::INITIAL { message::VERSION } else { VERSION_WITH_CAPABILITIES }
+    }
+
+    /// Encodes them for a hello or a welcome.
+    pub fn encode(&self) -> Bytes {
+        postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
+    }
+
+    /// Decodes the attachment of a hello or the body of a welcome. Ignores fields that later versions append.
+    pub fn decode(bytes: &[u8]) -> Result<Self, EntryError> {
+        if bytes.is_empty() { Ok(Self::VERSION_2) } else { Ok(postcard::from_bytes(bytes)?) }
+    }
+
+    /// Agrees with `peer` on a version of at least `version_min`, or returns the reason why the two must not talk.
+    pub fn agree(&self, peer: Self, version_min: u16) -> Result<Agreement, String> {
+        for (cluster, node) in [(self, &peer), (&peer, self)] {
+            if node.supported < cluster.current {
+                return Err(format!(
+                    "the cluster is at feature level {}: upgrade the node whose build only supports level {}",
+                    cluster.current, node.supported
+                ));
+            }
+        }
+        let version = self.version_max.min(peer.version_max);
+        let version_min = version_min.max(self.version_min());
+        if version < version_min {
+            return Err(format!(
+                "no common peer protocol: version {version_min} is required, and the older node speaks up to {version}"
+            ));
+        }
+        Ok(Agreement { version, peer })
+    }
+
+    /// Answers a caller's hello in the same way.
+    pub fn accept(&self, hello: &Hello, caller: Self) -> Result<Agreement, String> {
+        if hello.version < message::VERSION {
+            let (least, most) = (message::VERSION, self.version_max);
+            return Err(format!("this node speaks versions {least} to {most} to its peers, not {}", hello.version));
+        }
+        self.agree(caller, hello.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(version_max: u16, supported: u16, current: u16) -> Capabilities {
+        let (supported, current) = (FeatureLevel(supported), FeatureLevel(current));
+        Capabilities { version_max, supported, allowed: supported, current }
+    }
+
+    /// The version that both ends compute when `caller` calls `callee`.
+    fn negotiate(caller: Capabilities, callee: Capabilities) -> Result<u16, String> {
+        let accepted = callee.agree(caller, caller.version_min())?;
+        assert_eq!(caller.agree(callee, caller.version_min()), Ok(Agreement { peer: callee, ..accepted }));
+        Ok(accepted.version)
+    }
+
+    #[test]
+    fn both_ends_use_the_highest_common_version() {
+        assert_eq!(negotiate(node(3, 1, 0), Capabilities::VERSION_2), Ok(2));
+        assert_eq!(negotiate(Capabilities::VERSION_2, node(3, 1, 0)), Ok(2));
+        assert_eq!(negotiate(node(3, 1, 1), node(3, 1, 0)), Ok(3));
+        assert_eq!(negotiate(node(4, 2, 1), node(3, 1, 1)), Ok(3));
+        assert!(node(3, 1, 0).agree(node(5, 1, 0), 4).unwrap_err().contains("version 4 is required"));
+    }
+
+    #[test]
+    fn a_build_below_the_feature_level_is_refused_in_both_directions() {
+        let (raised, old) = (node(3, 1, 1), Capabilities::VERSION_2);
+        for refused in [negotiate(raised, old), negotiate(old, raised)] {
+            assert!(refused.unwrap_err().contains("feature level 1: upgrade"));
+        }
+        assert!(negotiate(node(3, 2, 2), raised).unwrap_err().contains("feature level 2: upgrade"));
+    }
+
+    #[test]
+    fn capabilities_have_a_fixed_form_that_later_versions_may_extend() {
+        assert_eq!(&node(3, 1, 0).encode()[..], [3, 1, 1, 0]);
+        assert_eq!(Capabilities::decode(&[4, 2, 2, 1, 99]).unwrap(), node(4, 2, 1));
+        assert_eq!(Capabilities::decode(&[]).unwrap(), Capabilities::VERSION_2);
+        assert!(Capabilities::decode(&[3, 1]).is_err());
+    }
+}
