@@ -307,7 +307,7 @@ fn open_rooms(
         transfer_drain: Duration::from_millis(settings.transfer_drain_ms.unsigned_abs()),
         checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
         runs_first: settings.threads_realtime,
-        feature_level_max: settings.feature_level_max(),
+        feature_level_max: settings.feature_level_max().into(),
         ..LogOptions::new(data_dir, me, leader_settings(settings))
     };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
@@ -380,7 +380,7 @@ fn follow(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
     reload.start(Box::new(move |settings, changes| {
         crate::net::log_slower_than(settings.slow_request_ms.unsigned_abs());
         log.change_settings(leader_settings(settings), settings.recovery_bytes_per_second.unsigned_abs());
-        log.allow_feature_level(settings.feature_level_max());
+        log.allow_feature_level(settings.feature_level_max().into());
         let mut running = running.write();
         for (name, value) in changes {
             match value {

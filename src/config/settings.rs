@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::{ConfigError, Mode};
-use crate::state::command::FeatureLevel;
 
 /// Every broker setting that this node acts on.
 #[derive(Clone, Debug, PartialEq)]
@@ -183,7 +182,7 @@ impl Settings {
             threads_realtime: false,
             proxy: false,
             fetch_lockstep: true,
-            feature_level_max: FeatureLevel::LATEST.0.into(),
+            feature_level_max: 1,
         }
     }
 
@@ -245,9 +244,9 @@ impl Settings {
         changed.map(|name| (name, new.get(name))).collect()
     }
 
-    /// Returns `katomic.feature.level.max` as a level.
-    pub(crate) fn feature_level_max(&self) -> FeatureLevel {
-        FeatureLevel(u16::try_from(self.feature_level_max).unwrap_or_default())
+    /// Returns `katomic.feature.level.max` in the width of a level.
+    pub(crate) fn feature_level_max(&self) -> u16 {
+        u16::try_from(self.feature_level_max).unwrap_or_default()
     }
 
     /// Whether a consumer that names its rack is sent to a follower in it (KIP-392).

@@ -22,6 +22,12 @@ impl FeatureLevel {
     pub const LATEST: Self = Self::RESTARTS;
 }
 
+impl From<u16> for FeatureLevel {
+    fn from(level: u16) -> Self {
+        Self(level)
+    }
+}
+
 impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -106,6 +106,12 @@ async fn call(cluster: &Cluster, cluster_id: Option<[u8; 16]>, attached: Option<
     FrameReader::new(stream).next().await.unwrap().unwrap()
 }
 
+#[test]
+fn the_default_setting_allows_the_latest_level() {
+    let settings = crate::config::settings::Settings::for_mode(crate::config::Mode::Production);
+    assert_eq!(FeatureLevel::from(settings.feature_level_max()), LATEST);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sole_member_raises_the_level_before_it_serves_unless_the_operator_holds_it() {
     let disk = disk(&FaultyDisk::new(300));
