@@ -7,6 +7,8 @@
 //! What flows where: `net` → `api` → `log` (writes) and `read` (fetches); `log` wakes `read` once per applied chunk;
 //! `admin` looks at `log` and `read`. Kafka connections and the admin pages share one tokio runtime; Raft has its own.
 
+mod options;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -19,7 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::admin::metrics::Exporter;
 use crate::admin::{AdminState, Rooms};
-use crate::api::{Api, ApiSettings};
+use crate::api::Api;
 use crate::config::Config;
 use crate::config::address::Address;
 use crate::config::listeners::Listener;
@@ -27,12 +29,13 @@ use crate::config::reload::{Read, Reload};
 use crate::config::settings::Settings;
 use crate::config::traces::TraceSettings;
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir, raise_open_files};
-use crate::leader::{LeaderSettings, OutboxSettings};
 use crate::log::{Log, LogError, LogOptions, Member};
 use crate::net::NetSettings;
 use crate::read::Reader;
-use crate::segments::{SegmentError, SegmentOptions, Segments};
+use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
+pub(crate) use options::leader_settings;
+use options::{api_settings, bytes, net_settings, segment_options, staging_settings};
 
 /// How long unfinished answers may take at a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
@@ -193,7 +196,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
         _ = &mut kafka => Err(ServerError::Failed("nobody listens for clients any more".into())),
     };
     tracing::info!("stopping");
-    // Clients are served meanwhile: those with open transactions may end them.
+    // Clients are served meanwhile: their open transactions are logged, and outlive the stop.
     if outcome.is_ok() {
         log.step_aside().await;
     }
@@ -308,69 +311,12 @@ fn open_rooms(
         checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
         runs_first: settings.threads_realtime,
         feature_level_max: settings.feature_level_max().into(),
+        staging: staging_settings(settings),
         ..LogOptions::new(data_dir, me, leader_settings(settings))
     };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
     Ok(Opened { log, reader, segments })
-}
-
-/// Settings are checked to be positive when they are parsed.
-fn bytes(setting: i64) -> usize {
-    usize::try_from(setting).unwrap_or(usize::MAX)
-}
-
-fn segment_options(settings: &Settings, dir: PathBuf) -> SegmentOptions {
-    SegmentOptions {
-        dir,
-        unwritten_bytes_max: bytes(settings.segment_unwritten_bytes_max),
-        tail_bytes_max: bytes(settings.segment_tail_bytes),
-        open_files_max: bytes(settings.segment_open_files_max),
-        free_bytes_min: settings.disk_free_bytes_min.unsigned_abs(),
-    }
-}
-
-pub(crate) fn leader_settings(settings: &Settings) -> LeaderSettings {
-    LeaderSettings {
-        transaction_max_timeout_ms: settings.transaction_max_timeout_ms,
-        entry_bytes_max: bytes(settings.txn_entry_bytes_max),
-        staged_bytes_max: bytes(settings.txn_staged_bytes_max),
-        replicated_staging: settings.txn_staging == "replicated",
-        group_min_session_timeout_ms: settings.group_min_session_timeout_ms,
-        group_max_session_timeout_ms: settings.group_max_session_timeout_ms,
-        group_initial_rebalance_delay_ms: settings.group_initial_rebalance_delay_ms,
-        group_max_size: bytes(settings.group_max_size),
-        group_consumer_session_timeout_ms: settings.group_consumer_session_timeout_ms,
-        group_consumer_heartbeat_interval_ms: settings.group_consumer_heartbeat_interval_ms,
-        group_consumer_max_size: bytes(settings.group_consumer_max_size),
-        offset_metadata_max_bytes: bytes(settings.offset_metadata_max_bytes),
-        producer_id_expiration_ms: settings.producer_id_expiration_ms,
-        transactional_id_expiration_ms: settings.transactional_id_expiration_ms,
-        offsets_retention_ms: settings.offsets_retention_minutes.saturating_mul(60_000),
-        log_retention_ms: settings.retention_ms(),
-        log_retention_bytes: settings.log_retention_bytes,
-        message_max_bytes: settings.message_max_bytes.unsigned_abs(),
-        outbox: OutboxSettings {
-            fused: settings.outbox_fused_enabled,
-            prefix: settings.outbox_fused_prefix.as_str().into(),
-            flush_ms: settings.outbox_fused_flush_ms.unsigned_abs(),
-        },
-    }
-}
-
-fn api_settings(config: &Config, log: &Log) -> ApiSettings {
-    let settings = &config.settings;
-    ApiSettings {
-        cluster_id: log.cluster_id(),
-        auto_create_topics: settings.auto_create_topics_enable,
-        default_partitions: settings.num_partitions,
-        running: Arc::new(parking_lot::RwLock::new(settings.all())),
-        transaction_version: i16::try_from(settings.transaction_version).unwrap_or(2),
-        rack_aware_reads: settings.rack_aware_reads(),
-        proxy: settings.proxy,
-        fetch_lockstep: settings.fetch_lockstep,
-        message_max_bytes: settings.message_max_bytes.unsigned_abs(),
-    }
 }
 
 /// Lets the rooms go by what a reload takes over.
@@ -389,16 +335,6 @@ fn follow(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
             };
         }
     }));
-}
-
-fn net_settings(settings: &Settings) -> NetSettings {
-    NetSettings {
-        connections_max: bytes(settings.max_connections),
-        idle_timeout: Duration::from_millis(settings.connections_max_idle_ms.unsigned_abs()),
-        requests_bytes_max: bytes(settings.queued_max_request_bytes),
-        close_timeout: CLOSE_WITHIN,
-        ..NetSettings::default()
-    }
 }
 
 /// Follows requests, if the environment names a collector. What it says wrongly is no reason not to serve: it may be meant for others.

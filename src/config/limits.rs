@@ -3,7 +3,7 @@
 /// Greatest request (Kafka's `socket.request.max.bytes`). A larger length closes the connection before anything is allocated.
 pub const REQUEST_BYTES_MAX: usize = 100 << 20;
 
-/// Greatest Raft entry (storage.md): a plain Produce over it is split by partition, a transaction goes to hidden chunks.
+/// Greatest Raft entry (storage.md): a plain Produce over it is split by partition, a transaction is logged in steps.
 pub const ENTRY_BYTES_MAX: usize = 16 << 20;
 
 /// Groups with members or a remembered generation. When full, the group that has been empty for longest is forgotten; if none is empty, a new group is refused as overload.
@@ -103,7 +103,7 @@ pub const STAGES_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
 /// Bytes of the list of open transactions that a leader leaves to the next one. A longer one is not made: all are lost then.
 pub const HAND_OVER_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;
 
-/// Requests that would open a transaction, kept waiting while a leader drains before it goes. One beyond is refused at once (16, 6).
+/// Not used: a leader that drains keeps no request waiting. It stays for programs that name it.
 pub const QUEUED_WHILE_DRAINING_MAX: usize = if cfg!(test) { 10 } else { 65_536 };
 
 /// Partitions, and groups, of one transaction: what its entry lists. A transaction beyond is doomed, since it could never commit.
@@ -114,6 +114,21 @@ pub const DOOMED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 100 };
 
 /// What a staged batch or offset costs besides its own bytes, so that many tiny ones count too.
 pub const STAGED_OVERHEAD_BYTES: usize = 128;
+
+/// The default of `katomic.txn.bytes.max`.
+pub(crate) const TXN_BYTES_DEFAULT: usize = 8 << 30;
+
+/// Memory that a node needs for each batch of a logged transaction, whose records are on disk.
+pub(crate) const LOGGED_BATCH_BYTES: usize = 256;
+
+/// The same for each record of a deduplicated topic.
+pub(crate) const LOGGED_KEY_BYTES: usize = 64;
+
+/// That memory for all logged transactions together. One transaction may take half, which is about a million batches.
+pub(crate) const LOGGED_INDEX_BYTES_MAX: usize = 512 << 20;
+
+/// A limit that all transactions share refuses only those that take more than this fraction of it themselves.
+pub(crate) const LARGE_SHARE: usize = 256;
 
 /// Room in an entry for its metadata when batches are packed into it.
 pub const ENTRY_OVERHEAD_BYTES: usize = 64;

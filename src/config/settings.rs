@@ -44,12 +44,17 @@ pub struct Settings {
     pub max_incremental_fetch_session_cache_slots: i32,
     /// `queued.max.request.bytes`: requests of all connections that are in memory at a time.
     pub queued_max_request_bytes: i64,
-    /// `katomic.txn.entry.bytes.max`: size at which a transaction goes to hidden chunks.
+    /// `katomic.txn.entry.bytes.max`: size at which a transaction in memory is logged, and the size of its steps.
     pub txn_entry_bytes_max: i64,
-    /// `katomic.txn.staged.bytes.max`: bytes of all open transactions; over it the newest is doomed.
+    /// `katomic.txn.staged.bytes.max`: bytes of all transactions in the leader's memory. One that grows beyond it is logged.
     pub txn_staged_bytes_max: i64,
-    /// `katomic.txn.staging`: where open transactions are kept: `memory` of the leader, or `replicated` in the log, so that they outlive it.
+    /// `katomic.txn.bytes.max`: size limit of one transaction. A Produce beyond it gets POLICY_VIOLATION, and the transaction is aborted.
+    pub txn_bytes_max: i64,
+    /// `katomic.txn.staging`: where open transactions are kept. `auto`: short ones of busy producers in the leader's memory, all others
+    /// in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory while they fit, so a crash aborts all.
     pub txn_staging: &'static str,
+    /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose transactions are always logged.
+    pub txn_logged_id_prefixes: String,
     /// `katomic.wal.file.bytes`: size of a file of the replicated log.
     pub wal_file_bytes: i64,
     /// `katomic.log.cache.bytes`: recent entries kept in memory.
@@ -86,8 +91,8 @@ pub struct Settings {
     /// `katomic.proposal.timeout.ms`: how long an entry may take before its client is told that its fate is unknown; below
     /// the 30 s after which clients give up by themselves.
     pub proposal_timeout_ms: i64,
-    /// `katomic.transfer.drain.ms`: how long open transactions may take to end before leadership moves as planned. A leader that is stopped
-    /// takes that much longer.
+    /// `katomic.transfer.drain.ms`: how long a leader may take to log its in-memory transactions before a planned stop or transfer.
+    /// Those that are left then are aborted.
     pub transfer_drain_ms: i64,
     /// `katomic.slow.request.ms`: a request whose answer takes longer is logged, one a second at most; 0 logs none. Not Fetch, JoinGroup and
     /// SyncGroup, which wait on purpose.
@@ -122,7 +127,7 @@ const REPLICA_SELECTORS: &[&str] = &["org.apache.kafka.common.replica.LeaderSele
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Values of `katomic.txn.staging`.
-const TXN_STAGINGS: &[&str] = &["memory", "replicated"];
+const TXN_STAGINGS: &[&str] = &["auto", "memory", "replicated"];
 
 const MIB: i64 = 1 << 20;
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -152,7 +157,9 @@ impl Settings {
             queued_max_request_bytes: 256 * MIB,
             txn_entry_bytes_max: super::limits::ENTRY_BYTES_MAX as i64,
             txn_staged_bytes_max: 512 * MIB,
+            txn_bytes_max: super::limits::TXN_BYTES_DEFAULT as i64,
             txn_staging: TXN_STAGINGS[0],
+            txn_logged_id_prefixes: String::new(),
             wal_file_bytes: 256 * MIB,
             log_cache_bytes: 64 * MIB,
             segment_tail_bytes: 64 * MIB,
@@ -170,7 +177,7 @@ impl Settings {
             log_retention_check_interval_ms: 300_000,
             log_cleaner_backoff_ms: 15_000,
             proposal_timeout_ms: 20_000,
-            transfer_drain_ms: 1_000,
+            transfer_drain_ms: 5_000,
             slow_request_ms: 1_000,
             transaction_version: 2,
             replica_selector_class: REPLICA_SELECTORS[0],
@@ -352,7 +359,9 @@ const TABLE: &[Row] = &[
     ("queued.max.request.bytes", |s| Long(&mut s.queued_max_request_bytes, 100 * MIB..=1 << 40)),
     ("katomic.txn.entry.bytes.max", |s| Long(&mut s.txn_entry_bytes_max, 1_024..=16 * MIB)),
     ("katomic.txn.staged.bytes.max", |s| Long(&mut s.txn_staged_bytes_max, MIB..=1 << 40)),
+    ("katomic.txn.bytes.max", |s| Long(&mut s.txn_bytes_max, MIB..=1 << 50)),
     ("katomic.txn.staging", |s| OneOf(&mut s.txn_staging, TXN_STAGINGS)),
+    ("katomic.txn.logged.id.prefixes", |s| Text(&mut s.txn_logged_id_prefixes, 0..=32_768)),
     ("katomic.wal.file.bytes", |s| Long(&mut s.wal_file_bytes, 4 * MIB..=16_384 * MIB)),
     ("katomic.log.cache.bytes", |s| Long(&mut s.log_cache_bytes, MIB..=1 << 40)),
     ("katomic.segment.tail.bytes", |s| Long(&mut s.segment_tail_bytes, MIB..=1 << 40)),

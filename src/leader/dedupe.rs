@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 
 use super::request::Acked;
-use super::stage::Stage;
 use super::{Leader, Ticket, Turn};
 use crate::config::limits::DEDUPE_UNPACKED_BYTES_MAX;
 use crate::state::Machine;
@@ -102,6 +101,38 @@ fn cut(
     Batch::new(to, &rest).with_keys(BatchKeys { cut: Some(cut), ..whole })
 }
 
+/// Takes the duplicates out of batches of one transaction, whose own keys so far are `own`. Returns how many there were.
+fn sift_batches(
+    turn: &Turn<'_>,
+    in_flight: &BTreeMap<TopicPartition, InFlight>,
+    batches: &mut [Batch],
+    own: &mut BTreeMap<TopicPartition, KeySet>,
+) -> u64 {
+    let mut count = 0;
+    for batch in batches {
+        let Some(keys) = batch.keys.take() else { continue };
+        let Some(topic) = deduplicated(turn.machine, batch.to) else { continue };
+        let window = turn.machine.dedupe().window(batch.to, turn.now.wall_ms, topic.settings.dedupe_window_ms);
+        let known = Known { window, in_flight: in_flight.get(&batch.to).map(|of| &of.keys) };
+        let own = own.entry(batch.to).or_default();
+        let mut dropped = Vec::new();
+        for (delta, key) in keys.kept() {
+            if known.contains(&key) || !own.insert(key) {
+                dropped.push(delta);
+            }
+        }
+        count += dropped.len() as u64;
+        *batch = cut(batch.to, &batch.view(), &keys, dropped, None);
+    }
+    count
+}
+
+/// Takes the duplicates out of a step. Keys in flight do not count: if their entry were lost, the commit would have to be
+/// refused, and the commit of a logged transaction never is.
+pub(super) fn sift_step(turn: &Turn<'_>, batches: &mut [Batch], own: &mut BTreeMap<TopicPartition, KeySet>) -> u64 {
+    sift_batches(turn, &BTreeMap::new(), batches, own)
+}
+
 impl Dedupe {
     fn known<'a>(&'a self, machine: &'a Machine, now_ms: i64, at: TopicPartition, topic: &Topic) -> Known<'a> {
         let window = machine.dedupe().window(at, now_ms, topic.settings.dedupe_window_ms);
@@ -133,32 +164,6 @@ impl Dedupe {
         }
         let prepared = keys.prepared.filter(|(without, _)| *without == dropped).map(|(_, rest)| rest);
         Sifted::Propose(cut(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
-    }
-
-    /// Takes the duplicates out of batches of one transaction, whose own keys so far are `own`; tells how many there were.
-    fn sift_staged(
-        &self,
-        machine: &Machine,
-        now_ms: i64,
-        batches: &mut [Batch],
-        own: &mut BTreeMap<TopicPartition, KeySet>,
-    ) -> u64 {
-        let mut count = 0;
-        for batch in batches {
-            let Some(keys) = batch.keys.take() else { continue };
-            let Some(topic) = deduplicated(machine, batch.to) else { continue };
-            let known = self.known(machine, now_ms, batch.to, topic);
-            let own = own.entry(batch.to).or_default();
-            let mut dropped = Vec::new();
-            for (delta, key) in keys.kept() {
-                if known.contains(&key) || !own.insert(key) {
-                    dropped.push(delta);
-                }
-            }
-            count += dropped.len() as u64;
-            *batch = cut(batch.to, &batch.view(), &keys, dropped, None);
-        }
-        count
     }
 
     /// Notes the keys that an entry stores, if it is applied.
@@ -225,50 +230,36 @@ impl Leader {
         }
     }
 
-    /// Takes the duplicates out of a chunk that is about to be proposed, and notes its keys.
-    pub(super) fn sift_chunk(&mut self, turn: &Turn<'_>, id: &str, batches: &mut [Batch]) {
-        let transaction = self.transactions.by_id.get_mut(id);
-        if let Some(stage) = transaction.and_then(|transaction| transaction.stage.as_mut()) {
-            let (machine, now_ms) = (turn.machine, turn.now.wall_ms);
-            self.stats.duplicates += self.dedupe.sift_staged(machine, now_ms, batches, &mut stage.chunked_keys);
-        }
-    }
-
-    /// Takes the duplicates out of what an EndTxn commits; tells the keys it stores, those of its chunks among them.
+    /// Takes the duplicates out of what an EndTxn commits, and returns the keys that it stores.
+    ///
+    /// A step cannot be changed any more. If another producer has stored one of its keys since, the duplicate is counted.
     pub(super) fn sift_commit(&mut self, turn: &Turn<'_>, id: &str, command: &mut Command) -> KeysAt {
-        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
-        let (Command::TxnCommit(commit), Some(stage)) = (command, stage) else { return KeysAt::new() };
-        let own = stage.chunked_keys.clone();
-        self.sift_behind(turn, &mut commit.batches, own)
+        let (Command::TxnCommit(commit), Some(stage)) = (command, self.transactions.live(id)) else {
+            return KeysAt::new();
+        };
+        if stage.steps.is_none() {
+            return self.sift_staged(turn, &mut commit.batches);
+        }
+        let mut stored = KeysAt::new();
+        for (at, keys) in &stage.logged_keys {
+            let Some(topic) = deduplicated(turn.machine, *at) else { continue };
+            let known = self.dedupe.known(turn.machine, turn.now.wall_ms, *at, topic);
+            let fresh: Vec<Key> = keys.iter().filter(|key| !known.contains(key)).copied().collect();
+            self.staging_stats.stored_duplicates += (keys.len() - fresh.len()) as u64;
+            stored.push((*at, fresh));
+        }
+        stored
     }
 
-    /// Takes the duplicates out of what a worker was acknowledged early; tells the keys that are stored.
+    /// Takes the duplicates out of batches that were acknowledged from memory, and returns the keys that are stored.
     pub(super) fn sift_staged(&mut self, turn: &Turn<'_>, batches: &mut [Batch]) -> KeysAt {
-        self.sift_behind(turn, batches, BTreeMap::new())
-    }
-
-    fn sift_behind(
-        &mut self,
-        turn: &Turn<'_>,
-        batches: &mut [Batch],
-        mut own: BTreeMap<TopicPartition, KeySet>,
-    ) -> KeysAt {
-        let (machine, now_ms) = (turn.machine, turn.now.wall_ms);
-        self.stats.duplicates += self.dedupe.sift_staged(machine, now_ms, batches, &mut own);
+        let mut own = BTreeMap::new();
+        self.stats.duplicates += sift_batches(turn, &self.dedupe.in_flight, batches, &mut own);
         own.into_iter().map(|(at, keys)| (at, keys.into_iter().collect())).collect()
     }
 
     /// Notes the keys that an entry stores, if it is applied.
     pub(super) fn keys_proposed(&mut self, ticket: Ticket, keys: KeysAt) {
         keys.into_iter().for_each(|(at, keys)| self.dedupe.note(ticket, at, keys));
-    }
-
-    /// Whether somebody else has stored a key since a chunk of this stage was proposed: a chunk cannot be changed any more.
-    pub(super) fn has_stale_chunk(&self, turn: &Turn<'_>, stage: &Stage) -> bool {
-        stage.chunked_keys.iter().any(|(at, keys)| {
-            let Some(topic) = deduplicated(turn.machine, *at) else { return false };
-            let known = self.dedupe.known(turn.machine, turn.now.wall_ms, *at, topic);
-            keys.iter().any(|key| known.contains(key))
-        })
     }
 }

@@ -90,15 +90,14 @@ impl Leader {
             }
             Purpose::Ending(id) => self.ending_applied(turn, &id, ticket, &outcome),
             Purpose::Begin(id) => self.begin_applied(turn, &id, index, &outcome),
-            Purpose::Chunk(id) => self.chunk_applied(turn, &id, index, &outcome),
             Purpose::Step(id) => self.step_applied(turn, &id, ticket, (index, &outcome)),
             Purpose::OffsetCommit(token, group, refused) => {
                 Self::offset_commit_applied(turn, token, refused, outcome);
-                self.offset_commit_settled(turn, &group, ticket, Some(index));
+                self.commits.settled(&group, ticket);
                 self.answer_fetches(turn);
             }
             Purpose::LateOffsetCommit(group) => {
-                self.offset_commit_settled(turn, &group, ticket, Some(index));
+                self.commits.settled(&group, ticket);
                 self.answer_fetches(turn);
             }
             Purpose::Topics(token) => {
@@ -118,8 +117,9 @@ impl Leader {
             Purpose::Deletion(token, results) => turn.reply_applied(token, Response::Parts(results)),
             Purpose::Expire => self.expired(turn, true),
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, Some((index, outcome))),
-            Purpose::Fused(key) => self.fused_applied(turn, &key, ticket, index, &outcome),
-            Purpose::FeatureLevel | Purpose::Nothing => {}
+            Purpose::Fused(key) => self.fused_applied(turn, &key, ticket, &outcome),
+            Purpose::FeatureLevel => self.declare_staging(turn),
+            Purpose::Nothing => {}
         }
     }
 
@@ -133,12 +133,11 @@ impl Leader {
             }
             Purpose::Ending(id) => self.ending_discarded(turn, &id, ticket),
             Purpose::Begin(id) => self.begin_failed(turn, &id, Refusal::NotLeader),
-            Purpose::Chunk(id) => self.chunk_lost(turn, &id),
             Purpose::Step(id) => self.step_lost(turn, &id, ticket, Refusal::NotLeader),
             Purpose::Expire => self.expired(turn, false),
             Purpose::OffsetCommit(token, group, _) => {
                 turn.reply(token, Response::Refused(Refusal::NotLeader));
-                self.offset_commit_settled(turn, &group, ticket, None);
+                self.commits.settled(&group, ticket);
                 self.answer_fetches(turn);
             }
             Purpose::ProducerId(token)
@@ -149,7 +148,7 @@ impl Leader {
                 turn.reply(token, Response::Refused(Refusal::NotLeader));
             }
             Purpose::LateOffsetCommit(group) => {
-                self.offset_commit_settled(turn, &group, ticket, None);
+                self.commits.settled(&group, ticket);
                 self.answer_fetches(turn);
             }
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, None),
@@ -164,10 +163,9 @@ impl Leader {
             Purpose::Produce(_) | Purpose::Expire => {}
             Purpose::Ending(id) => self.ending_unknown(turn, id, ticket),
             Purpose::Begin(id) => self.begin_unknown(turn, id, ticket),
-            Purpose::Chunk(id) => self.chunk_unknown(turn, id),
             Purpose::Step(id) => self.step_unknown(turn, id, ticket),
             Purpose::OffsetCommit(_, group, _) => {
-                self.offset_commit_unknown(turn, group, ticket);
+                self.commits.timed_out(ticket);
                 self.answer_fetches(turn);
                 self.proposals.put_back(ticket, Purpose::LateOffsetCommit(group.clone()));
             }
@@ -245,7 +243,6 @@ impl Purpose {
             Purpose::Produce(_)
             | Purpose::Ending(_)
             | Purpose::Begin(_)
-            | Purpose::Chunk(_)
             | Purpose::Step(_)
             | Purpose::LateOffsetCommit(_)
             | Purpose::LateTopics

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use super::aborts::AbortCause;
 use super::connections::Class;
 use super::proposals::Purpose;
-use super::request::{Caller, EndTxn, Request, Response, Token};
-use super::stage::{Doom, Stage};
-use super::transactions::{Asked, Ending, EndingKind, Queued, judge_pair};
+use super::request::{Caller, EndTxn, Response, Token};
+use super::stage::Stage;
+use super::transactions::{Asked, Ending, EndingKind, is_lost, judge_pair};
 use super::{Leader, Ticket, Turn};
 use crate::state::command::{Command, Outcome, TxnAbort};
 use crate::state::transactions::{TransactionalId, TxnResult};
@@ -52,19 +53,10 @@ impl Leader {
         if !self.is_in_time(id, asked) {
             return turn.reply(token, Response::Close);
         }
-        if request.commit && self.awaits_unknown_commit(id) {
-            return turn.reply(token, Response::Refused(Refusal::FateUnknown));
-        }
-        if request.commit && (self.chunk_if_large(turn, id) || self.awaits_commit(id)) {
-            // The commit carries what no chunk holds: it waits until that fits into one entry. And it tells which plain
-            // commits its offsets are newer than: it waits until their indexes are known.
-            let queued = Queued { caller: caller.clone(), token, request: Request::EndTxn(request.clone()) };
-            return self.transactions.entry(id).queue.push_front(queued);
-        }
         let verdict = self.judge_end(turn, id, state, request);
         self.transactions.entry(id).handled = Some(request.producer);
         match verdict {
-            Verdict::Propose => self.propose_end(turn, id, state, token, request),
+            Verdict::Propose => self.propose_end(turn, id, state, (caller, token), request),
             Verdict::Done => confirmed(turn, token, Ok(state.producer)),
             Verdict::Refused(refusal) => confirmed(turn, token, Err(refusal)),
         }
@@ -74,28 +66,23 @@ impl Leader {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
         let tv2 = request.version >= END_TXN_TV2;
         if let Some(stage) = stage.filter(|stage| stage.is_live()) {
-            let whole = stage.is_whole();
-            let stale = request.commit && self.has_stale_chunk(turn, stage);
-            if !request.commit || whole && !stale && !self.is_over_entry(id) {
+            if !request.commit || stage.is_whole() {
                 return Verdict::Propose;
             }
-            self.doom(
-                turn,
-                id,
-                if !whole {
-                    Doom::Hole
-                } else if stale {
-                    Doom::Duplicate
-                } else {
-                    Doom::OverBudget
-                },
-            );
+            self.abort_stage(turn, id, AbortCause::Hole);
             return Verdict::Refused(Refusal::TransactionLost);
         }
-        let clean = turn.machine.transactions().is_clean(id, state, turn.term);
-        let lost = stage.is_some() || state.open_begin.is_some() || tv2 && !clean;
-        if lost {
-            return if request.commit { Verdict::Refused(Refusal::TransactionLost) } else { Verdict::Propose };
+        if stage.is_some() || is_lost(turn, id, state, !tv2) {
+            if !request.commit {
+                return Verdict::Propose;
+            }
+            // This leader has reported the other causes already.
+            match stage.map(|stage| stage.aborted) {
+                None => self.aborts.report(id, AbortCause::LeaderLost),
+                Some(Some(AbortCause::Inherited)) => self.aborts.report(id, AbortCause::Inherited),
+                Some(_) => {}
+            }
+            return Verdict::Refused(Refusal::TransactionLost);
         }
         if tv2 {
             return if request.commit { Verdict::Refused(Refusal::InvalidTxnState) } else { Verdict::Propose };
@@ -111,17 +98,20 @@ impl Leader {
         turn: &mut Turn<'_>,
         id: &Arc<str>,
         state: &TransactionalId,
-        token: Token,
+        (caller, token): (&Caller, Token),
         request: &EndTxn,
     ) {
         let bump = request.version >= END_TXN_TV2;
+        let is_busy = self.note_end(turn, id, caller, request.commit);
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_ref();
+        // An in-memory TV2 transaction has its grant already, and keeps it.
+        let grants = is_busy && bump && stage.is_some_and(|stage| stage.steps.is_some());
         let mut held = Vec::new();
         let mut command = match stage.filter(|_| request.commit) {
             Some(stage) => {
                 held.extend(stage.offsets.keys().cloned());
-                Command::TxnCommit(stage.commit(id, bump))
+                Command::TxnCommit(stage.commit(turn.machine, id, bump))
             }
             None => Command::TxnAbort(TxnAbort {
                 transactional_id: id.to_string(),
@@ -137,10 +127,17 @@ impl Leader {
         self.transactions.stop_clock(id);
         held.iter().for_each(|group| self.groups.hold(group));
         let keyed = self.sift_commit(turn, id, &mut command);
+        let command = match command {
+            Command::TxnCommit(commit) if grants => {
+                self.note_grant(turn, id);
+                Command::TxnCommitAndGrant(commit)
+            }
+            other => other,
+        };
         let ticket = self.proposals.propose(turn, command, Purpose::Ending(id.clone()));
         self.keys_proposed(ticket, keyed);
         let kind = EndingKind::End { producer: request.producer, commit: request.commit, bump };
-        let ending = Ending { ticket, kind, waiters: vec![token], held, unknown: false };
+        let ending = Ending { ticket, kind, waiters: vec![token], held, proposed_ms: turn.now.mono_ms, unknown: false };
         self.transactions.entry(id).ending = Some(ending);
     }
 
@@ -157,6 +154,7 @@ impl Leader {
 
     fn end_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ending: &Ending, commit: bool, outcome: &Outcome) {
         let Outcome::Ended(result) = outcome else { unreachable!("an EndTxn entry has an Ended outcome") };
+        self.placement.note_latency(turn.now.mono_ms.saturating_sub(ending.proposed_ms));
         let response = match *result {
             Ok(pair) => {
                 let stage = self.close_stage(id);
@@ -164,14 +162,15 @@ impl Leader {
                 if commit {
                     self.stats.committed += 1;
                     self.stats.raft_entries += 1;
-                } else if stage.is_some_and(|stage| stage.doomed != Some(Doom::TimedOut)) {
+                    self.staging_stats.logged_commits += u64::from(stage.is_some_and(|stage| stage.steps.is_some()));
+                } else if stage.is_some_and(|stage| stage.aborted != Some(AbortCause::TimedOut)) {
                     self.stats.aborted += 1;
                 }
                 Response::Ended(pair)
             }
             Err(refusal) => {
                 // A no-op: nothing of it will ever be committed, and only an abort or InitProducerId ends it (T16).
-                self.doom(turn, id, Doom::Refused);
+                self.abort_stage(turn, id, AbortCause::Refused);
                 self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
                 Response::Refused(refusal)
             }
@@ -222,14 +221,13 @@ impl Leader {
 
     /// The fate is known: rebalances and OffsetFetches that waited for it go on.
     fn release(&mut self, turn: &mut Turn<'_>, ending: &Ending) {
-        if ending.held.is_empty() {
-            return;
-        }
         for group in &ending.held {
             self.groups.release(turn.now, group, &mut turn.out);
         }
         self.answer_fetches(turn);
-        self.follow_groups(turn);
+        if !ending.held.is_empty() {
+            self.follow_groups(turn);
+        }
     }
 }
 

@@ -1,100 +1,112 @@
-//! Planned transfer: the leader goes, and dooms as few transactions as it can (transactions.md §2).
+//! A planned stop or transfer: the leader leaves every open transaction to the next one.
 //!
-//! First it drains: no new transaction is opened, those that are open may end. Requests that would open one wait, and are
-//! told to look for the next leader when the term ends. Then it lists what is still open, and stages nothing more in this
-//! term, also if the transfer fails (T10): whoever is not in the list counts as clean in the next one.
+//! While it drains, it promotes the transactions in its memory, revokes its grants and logs every new transaction. Clients
+//! are served throughout.
+//!
+//! With `memory` staging there are no grants, so at the hand-over the leader lists the transactions that it could not
+//! promote, and stages nothing more in its term. Every other id then counts as clean in the next term (`state/handover.rs`).
 
+use std::sync::Arc;
+
+use super::placement::Mode;
 use super::proposals::Purpose;
-use super::request::{Request, Response, Token};
+use super::request::{Response, Token};
 use super::stage::Stage;
-use super::transactions::Transaction;
 use super::{Action, Leader, Role, Turn};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, HandOver};
 use crate::types::{Now, Refusal};
 
-/// How far a leader is on its way out.
-#[derive(Debug, Default)]
+/// How often a draining leader checks for what it could not promote or revoke before.
+const DRAIN_EVERY_MS: u64 = 10;
+
+/// How far a leader is with a planned stop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Parting {
     /// It stays.
     #[default]
     No,
-    /// It opens no new transactions; whose requests wait for it to be gone.
-    Draining(Vec<Token>),
-    /// The list is proposed: it serves no transactional request any more.
+    /// It keeps nothing new in memory, and checks what is left at that time.
+    Draining { check_ms: u64 },
+    /// The list is proposed: it serves no transactional request any more, even if the transfer fails.
     Handed,
 }
 
 impl Leader {
-    /// Opens no new transactions from now on.
+    /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
     pub fn begin_drain(&mut self) {
-        if matches!(self.parting, Parting::No) {
-            self.parting = Parting::Draining(Vec::new());
+        if self.parting == Parting::No {
+            self.parting = Parting::Draining { check_ms: 0 };
         }
     }
 
-    /// Whether no transaction is open that the next leader does not take up, and nothing of one is in flight.
+    pub(super) fn is_draining(&self) -> bool {
+        self.parting != Parting::No
+    }
+
+    /// Returns when draining continues.
+    pub(super) fn drain_ms(&self) -> Option<u64> {
+        match self.parting {
+            Parting::Draining { check_ms } => Some(check_ms),
+            Parting::No | Parting::Handed => None,
+        }
+    }
+
+    /// Promotes and revokes what can be now.
+    pub(super) fn drain(&mut self, turn: &mut Turn<'_>) {
+        self.parting = Parting::Draining { check_ms: turn.now.mono_ms + DRAIN_EVERY_MS };
+        self.promote_all(turn);
+        self.revoke_grants(turn);
+    }
+
+    /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
     pub fn is_drained(&self) -> bool {
-        let stays = |stage: &Stage| stage.steps.is_some() && stage.chunks.in_flight.is_none();
-        let idle = |transaction: &Transaction| {
-            transaction.live().is_none_or(stays) && transaction.ending.is_none() && transaction.queue.is_empty()
-        };
         let transactions = &self.transactions;
-        // Open ones first: this is asked at every event, and there may be very many ids.
-        let mut open = transactions.by_number.values().filter_map(|id| transactions.by_id.get(id)?.live());
-        open.all(stays) && transactions.by_id.values().all(idle)
+        let is_aborted = |id: &Arc<str>| {
+            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.ending.is_none());
+            transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
+        };
+        transactions.by_number.values().filter_map(|id| transactions.live(id)).all(Stage::is_logged)
+            && self.placement.granted.iter().all(is_aborted)
     }
 
-    /// Goes on as before: the transfer is off, and no list was proposed.
+    /// Stops draining, because the transfer is off.
     pub fn end_drain(&mut self) -> Vec<Action> {
-        let Parting::Draining(waiting) = std::mem::take(&mut self.parting) else { return Vec::new() };
-        waiting.into_iter().map(refused).collect()
+        if self.drain_ms().is_some() {
+            self.parting = Parting::No;
+        }
+        Vec::new()
     }
 
-    /// Proposes the list of open transactions, but for those that the log has. A list too long for an entry is not made: everyone
-    /// is lost then, as when a leader dies.
+    /// Ends the drain with the list that `memory` staging needs. In the other modes the leader just keeps draining.
     pub fn hand_over(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: self.end_drain() };
+        if self.mode(machine) != Mode::Memory {
+            self.begin_drain();
+            return Vec::new();
+        }
         self.parting = Parting::Handed;
         let queues =
             self.transactions.by_id.values_mut().flat_map(|transaction| std::mem::take(&mut transaction.queue));
-        turn.out.extend(queues.map(|queued| refused(queued.token)));
-        let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
-        let lost = stages.filter(|(_, stage)| stage.steps.is_none());
-        let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
-        let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
-        if bytes <= limits::HAND_OVER_BYTES_MAX {
-            self.proposals.propose(&mut turn, Command::HandOver(HandOver { open }), Purpose::Nothing);
-        }
+        let mut turn = Turn { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
+        self.list_open(&mut turn);
         turn.out
     }
 
-    /// Whether this transactional request is not to be served any more; then it is answered, or waits for its answer.
-    pub(super) fn is_parting(&mut self, turn: &mut Turn<'_>, id: &str, token: Token, request: &Request) -> bool {
-        let opens = !matches!(request, Request::EndTxn(_) | Request::InitProducerId(_));
-        let fresh = self.transactions.by_id.get(id).is_none_or(|transaction| {
-            transaction.stage.is_none() && transaction.ending.is_none() && transaction.queue.is_empty()
-        });
-        match &mut self.parting {
-            Parting::No => return false,
-            Parting::Draining(_) if !(opens && fresh) => return false,
-            Parting::Draining(waiting) if waiting.len() < limits::QUEUED_WHILE_DRAINING_MAX => waiting.push(token),
-            Parting::Draining(_) | Parting::Handed => turn.out.push(refused(token)),
-        }
-        true
-    }
-
-    /// The term ends: whoever waited for that.
-    pub(super) fn take_parting(&mut self) -> Vec<Token> {
-        match std::mem::take(&mut self.parting) {
-            Parting::Draining(waiting) => waiting,
-            Parting::No | Parting::Handed => Vec::new(),
+    /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which has
+    /// the effect of a crash.
+    fn list_open(&mut self, turn: &mut Turn<'_>) {
+        let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
+        let lost = stages.filter(|(_, stage)| !stage.is_logged());
+        let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
+        let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
+        if bytes <= limits::HAND_OVER_BYTES_MAX {
+            self.proposals.propose(turn, Command::HandOver(HandOver { open }), Purpose::Nothing);
         }
     }
 }
 
-fn refused(token: Token) -> Action {
+fn not_leader(token: Token) -> Action {
     Action::Reply(token, Response::Refused(Refusal::NotLeader))
 }

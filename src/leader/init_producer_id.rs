@@ -43,8 +43,9 @@ impl Leader {
         };
         let ticket = self.proposals.propose(turn, Command::InitProducerId(command), Purpose::Ending(id.clone()));
         let transaction = self.transactions.entry(id);
-        let waiters = vec![token];
-        transaction.ending = Some(Ending { ticket, kind: EndingKind::Init, waiters, held: Vec::new(), unknown: false });
+        let (kind, waiters, proposed_ms) = (EndingKind::Init, vec![token], turn.now.mono_ms);
+        transaction.ending = Some(Ending { ticket, kind, waiters, held: Vec::new(), proposed_ms, unknown: false });
+        transaction.activity.reset();
         self.transactions.stop_clock(id);
     }
 

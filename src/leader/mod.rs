@@ -7,16 +7,18 @@
 //!
 //! Nothing here reads a clock, blocks, or touches the network; the machine is read, never changed.
 //!
-//! Where a request goes: `dispatch` → `produce` + `admission` + `dedupe` (plain), or `transactions` (one queue for each transactional id) →
-//! `staging`, `end_txn`, `init_producer_id`, with the data in `stage` and what a stage replicates early in `begin`, or all of it in `steps`; groups and
-//! their offsets in `groups` and `offsets`, what operators do to them in `group_admin`; outbox workers, whose records wait for their offsets, in `outbox`; what nobody uses any more in `expiry`, old records in `retention` and `compaction`, all by the time of `deletion_time`;
+//! Where a request goes: `dispatch` → `produce` + `admission` + `dedupe` (plain), or `transactions` (one queue for each
+//! transactional id) → `staging`, `end_txn`, `init_producer_id`, with the data in `stage`. `placement` decides whether a
+//! transaction stays in memory (`begin`) or is logged (`steps`), `promotion` moves it to the log, `aborts` gives it up.
+//! Groups and their offsets are in `groups`, `offsets` and `staged_offsets`, what operators do to them in `group_admin`;
+//! outbox workers, whose records wait for their offsets, in `outbox`; unused ids in `expiry`, old records in `retention` and
+//! `compaction`, all by the time of `deletion_time`;
 //! `windows` tells operators how much longer it keeps what a group has not committed, `inspect` how transactions stand.
 //!
 //! Whether this node still leads is not known here, and an answer may not presume it: the kind of [`Action`] says what must
 //! hold before it is sent. `handover` is how a leader goes as planned.
-//!
-//! Left out so far (transactions.md §2): parking.
 
+mod aborts;
 mod admission;
 mod begin;
 mod compaction;
@@ -34,12 +36,15 @@ mod init_producer_id;
 pub mod inspect;
 mod offsets;
 pub mod outbox;
+mod placement;
 mod produce;
+mod promotion;
 mod proposals;
 mod rebalance;
 pub mod request;
 mod retention;
 mod stage;
+mod staged_offsets;
 mod staging;
 mod steps;
 mod transactions;
@@ -51,8 +56,11 @@ use std::sync::Arc;
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
+pub(crate) use aborts::AbortCause;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
+pub use placement::StagingSettings;
+pub(crate) use placement::StagingStats;
 use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub use retention::Kept;
@@ -83,11 +91,11 @@ pub enum Action {
 pub struct LeaderSettings {
     /// `transaction.max.timeout.ms`.
     pub transaction_max_timeout_ms: i32,
-    /// Bytes staged in one transaction before it goes to chunks: the entry cap.
+    /// Bytes staged in one transaction before it is logged: the entry cap.
     pub entry_bytes_max: usize,
-    /// Bytes staged by all open transactions together; over it the newest is doomed.
+    /// Bytes of all transactions in memory; a transaction that grows beyond it is logged.
     pub staged_bytes_max: usize,
-    /// Open transactions are kept in the log, not in memory alone: `katomic.txn.staging`.
+    /// Every open transaction is logged: `katomic.txn.staging=replicated`.
     pub replicated_staging: bool,
     /// `group.min.session.timeout.ms`.
     pub group_min_session_timeout_ms: i32,
@@ -143,11 +151,11 @@ pub struct LeaderStats {
     pub timed_out: u64,
     /// Requests refused because the producer was fenced.
     pub fenced: u64,
-    /// Begin, chunk, step and commit entries applied.
+    /// Begin, step and commit entries applied.
     pub raft_entries: u64,
     /// Gauge: open stages.
     pub open: u64,
-    /// Gauge: bytes staged.
+    /// Gauge: bytes of all open stages.
     pub staged_bytes: u64,
     /// Gauge: when the oldest open stage was opened (monotonic ms), None without one.
     pub oldest_open_mono_ms: Option<u64>,
@@ -195,9 +203,12 @@ impl Turn<'_> {
 #[derive(Debug)]
 pub struct Leader {
     settings: LeaderSettings,
+    staging: StagingSettings,
     role: Role,
     proposals: proposals::Proposals,
     transactions: transactions::Transactions,
+    placement: placement::Placement,
+    aborts: aborts::Aborts,
     admission: admission::Admission,
     dedupe: dedupe::Dedupe,
     /// Plain Produce requests that wait for entries.
@@ -215,6 +226,7 @@ pub struct Leader {
     parting: handover::Parting,
     outbox: outbox::Outbox,
     stats: LeaderStats,
+    staging_stats: StagingStats,
 }
 
 impl Leader {
@@ -223,9 +235,12 @@ impl Leader {
         Self {
             groups: Groups::new(settings.clone()),
             settings,
+            staging: StagingSettings::default(),
             role: Role::Loading,
             proposals: proposals::Proposals::default(),
             transactions: transactions::Transactions::default(),
+            placement: placement::Placement::default(),
+            aborts: aborts::Aborts::default(),
             admission: admission::Admission::default(),
             dedupe: dedupe::Dedupe::default(),
             calls: BTreeMap::new(),
@@ -238,6 +253,7 @@ impl Leader {
             parting: handover::Parting::default(),
             outbox: outbox::Outbox::default(),
             stats: LeaderStats::default(),
+            staging_stats: StagingStats::default(),
         }
     }
 
@@ -254,8 +270,6 @@ impl Leader {
 
     /// This node leads `term`, and its first entry has been applied: `machine` holds all that earlier terms committed.
     ///
-    /// Chunks of earlier terms can never be committed any more: an entry frees them.
-    ///
     /// `newest` is the newest connection that this node has accepted: what comes on those until then may have been sent in
     /// an earlier term.
     pub fn start_term(&mut self, machine: &Machine, term: Term, now: Now, newest: ConnectionId) -> Vec<Action> {
@@ -266,10 +280,8 @@ impl Leader {
         self.expiry = expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
         self.taint_all(machine, now.mono_ms);
         let mut turn = Turn { machine, now, term, out };
-        let chunks: Vec<LogIndex> = machine.transactions().open_chunks().map(|(stage_id, _)| stage_id).collect();
-        if !chunks.is_empty() {
-            self.proposals.propose(&mut turn, Command::DropStages(chunks), Purpose::Nothing);
-        }
+        self.proposals.start_term(machine);
+        self.start_placement(&mut turn);
         self.take_up_stages(&mut turn);
         turn.out
     }
@@ -293,10 +305,11 @@ impl Leader {
             waiters.for_each(|token| tell(token, Refusal::FateUnknown));
             transaction.queue.into_iter().for_each(|queued| tell(queued.token, Refusal::NotLeader));
         }
-        self.take_parting().into_iter().for_each(|token| tell(token, Refusal::NotLeader));
         self.end_outbox().into_iter().for_each(|(token, refusal)| tell(token, refusal));
         std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| tell(fetching.token, Refusal::NotLeader));
         self.groups.clear().into_iter().for_each(|token| tell(token, Refusal::NotLeader));
+        self.parting = handover::Parting::No;
+        self.placement = placement::Placement::default();
         self.admission.clear();
         self.dedupe.clear();
         self.commits = offsets::Commits::default();
@@ -323,7 +336,7 @@ impl Leader {
             Role::Following => Refusal::NotLeader,
             Role::Leading(term) => {
                 let mut turn = Turn { machine, now, term, out: Vec::new() };
-                self.doom_expired(&mut turn);
+                self.abort_expired(&mut turn);
                 self.dispatch(&mut turn, caller, token, request);
                 return turn.out;
             }
@@ -381,11 +394,17 @@ impl Leader {
         turn.out
     }
 
-    /// What became due: transaction timeouts, group sessions, delayed joins, expiry.
+    /// What became due: transaction timeouts, promotions, idle grants, group sessions, delayed joins, expiry.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut turn = Turn { machine, now, term, out: Vec::new() };
-        self.doom_expired(&mut turn);
+        self.abort_expired(&mut turn);
+        self.promote_silent(&mut turn);
+        if self.drain_ms().is_some_and(|due_ms| due_ms <= now.mono_ms) {
+            self.drain(&mut turn);
+        } else if self.placement.sweep_ms.is_some_and(|due_ms| due_ms <= now.mono_ms) {
+            self.revoke_grants(&mut turn);
+        }
         self.groups.handle_timeout(machine, now, &mut turn.out);
         self.follow_groups(&mut turn);
         self.flush_due(&mut turn);
@@ -398,7 +417,8 @@ impl Leader {
         let Role::Leading(_) = self.role else { return None };
         let stage = self.transactions.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
         let flush = self.outbox.next_deadline_ms();
-        [stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms].into_iter().flatten().min()
+        let placement = [self.transactions.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()];
+        [stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms].into_iter().chain(placement).flatten().min()
     }
 
     /// The groups with a generation to remember.
@@ -420,7 +440,7 @@ impl Leader {
         let oldest = oldest.and_then(|id| self.transactions.by_id.get(id)).and_then(|oldest| oldest.stage.as_ref());
         LeaderStats {
             open: self.transactions.by_number.len() as u64,
-            staged_bytes: self.transactions.staged_bytes as u64,
+            staged_bytes: (self.transactions.usage.memory_bytes + self.transactions.usage.logged_bytes) as u64,
             oldest_open_mono_ms: oldest.map(|stage| stage.opened_ms),
             ..self.stats
         }

@@ -8,30 +8,44 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::proposals::Purpose;
-use super::request::{Caller, FetchedOffset, MemberRef, OffsetCommit, OffsetFetch, Response, Token};
-use super::stage::{Doom, Stage, StagedOffset};
+use super::request::{Caller, FetchedOffset, OffsetCommit, OffsetFetch, Response, Token};
+use super::stage::Stage;
 use super::staging::check_offset;
 use super::transactions::{EndingKind, Transaction};
 use super::{Leader, Ticket, Turn};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, GroupOffsets, OffsetWrite, Outcome};
-use crate::types::{LogIndex, Refusal, TopicId, TopicPartition};
+use crate::types::{Refusal, TopicId, TopicPartition};
 
 /// Plain OffsetCommits in flight, by group. Bounded by the proposals in flight.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     in_flight: BTreeMap<Arc<str>, BTreeSet<Ticket>>,
-    /// Those of them whose fate is unknown: an EndTxn that would have to wait for one is refused instead.
+    /// Those of them whose deadline has passed: an OffsetFetch that would have to wait for one is refused instead.
     unknown: BTreeSet<Ticket>,
-    /// Transactional ids whose EndTxn waits for one of that group. One EndTxn for each id at the most.
-    waiting: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
 }
 
 impl Commits {
     /// An OffsetCommit was proposed.
     pub fn proposed(&mut self, group: &Arc<str>, ticket: Ticket) {
         self.in_flight.entry(group.clone()).or_default().insert(ticket);
+    }
+
+    /// Notes that an OffsetCommit's deadline passed. It may still be applied.
+    pub fn timed_out(&mut self, ticket: Ticket) {
+        self.unknown.insert(ticket);
+    }
+
+    /// Notes that an OffsetCommit was applied or discarded.
+    pub fn settled(&mut self, group: &str, ticket: Ticket) {
+        self.unknown.remove(&ticket);
+        if let Some(tickets) = self.in_flight.get_mut(group) {
+            tickets.remove(&ticket);
+            if tickets.is_empty() {
+                self.in_flight.remove(group);
+            }
+        }
     }
 }
 
@@ -51,7 +65,7 @@ pub(super) struct Judged {
 enum Obstacle {
     /// Nothing.
     None,
-    /// An EndTxn in flight, or a doom that the log must have first.
+    /// An EndTxn in flight, or an abort that the log must have first.
     Waits,
     /// One of unknown fate.
     Unknown,
@@ -136,78 +150,6 @@ impl Leader {
         Some(Judged { group, offsets, refused, bytes })
     }
 
-    /// An OffsetCommit may still be applied, and nobody can tell when. It stays in the way of EndTxns that are newer than it,
-    /// or one of them could overtake it and lose its offsets to it (T21); those that waited are told to ask again.
-    pub(super) fn offset_commit_unknown(&mut self, turn: &mut Turn<'_>, group: &Arc<str>, ticket: Ticket) {
-        self.commits.unknown.insert(ticket);
-        for id in self.commits.waiting.remove(group).into_iter().flatten() {
-            if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
-                transaction.awaits_commit = false;
-            }
-            self.refuse_queue(turn, &id, Refusal::FateUnknown);
-        }
-    }
-
-    /// An OffsetCommit's fate is known. Offsets staged after it was proposed are newer
-    /// than it, though its index was not known then (T21). EndTxns that waited for it go on.
-    pub(super) fn offset_commit_settled(
-        &mut self,
-        turn: &mut Turn<'_>,
-        group: &Arc<str>,
-        ticket: Ticket,
-        applied: Option<LogIndex>,
-    ) {
-        self.commits.unknown.remove(&ticket);
-        if let Some(tickets) = self.commits.in_flight.get_mut(group) {
-            tickets.remove(&ticket);
-            if tickets.is_empty() {
-                self.commits.in_flight.remove(group);
-            }
-        }
-        for id in self.transactions.by_group.get(group).into_iter().flatten() {
-            let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut());
-            let (Some(offsets), Some(index)) = (stage.and_then(|stage| stage.offsets.get_mut(group)), applied) else {
-                continue;
-            };
-            for offset in offsets.values_mut().filter(|offset| offset.after >= ticket) {
-                offset.at = offset.at.max(index);
-            }
-        }
-        for id in self.commits.waiting.remove(group).into_iter().flatten() {
-            if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
-                transaction.awaits_commit = false;
-            }
-            self.run_queue(turn, &id);
-        }
-    }
-
-    /// Whether a plain commit of unknown fate is older than an offset this stage holds for its group.
-    pub(super) fn awaits_unknown_commit(&self, id: &str) -> bool {
-        if self.commits.unknown.is_empty() {
-            return false;
-        }
-        let Some(stage) = self.transactions.by_id.get(id).and_then(Transaction::live) else { return false };
-        let older = |group: &Arc<str>, offset: &StagedOffset| {
-            let tickets = self.commits.in_flight.get(group).into_iter().flatten();
-            tickets.filter(|ticket| self.commits.unknown.contains(ticket)).any(|ticket| offset.after >= *ticket)
-        };
-        stage.offsets.iter().any(|(group, offsets)| offsets.values().any(|offset| older(group, offset)))
-    }
-
-    /// Whether a plain commit in flight is older than an offset this stage holds for its group: the EndTxn waits for it.
-    pub(super) fn awaits_commit(&mut self, id: &Arc<str>) -> bool {
-        let Some(stage) = self.transactions.by_id.get(id).and_then(Transaction::live) else { return false };
-        let older = |group: &Arc<str>, offsets: &BTreeMap<TopicPartition, StagedOffset>| {
-            let first = self.commits.in_flight.get(group).and_then(BTreeSet::first);
-            first.is_some_and(|first| offsets.values().any(|offset| offset.after >= *first))
-        };
-        let group = stage.offsets.iter().find(|(group, offsets)| older(group, offsets)).map(|(group, _)| group.clone());
-        let Some(group) = group else { return false };
-        self.commits.waiting.entry(group).or_default().insert(id.clone());
-        self.transactions.entry(id).awaits_commit = true;
-        true
-    }
-
     /// An OffsetCommit entry was applied: its outcome fills the parts that were not refused before.
     pub(super) fn offset_commit_applied(
         turn: &mut Turn<'_>,
@@ -230,14 +172,17 @@ impl Leader {
         if let Err(refusal) = self.groups.check_offset_fetch(&request) {
             return turn.reply(token, Response::Refused(refusal));
         }
-        self.write_lost_dooms(turn, &request.group);
+        self.write_lost_aborts(turn, &request.group);
         let after = self.proposals.last_ticket();
         self.answer_fetch(turn, Fetching { caller, token, request, after });
     }
 
     fn answer_fetch(&mut self, turn: &mut Turn<'_>, fetching: Fetching) {
         let Fetching { caller, token, request, .. } = &fetching;
-        match self.obstacle(&fetching).max(self.commit_before(&fetching)) {
+        let ending = self.abort_former_owners(turn, caller, request);
+        let frozen = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_frozen);
+        let former = ending.iter().map(|id| if frozen(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
+        match self.obstacle(&fetching).max(self.commit_before(&fetching)).max(former.unwrap_or(Obstacle::None)) {
             Obstacle::Unknown => turn.reply(*token, Response::Refused(Refusal::FateUnknown)),
             Obstacle::None => {
                 let response = self.fetched(turn, request);
@@ -304,7 +249,7 @@ impl Leader {
             (true, false) => Obstacle::Waits,
             (false, false) => Obstacle::None,
         };
-        let others = of(self.fused_in_flight(request, *after)).max(of(self.doom_in_flight(&request.group)));
+        let others = of(self.fused_in_flight(request, *after)).max(of(self.abort_in_flight(&request.group)));
         self.stages_of(&request.group).map(in_the_way).max().unwrap_or(Obstacle::None).max(others)
     }
 
@@ -330,13 +275,14 @@ impl Leader {
         Response::Offsets(partitions.into_iter().map(answer).collect())
     }
 
-    /// After every call that may change groups: dooms stages whose member is gone or lost a partition (T20).
+    /// After every call that may change groups: aborts the transactions of expelled members.
     pub(super) fn follow_groups(&mut self, turn: &mut Turn<'_>) {
-        self.groups.drain_expelled();
+        for (group, member_id) in self.groups.drain_expelled() {
+            self.abort_stages_of_member(turn, &group, &member_id);
+        }
         for group in self.groups.drain_changed() {
             // Its last member may have come and gone between two looks at what expires.
             self.expiry.saw_members(&group, turn.now.wall_ms);
-            self.doom_stages_of_lost_members(turn, &group);
             self.follow_lives(turn, &group);
         }
     }
@@ -346,40 +292,4 @@ impl Leader {
         let changed = results.iter().flatten().filter_map(|id| machine.topics().get(*id));
         self.groups.topics_changed(changed.map(|topic| topic.name.as_str()));
     }
-
-    /// An EndTxn or InitProducerId left the stage as it was. Meanwhile nothing could doom it: that is made up for.
-    pub(super) fn thaw(&mut self, turn: &mut Turn<'_>, id: &str) {
-        self.transactions.start_clock(id);
-        let stage = self.transactions.by_id.get(id).and_then(Transaction::live);
-        let groups: Vec<Arc<str>> = stage.map(|stage| stage.offsets.keys().cloned().collect()).unwrap_or_default();
-        for group in groups {
-            self.doom_stages_of_lost_members(turn, &group);
-        }
-    }
-
-    fn doom_stages_of_lost_members(&mut self, turn: &mut Turn<'_>, group: &str) {
-        let lost = |stage: &Stage| {
-            let staged = stage.offsets.get(group).into_iter().flatten();
-            let mut by_member: Vec<(&MemberRef, Vec<TopicPartition>)> = Vec::new();
-            for (partition, offset) in staged.filter(|(_, offset)| is_fenced(&offset.member)) {
-                // Nearly always one member, and always neighbours.
-                match by_member.last_mut().filter(|(member, _)| *member == &offset.member) {
-                    Some((_, partitions)) => partitions.push(*partition),
-                    None => by_member.push((&offset.member, vec![*partition])),
-                }
-            }
-            by_member.iter().any(|(member, partitions)| !self.groups.still_owns(turn.machine, member, partitions))
-        };
-        let ids = self.transactions.by_group.get(group).into_iter().flatten();
-        let stages = ids.filter_map(|id| Some((id, self.transactions.by_id.get(id)?.live()?)));
-        let doomed: Vec<Arc<str>> = stages.filter(|(_, stage)| lost(stage)).map(|(id, _)| id.clone()).collect();
-        for id in doomed {
-            self.doom(turn, &id, Doom::MemberGone);
-        }
-    }
-}
-
-/// Empty member and generation −1: offsets without a member, never checked (§6).
-fn is_fenced(member: &MemberRef) -> bool {
-    member.generation >= 0 || !member.member_id.is_empty() || member.instance_id.is_some()
 }

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use super::groups::ClientKey;
 use super::request::Token;
 use super::{Action, Ticket, Turn};
-use crate::state::command::{Command, Entry};
-use crate::types::Refusal;
+use crate::state::Machine;
+use crate::state::command::{Command, Entry, FeatureLevel};
+use crate::types::{LogIndex, Refusal};
 
 /// What a proposal was made for.
 #[derive(Debug)]
@@ -22,13 +23,11 @@ pub(super) enum Purpose {
     Ending(Arc<str>),
     /// The begin marker of that id's stage.
     Begin(Arc<str>),
-    /// A chunk of that id's stage.
-    Chunk(Arc<str>),
     /// What that id's replicated stage took in.
     Step(Arc<str>),
     /// OffsetCommit of that group: which offsets were refused before.
     OffsetCommit(Token, Arc<str>, Vec<Option<Refusal>>),
-    /// OffsetCommit of that group whose deadline passed: its index still tells what is newer.
+    /// OffsetCommit of that group whose deadline passed: OffsetFetch still has to know its result.
     LateOffsetCommit(Arc<str>),
     /// CreateTopics or DeleteTopics.
     Topics(Token),
@@ -56,12 +55,38 @@ pub(super) enum Purpose {
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
     last_ticket: u64,
+    last_stamp: u64,
     in_flight: BTreeMap<Ticket, Purpose>,
 }
 
+/// The least stamp. It is above every log index, which is what offsets of feature level 0 have for a stamp.
+const STAMPS_FROM: u64 = 1 << 48;
+
 impl Proposals {
-    /// Proposes an entry.
+    /// Continues behind the stamps of earlier terms. Those that did not reach the log are gone with their offsets.
+    pub fn start_term(&mut self, machine: &Machine) {
+        let committed = machine.group_offsets().iter().flat_map(|(_, group)| group.offsets.values());
+        let logged = machine.transactions().replicated_stages().flat_map(|(_, stage)| &stage.offsets);
+        let stamps = committed.map(|offset| offset.index).chain(logged.map(|offsets| offsets.staged_at));
+        self.last_stamp = stamps.map(|stamp| stamp.0).fold(STAMPS_FROM, u64::max);
+    }
+
+    /// Returns the stamp for offsets that are staged or committed now. Of two offsets of a partition, the later stamp wins.
+    pub fn next_stamp(&mut self) -> LogIndex {
+        self.last_stamp += 1;
+        LogIndex(self.last_stamp)
+    }
+
+    /// Proposes an entry. Offsets that it commits outside a transaction are stamped here.
     pub fn propose(&mut self, turn: &mut Turn<'_>, command: Command, purpose: Purpose) -> Ticket {
+        let stamps = turn.machine.feature_level() >= FeatureLevel::RESTARTS;
+        let command = match command {
+            Command::OffsetCommit(commit) if stamps => Command::StampedOffsetCommit(self.next_stamp(), commit),
+            Command::Fused(fused) if stamps && fused.offsets.is_some() => {
+                Command::StampedFused(self.next_stamp(), fused)
+            }
+            other => other,
+        };
         assert!(command.feature_level() <= turn.machine.feature_level(), "every member can read what is proposed");
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);

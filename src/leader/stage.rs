@@ -1,63 +1,32 @@
-//! One open transaction: its batches per partition and its group offsets, in the leader's memory only.
+//! One open transaction as the leader holds it: its batches by partition, and its group offsets.
 //!
-//! Batches are kept in the order of their sequences, not of their arrival (T13). A gap is accepted and decides at the
-//! commit; an exact duplicate (first, last *and* CRC, but for the time at which it was stamped) is stored once; any other
-//! overlap is new data under old numbers and dooms the transaction (§4). Nothing here proposes: `transactions.rs`, `end_txn.rs` and `chunks.rs` do.
-//!
-//! Sequences wrap, so they are compared as distances from the *anchor*, the sequence that must come next by what is
-//! committed at this epoch (T18).
+//! An in-memory stage holds the record bytes until its commit. A logged stage passes them to its [`Steps`] and keeps only
+//! what recognises retries and gaps. Nothing here proposes.
 
-mod beginning;
-mod least_offset;
+mod partition;
 mod taken_up;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Ticket;
+use super::aborts::AbortCause;
 use super::request::{MemberRef, Response, Token};
 use super::steps::{Arrival, Steps};
 use crate::config::limits;
 use crate::state::Machine;
-use crate::state::command::{Batch, Chunks, OffsetWrite, StagedOffsets, TxnCommit, TxnFence};
-use crate::state::producers::{BATCHES_REMEMBERED, SEQUENCE_WINDOW};
-use crate::state::transactions::chunks_crc;
+use crate::state::command::{Batch, OffsetWrite, StagedOffsets, TxnCommit, TxnFence};
 use crate::types::keys::KeySet;
-use crate::types::record_batch::sequence_plus;
-use crate::types::{LogIndex, Now, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
-
-/// Sequences are 31 bits wide.
-const SEQUENCES: i64 = 1 << 31;
-
-/// Why a transaction must never commit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doom {
-    /// What earlier terms acknowledged of it is gone, or was doomed then.
-    TermChanged,
-    /// `transaction.timeout.ms` passed.
-    TimedOut,
-    /// Two different batches under the same sequences.
-    Overlap,
-    /// A sequence is missing at the commit.
-    Hole,
-    /// All stages together exceed their memory, or this one its partitions.
-    OverBudget,
-    /// A member whose offsets it holds is gone or lost the partition.
-    MemberGone,
-    /// Its commit was a no-op when it was applied.
-    Refused,
-    /// Its begin marker or a chunk of it never reached the log.
-    EntryLost,
-    /// A record of a chunk has become a duplicate since.
-    Duplicate,
-}
+use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
+pub(super) use partition::Inserted;
+use partition::StagedPartition;
 
 /// How far the begin marker of a TV1 transaction is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Begin {
-    /// Not proposed: TV2, or doomed from the start.
+    /// Not proposed: the transaction is TV2, logged, or was aborted from the start.
     Absent,
-    /// Proposed: every ack waits.
+    /// Proposed: every acknowledgement waits.
     Proposed(Ticket),
     /// Proposed, and its deadline passed.
     Unknown(Ticket),
@@ -65,161 +34,15 @@ pub(super) enum Begin {
     Applied(LogIndex),
 }
 
-/// Sequences and CRC of a batch, as distances from the anchor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Span {
-    first: i64,
-    last: i64,
-    crc: u32,
-}
-
-/// What became of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Inserted {
-    /// Stored; it costs that many bytes.
-    Stored(usize),
-    /// The very batch is there already.
-    Duplicate,
-    /// Other data under the same sequences.
-    Overlap,
-}
-
-/// The batches of one partition.
-#[derive(Debug)]
-pub(super) struct StagedPartition {
-    /// The sequence that continues what is committed at this epoch.
-    anchor: i32,
-    /// Sequences that an aborted transaction of this epoch used, as distances: a commit may start inside or right behind.
-    aborted: Option<(i64, i64)>,
-    /// In the order of their sequences.
-    batches: Vec<(Span, Batch)>,
-    /// Behind the last batch that went to a chunk.
-    chunked_next: Option<i64>,
-    /// The last batches that went to chunks, with their greatest timestamps, to recognise retries.
-    chunked: VecDeque<(Span, i64)>,
-    /// Least and greatest sequence acknowledged, stored or not: what an abort reports as skipped.
-    acknowledged: Option<(i64, i64)>,
-}
-
-fn distance(anchor: i32, sequence: i32) -> i64 {
-    (i64::from(sequence) - i64::from(anchor)).rem_euclid(SEQUENCES)
-}
-
-/// Whether a batch is the stored one sent again, perhaps stamped anew.
-fn repeats(stored: Span, stored_ms: impl FnOnce() -> i64, again: Span, batch: &RecordBatch) -> bool {
-    stored == again || stored == Span { crc: batch.crc_moved_to(stored_ms()), ..again }
-}
-
-fn greatest_timestamp(stored: &Batch) -> i64 {
-    RecordBatch::stored(stored.records.clone()).max_timestamp()
-}
-
-impl StagedPartition {
-    fn new(machine: &Machine, producer: ProducerIdAndEpoch, at: TopicPartition) -> Self {
-        let written = machine.producers().at(producer.producer_id, at).filter(|state| state.epoch == producer.epoch);
-        let anchor = written.and_then(|state| state.last_sequence()).map_or(0, |last| sequence_plus(last, 1));
-        let aborted = written.and_then(|state| state.aborted);
-        let aborted = aborted.map(|(first, last)| {
-            let first_at = distance(anchor, first);
-            (first_at, first_at + distance(first, last))
-        });
-        // Where nothing is written at this epoch, an aborted transaction may have used any sequences.
-        let unknown = written.is_none() && machine.producers().may_skip(producer);
-        let aborted = aborted.or_else(|| unknown.then_some((0, i64::from(SEQUENCE_WINDOW))));
-        Self { anchor, aborted, batches: Vec::new(), chunked_next: None, chunked: VecDeque::new(), acknowledged: None }
-    }
-
-    fn span(&self, batch: &RecordBatch) -> Span {
-        let first = distance(self.anchor, batch.base_sequence());
-        Span { first, last: first + i64::from(batch.last_offset_delta()), crc: batch.crc() }
-    }
-
-    fn acknowledge(&mut self, span: Span) {
-        let (low, high) = self.acknowledged.unwrap_or((span.first, span.last));
-        self.acknowledged = Some((low.min(span.first), high.max(span.last)));
-    }
-
-    fn insert(&mut self, to: TopicPartition, batch: &RecordBatch, keys: Option<&SentKeys>) -> Inserted {
-        let span = self.span(batch);
-        self.acknowledge(span);
-        if self.chunked_next.is_some_and(|next| span.first < next) {
-            let known = self.chunked.iter().any(|(other, stored_ms)| repeats(*other, || *stored_ms, span, batch));
-            return if known { Inserted::Duplicate } else { Inserted::Overlap };
-        }
-        let at = self.batches.partition_point(|(other, _)| other.first < span.first);
-        let next = self.batches.get(at);
-        if next.is_some_and(|(other, stored)| repeats(*other, || greatest_timestamp(stored), span, batch)) {
-            return Inserted::Duplicate;
-        }
-        let meets_next = self.batches.get(at).is_some_and(|(other, _)| other.first <= span.last);
-        let meets_last = at > 0 && self.batches[at - 1].0.last >= span.first;
-        if meets_next || meets_last {
-            return Inserted::Overlap;
-        }
-        let stored = Batch::new(to, batch).with_sent_keys(keys);
-        let bytes = stored.size_bytes() + limits::STAGED_OVERHEAD_BYTES;
-        self.batches.insert(at, (span, stored));
-        Inserted::Stored(bytes)
-    }
-
-    fn may_start_at(&self, first: i64) -> bool {
-        first == 0 || self.aborted.is_some_and(|(low, high)| (low..=high + 1).contains(&first))
-    }
-
-    /// How many batches from the front follow each other without a gap, from an allowed start on.
-    fn contiguous(&self) -> usize {
-        let mut next = self.chunked_next;
-        let follows = |(span, _): &&(Span, Batch)| {
-            let fits = next.map_or_else(|| self.may_start_at(span.first), |next| span.first == next);
-            next = Some(span.last + 1);
-            fits
-        };
-        self.batches.iter().take_while(follows).count()
-    }
-
-    fn is_whole(&self) -> bool {
-        self.contiguous() == self.batches.len()
-    }
-
-    /// Takes batches for a chunk from the contiguous front while they fit into `room`; notes what is left of it.
-    fn take_chunk(&mut self, room: &mut usize, into: &mut Vec<Batch>) {
-        let mut count = 0;
-        for (_, batch) in &self.batches[..self.contiguous()] {
-            let cost = batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
-            if cost > *room && !(into.is_empty() && count == 0) {
-                *room = 0;
-                break;
-            }
-            *room = room.saturating_sub(cost);
-            count += 1;
-        }
-        for (span, batch) in self.batches.drain(..count) {
-            self.chunked_next = Some(span.last + 1);
-            self.chunked.push_back((span, greatest_timestamp(&batch)));
-            if self.chunked.len() > BATCHES_REMEMBERED {
-                self.chunked.pop_front();
-            }
-            into.push(batch);
-        }
-    }
-
-    fn skipped(&self) -> Option<(i32, i32)> {
-        let sequence = |at: i64| ((i64::from(self.anchor) + at) % SEQUENCES) as i32;
-        self.acknowledged.map(|(low, high)| (sequence(low), sequence(high)))
-    }
-}
-
 /// An offset staged for a group.
 #[derive(Clone, Debug)]
 pub(super) struct StagedOffset {
     /// What to commit.
     pub write: OffsetWrite,
-    /// The member on whose behalf, as it was then.
+    /// The group, and the member on whose behalf it was staged, as it was then.
     pub member: MemberRef,
-    /// The last index applied then, or that of a plain commit proposed before and applied since (T21).
-    pub at: LogIndex,
-    /// The last ticket given out then.
-    pub after: Ticket,
+    /// Orders it among the other commits of its partition.
+    pub stamp: LogIndex,
 }
 
 /// What a staged offset takes, in memory and in its entry; the group's name may stand before each.
@@ -227,35 +50,42 @@ pub(super) fn offset_cost(group: &str, write: &OffsetWrite) -> usize {
     group.len() + write.metadata.len() + limits::STAGED_OVERHEAD_BYTES
 }
 
-/// The hidden chunks of a large transaction, or the steps of a replicated one.
-#[derive(Debug, Default)]
-pub(super) struct ChunkedPart {
-    /// Known once the first chunk (TV2) or the marker (TV1) is applied.
-    pub stage_id: Option<LogIndex>,
-    /// Chunks proposed.
-    pub count: u32,
-    /// CRC-32C over their batches, in order.
-    pub crc: u32,
-    /// The one in flight: the next waits for it.
-    pub in_flight: Option<Ticket>,
-    /// Its deadline passed.
-    pub unknown: bool,
+/// What stages take, for the limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Usage {
+    /// Bytes of in-memory stages.
+    pub memory_bytes: usize,
+    /// Bytes of logged stages.
+    pub logged_bytes: usize,
+    /// Memory that each node needs to keep track of the logged batches.
+    pub index_bytes: usize,
+}
+
+impl Usage {
+    /// Replaces one stage's share of a sum.
+    pub fn replace(&mut self, old: Self, new: Self) {
+        self.memory_bytes = self.memory_bytes + new.memory_bytes - old.memory_bytes;
+        self.logged_bytes = self.logged_bytes + new.logged_bytes - old.logged_bytes;
+        self.index_bytes = self.index_bytes + new.index_bytes - old.index_bytes;
+    }
 }
 
 /// One open transaction.
 #[derive(Debug)]
 pub(super) struct Stage {
-    /// The pair that opened it.
+    /// The producer id and epoch that opened it.
     pub producer: ProducerIdAndEpoch,
-    /// TV1: acks wait for the begin marker.
+    /// A TV1 request belongs to it, so in memory it needs a begin marker.
     pub gated: bool,
     /// How far that marker is.
     pub begin: Begin,
     /// Set: it must never commit, and it holds no data any more.
-    pub doomed: Option<Doom>,
+    pub aborted: Option<AbortCause>,
+    /// The group expelled a member that staged offsets in it.
+    pub member_expelled: bool,
     /// It acknowledged sequences that it does not know (any more).
     pub skips_unknown: bool,
-    /// Order of opening, for dooming the newest.
+    /// Order of opening.
     pub number: u64,
     /// When it was opened (monotonic).
     pub opened_ms: u64,
@@ -263,7 +93,11 @@ pub(super) struct Stage {
     pub opened_wall_ms: i64,
     /// When it times out (monotonic).
     pub deadline_ms: u64,
-    /// Whether anything of it was acknowledged.
+    /// When its client last got an answer from memory (monotonic).
+    pub active_ms: u64,
+    /// When it is checked for promotion next (monotonic).
+    pub promotion_check_ms: Option<u64>,
+    /// Whether anything of it was acknowledged from memory.
     pub acknowledged: bool,
     /// Partitions added by AddPartitionsToTxn.
     pub added_partitions: BTreeSet<TopicPartition>,
@@ -272,19 +106,19 @@ pub(super) struct Stage {
     partitions: BTreeMap<TopicPartition, StagedPartition>,
     /// Offsets by group.
     pub offsets: BTreeMap<Arc<str>, BTreeMap<TopicPartition, StagedOffset>>,
-    /// Everything it holds or has put into chunks, for the memory cap.
+    /// Everything that it has taken in.
     pub bytes: usize,
-    /// Record bytes and metadata that its commit entry would carry now.
+    /// Memory that keeps track of its batches once they are logged.
+    pub index_bytes: usize,
+    /// Record bytes and metadata that its commit entry carries if it stays in memory.
     pub entry_bytes: usize,
-    /// The offsets' part of it, which no chunk can take.
+    /// The offsets' part of that, which every commit entry carries.
     pub offset_bytes: usize,
-    /// Its chunks.
-    pub chunks: ChunkedPart,
-    /// Keys of what its chunks store, where topics are deduplicated.
-    pub chunked_keys: BTreeMap<TopicPartition, KeySet>,
+    /// Keys of the records that its steps store, where topics are deduplicated.
+    pub logged_keys: BTreeMap<TopicPartition, KeySet>,
     /// Answers that wait for the begin marker, or for the step in flight.
     pub acks: Vec<(Token, Response)>,
-    /// Set: all of it goes to the log as it comes, so that it outlives this leader.
+    /// Set: it is logged, or being promoted.
     pub steps: Option<Steps>,
 }
 
@@ -295,22 +129,25 @@ impl Stage {
             producer,
             gated: false,
             begin: Begin::Absent,
-            doomed: None,
+            aborted: None,
+            member_expelled: false,
             skips_unknown: false,
             number,
             opened_ms: opened.mono_ms,
             opened_wall_ms: opened.wall_ms,
             deadline_ms,
+            active_ms: opened.mono_ms,
+            promotion_check_ms: None,
             acknowledged: false,
             added_partitions: BTreeSet::new(),
             added_groups: BTreeSet::new(),
             partitions: BTreeMap::new(),
             offsets: BTreeMap::new(),
             bytes: 0,
+            index_bytes: 0,
             entry_bytes: 0,
             offset_bytes: 0,
-            chunks: ChunkedPart::default(),
-            chunked_keys: BTreeMap::new(),
+            logged_keys: BTreeMap::new(),
             acks: Vec::new(),
             steps: None,
         }
@@ -318,7 +155,20 @@ impl Stage {
 
     /// Whether it may still commit.
     pub fn is_live(&self) -> bool {
-        self.doomed.is_none()
+        self.aborted.is_none()
+    }
+
+    /// Returns whether the log has everything that its client was acknowledged.
+    pub fn is_logged(&self) -> bool {
+        self.steps.as_ref().is_some_and(|steps| !steps.promoting)
+    }
+
+    /// Returns its share of the limits.
+    pub fn usage(&self) -> Usage {
+        match self.steps {
+            Some(_) => Usage { memory_bytes: 0, logged_bytes: self.bytes, index_bytes: self.index_bytes },
+            None => Usage { memory_bytes: self.bytes, ..Usage::default() },
+        }
     }
 
     /// Whether it names more than one entry may list.
@@ -328,7 +178,7 @@ impl Stage {
         names > limits::STAGE_PARTITIONS_MAX
     }
 
-    /// Stores a batch; of a doomed transaction only its sequences are noted.
+    /// Stores a batch. An aborted transaction notes only its sequences.
     pub fn insert(
         &mut self,
         machine: &Machine,
@@ -336,37 +186,66 @@ impl Stage {
         batch: &RecordBatch,
         keys: Option<&SentKeys>,
     ) -> Inserted {
-        let producer = self.producer;
-        let noted = self.partitions.len() < limits::DOOMED_PARTITIONS_MAX || self.partitions.contains_key(&to);
-        if self.doomed.is_some() && !noted {
+        let (producer, live) = (self.producer, self.is_live());
+        if !live && self.partitions.len() >= limits::DOOMED_PARTITIONS_MAX && !self.partitions.contains_key(&to) {
             self.skips_unknown = true;
             return Inserted::Duplicate;
         }
         let partition = self.partitions.entry(to).or_insert_with(|| StagedPartition::new(machine, producer, to));
-        if self.doomed.is_some() {
-            let span = partition.span(batch);
-            partition.acknowledge(span);
+        if !live {
+            partition.acknowledge(batch);
             return Inserted::Duplicate;
         }
-        let inserted = partition.insert(to, batch, keys);
-        if let Inserted::Stored(bytes) = inserted {
-            self.bytes += bytes;
-            match &mut self.steps {
-                Some(steps) => steps.arrive(Arrival::Batch(Batch::new(to, batch).with_sent_keys(keys))),
-                None => self.entry_bytes += bytes - limits::STAGED_OVERHEAD_BYTES + limits::ENTRY_OVERHEAD_BYTES,
-            }
+        let stored = Batch::new(to, batch).with_sent_keys(keys);
+        let inserted = partition.insert(batch, self.steps.is_none().then(|| stored.clone()));
+        if inserted == Inserted::Stored {
+            self.count_batch(&stored);
+            self.log(|| Arrival::Batch(stored));
         }
         inserted
     }
 
-    /// Notes partitions that AddPartitionsToTxn names; tells what they cost. A doomed stage notes nothing.
-    pub fn add_partitions(&mut self, partitions: impl Iterator<Item = TopicPartition>) -> usize {
-        let live = self.is_live();
-        let fresh = partitions.filter(|at| live && self.added_partitions.insert(*at));
-        let written = |at: &_| self.steps.iter_mut().for_each(|steps| steps.arrive(Arrival::Partition(*at)));
-        let fresh = fresh.inspect(written).count();
-        self.bytes += fresh * limits::STAGED_OVERHEAD_BYTES;
-        fresh * limits::STAGED_OVERHEAD_BYTES
+    fn count_batch(&mut self, batch: &Batch) {
+        let keys = batch.keys.as_ref().map(|keys| &keys.keys);
+        let bytes = batch.records_len as usize + keys.map_or(0, |keys| keys.size_bytes());
+        self.bytes += bytes + limits::STAGED_OVERHEAD_BYTES;
+        self.entry_bytes += bytes + limits::ENTRY_OVERHEAD_BYTES;
+        self.index_bytes += limits::LOGGED_BATCH_BYTES + keys.map_or(0, |keys| keys.len() * limits::LOGGED_KEY_BYTES);
+    }
+
+    /// Queues something for the next step, if the stage is logged.
+    fn log(&mut self, arrival: impl FnOnce() -> Arrival) {
+        if let Some(steps) = &mut self.steps {
+            steps.arrive(arrival());
+        }
+    }
+
+    /// Returns whether a batch would be the first at its partition, not where the committed ones end, and may be that only
+    /// because an aborted transaction used unknown sequences. Then others may have been refused in front of it.
+    pub fn begins_in_the_unknown(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> bool {
+        self.is_live()
+            && !self.partitions.contains_key(&at)
+            && StagedPartition::new(machine, self.producer, at).begins_in_the_unknown(batch)
+    }
+
+    /// Returns the least offset that an inserted batch can get: the partition's end plus what this transaction writes there
+    /// before it. None if it is not stored, or some of that may be dropped as duplicates.
+    ///
+    /// Kafka Streams notes how much of a store is in its changelog, and mirrors map offsets. A lower bound serves both.
+    pub fn least_offset(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Offset> {
+        let staged = self.partitions.get(&at).filter(|_| self.is_live())?;
+        let topic = machine.topics().get(at.topic).filter(|topic| topic.settings.dedupe_header.is_none())?;
+        staged.offset_from(topic.partitions.get(usize::try_from(at.partition).ok()?)?.next_offset, batch)
+    }
+
+    /// Notes partitions that AddPartitionsToTxn names. An aborted stage notes nothing.
+    pub fn add_partitions(&mut self, partitions: impl Iterator<Item = TopicPartition>) {
+        for at in partitions {
+            if self.is_live() && self.added_partitions.insert(at) {
+                self.bytes += limits::STAGED_OVERHEAD_BYTES;
+                self.log(|| Arrival::Partition(at));
+            }
+        }
     }
 
     /// The partitions it may write to, each once: those that were added, and those that were just written to (KIP-890).
@@ -374,25 +253,21 @@ impl Stage {
         self.added_partitions.iter().chain(self.partitions.keys()).copied().collect()
     }
 
-    /// Notes a group that AddOffsetsToTxn names; tells what it costs. A doomed stage notes nothing.
-    pub fn add_group(&mut self, group: &Arc<str>) -> usize {
-        let fresh = self.is_live() && self.added_groups.insert(group.clone());
-        if let Some(steps) = self.steps.as_mut().filter(|_| fresh) {
-            steps.arrive(Arrival::Group(group.clone()));
+    /// Notes a group that AddOffsetsToTxn names. An aborted stage notes nothing.
+    pub fn add_group(&mut self, group: &Arc<str>) {
+        if self.is_live() && self.added_groups.insert(group.clone()) {
+            self.bytes += group.len() + limits::STAGED_OVERHEAD_BYTES;
+            self.log(|| Arrival::Group(group.clone()));
         }
-        let cost = if fresh { group.len() + limits::STAGED_OVERHEAD_BYTES } else { 0 };
-        self.bytes += cost;
-        cost
     }
 
     /// Stages an offset; a later one for the same partition replaces it.
-    pub fn insert_offset(&mut self, group: &Arc<str>, offset: StagedOffset) {
-        let cost = offset_cost(group, &offset.write);
-        if let Some(steps) = &mut self.steps {
-            steps.arrive(Arrival::Offset(group.clone(), offset.write.clone()));
-        }
+    pub fn insert_offset(&mut self, offset: StagedOffset) {
+        let group = offset.member.group.clone();
+        let cost = offset_cost(&group, &offset.write);
+        self.log(|| Arrival::Offset(offset.clone()));
         let replaced = self.offsets.entry(group.clone()).or_default().insert(offset.write.of, offset);
-        let freed = replaced.map_or(0, |old| offset_cost(group, &old.write));
+        let freed = replaced.map_or(0, |old| offset_cost(&group, &old.write));
         self.bytes = self.bytes + cost - freed;
         self.entry_bytes = self.entry_bytes + cost - freed;
         self.offset_bytes = self.offset_bytes + cost - freed;
@@ -403,24 +278,29 @@ impl Stage {
         self.partitions.values().all(StagedPartition::is_whole)
     }
 
-    /// Frees what it holds and notes why it can never commit. The first reason stays.
-    pub fn doom(&mut self, why: Doom) {
-        self.doomed.get_or_insert(why);
-        self.steps.iter_mut().for_each(Steps::doom);
-        if why == Doom::TermChanged || self.partitions.len() > limits::DOOMED_PARTITIONS_MAX {
+    /// Turns what it holds in memory into its first steps.
+    pub fn promote(&mut self) {
+        let partitions = self.added_partitions.iter().copied().map(Arrival::Partition);
+        let groups = self.added_groups.iter().cloned().map(Arrival::Group);
+        let offsets = self.offsets.values().flat_map(BTreeMap::values).cloned().map(Arrival::Offset);
+        let batches = self.partitions.values_mut().flat_map(|staged| std::mem::take(&mut staged.batches));
+        self.steps = Some(Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch))));
+    }
+
+    /// Frees what it holds and notes why it can never commit. The first cause stays.
+    pub fn abort(&mut self, cause: AbortCause) {
+        self.aborted.get_or_insert(cause);
+        self.steps.iter_mut().for_each(Steps::abort);
+        if cause == AbortCause::LeaderLost || self.partitions.len() > limits::DOOMED_PARTITIONS_MAX {
             self.skips_unknown = true;
             self.partitions.clear();
         }
-        for partition in self.partitions.values_mut() {
-            partition.batches = Vec::new();
-        }
+        self.partitions.values_mut().for_each(StagedPartition::clear);
         self.offsets.clear();
-        self.chunked_keys.clear();
+        self.logged_keys.clear();
         self.added_partitions.clear();
         self.added_groups.clear();
-        self.bytes = 0;
-        self.entry_bytes = 0;
-        self.offset_bytes = 0;
+        (self.bytes, self.index_bytes, self.entry_bytes, self.offset_bytes) = (0, 0, 0, 0);
     }
 
     /// How many answers wait until the log has what they acknowledge.
@@ -441,77 +321,36 @@ impl Stage {
         ranges.filter_map(|(at, staged)| staged.skipped().map(|(first, last)| (*at, first, last))).collect()
     }
 
-    /// Takes the batches of the next chunk, at most `room` bytes of them.
-    pub fn take_chunk(&mut self, mut room: usize) -> Vec<Batch> {
-        let mut batches = Vec::new();
-        for partition in self.partitions.values_mut() {
-            if room == 0 {
-                break;
-            }
-            partition.take_chunk(&mut room, &mut batches);
-        }
-        for batch in &batches {
-            self.entry_bytes -= batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
-        }
-        batches
-    }
-
-    /// Notes the next chunk as it is proposed.
-    pub fn note_chunk(&mut self, batches: &[Batch]) {
-        self.chunks.count += 1;
-        self.chunks.crc = chunks_crc(self.chunks.crc, batches);
-    }
-
-    /// The entry that commits it. Of a replicated one the log has the batches.
-    pub fn commit(&self, transactional_id: &str, bump: bool) -> TxnCommit {
-        let partitions = self.partitions.values().filter(|_| self.steps.is_none());
-        let batches = partitions.flat_map(|staged| staged.batches.iter().map(|(_, batch)| batch.clone())).collect();
-        let fence = match self.begin {
-            Begin::Applied(index) => TxnFence::Begin(index),
-            Begin::Absent | Begin::Proposed(_) | Begin::Unknown(_) => TxnFence::Epoch,
+    /// Returns the entry that commits it. For a logged stage it names the steps, and takes the offsets from the log, which
+    /// has their stamps at every feature level.
+    pub fn commit(&self, machine: &Machine, transactional_id: &str, bump: bool) -> TxnCommit {
+        let fence = match (self.begin, &self.steps) {
+            (Begin::Applied(index), None) => TxnFence::Begin(index),
+            _ => TxnFence::Epoch,
         };
-        let chunks = self.chunks.stage_id.filter(|_| self.chunks.count > 0);
+        let logged = machine.transactions().replicated_stage(transactional_id);
         TxnCommit {
             transactional_id: transactional_id.to_owned(),
             producer: self.producer,
             fence,
             bump,
-            batches,
-            chunks: chunks.map(|stage_id| Chunks { stage_id, count: self.chunks.count, crc: self.chunks.crc }),
-            offsets: self.staged_offsets(),
+            batches: self.partitions.values().flat_map(|staged| staged.batches.iter().cloned()).collect(),
+            chunks: self.steps.as_ref().and_then(Steps::named),
+            offsets: logged.map_or_else(|| self.staged_offsets(), |logged| logged.offsets.clone()),
         }
     }
 
-    /// Its offsets, one list for each group and staging index.
+    /// Returns its offsets, one list for each group and stamp.
     fn staged_offsets(&self) -> Vec<StagedOffsets> {
         let mut lists: BTreeMap<(&str, LogIndex), Vec<OffsetWrite>> = BTreeMap::new();
         for (group, offsets) in &self.offsets {
             for offset in offsets.values() {
-                lists.entry((group, offset.at)).or_default().push(offset.write.clone());
+                lists.entry((group, offset.stamp)).or_default().push(offset.write.clone());
             }
         }
         let lists = lists.into_iter();
         lists
             .map(|((group, staged_at), offsets)| StagedOffsets { group: group.to_owned(), staged_at, offsets })
             .collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::TopicId;
-    use crate::types::record_batch::sample;
-
-    #[test]
-    fn a_batch_that_its_client_stamped_anew_is_stored_once_and_other_data_dooms() {
-        let producer = ProducerIdAndEpoch { producer_id: 7, epoch: 0 };
-        let to = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
-        let mut partition = StagedPartition::new(&Machine::default(), producer, to);
-        let first = sample::batch((7, 0), 0, 3, true, b"abc");
-        assert!(matches!(partition.insert(to, &first, None), Inserted::Stored(_)));
-        assert_eq!(partition.insert(to, &sample::stamped_later(&first, 400), None), Inserted::Duplicate);
-        let other = sample::stamped_later(&sample::batch((7, 0), 0, 3, true, b"abd"), 400);
-        assert_eq!(partition.insert(to, &other, None), Inserted::Overlap);
     }
 }

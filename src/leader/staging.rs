@@ -1,21 +1,23 @@
-//! Requests that add to an open transaction: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and transactional
-//! Produce (§1.2). Acknowledged from memory; nothing is replicated but a TV1 begin marker, or chunks of a large one.
+//! Requests that add to an open transaction: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and transactional Produce.
 //!
-//! A doomed transaction acknowledges everything and stores nothing: EndTxn is the only gate, since clients that meet an
-//! error earlier may restart their sequences and commit (table 2). A transactional Produce never answers 59 or 45.
+//! An aborted transaction acknowledges everything and stores nothing. EndTxn is the only gate, because some clients restart
+//! their sequences and commit after an earlier error. For the same reason a transactional Produce never answers
+//! UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The size limit is the exception: it also refuses the Produce, so
+//! that the client stops sending.
 
 use std::sync::Arc;
 
+use super::aborts::AbortCause;
 use super::connections::Class;
 use super::produce::check_size;
 use super::request::{Acked, AddOffsetsToTxn, AddPartitionsToTxn, Caller, Produce, Response, Token, TxnOffsetCommit};
-use super::stage::{Doom, Inserted, StagedOffset, offset_cost};
+use super::stage::{Inserted, Stage, StagedOffset, offset_cost};
 use super::transactions::{Asked, judge_pair};
 use super::{Leader, Turn};
 use crate::config::limits;
 use crate::state::Machine;
-use crate::state::command::OffsetWrite;
-use crate::types::{LogIndex, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
+use crate::state::command::{FeatureLevel, OffsetWrite};
+use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// Produce up to this version is TV1 (KIP-890).
 const PRODUCE_TV1_MAX: i16 = 11;
@@ -40,10 +42,7 @@ impl Leader {
         let known = |at: &TopicPartition| topics.partition(*at).is_some();
         let parts = request.partitions.iter().map(|at| known(at).then_some(()).ok_or(Refusal::UnknownTopicOrPartition));
         let response = Response::Parts(parts.collect());
-        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
-            let grown = stage.add_partitions(request.partitions.into_iter().filter(known));
-            self.transactions.staged_bytes += grown;
-        }
+        self.transactions.update(id, |stage| stage.add_partitions(request.partitions.into_iter().filter(known)));
         self.bound_staged(turn, id);
         self.acknowledge(turn, id, token, response);
     }
@@ -61,10 +60,7 @@ impl Leader {
         if !self.enter(turn, id, token, asked) {
             return;
         }
-        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
-            let grown = stage.add_group(&request.group);
-            self.transactions.staged_bytes += grown;
-        }
+        self.transactions.update(id, |stage| stage.add_group(&request.group));
         self.bound_staged(turn, id);
         self.acknowledge(turn, id, token, Response::Done);
     }
@@ -87,7 +83,7 @@ impl Leader {
         if !self.is_in_time(id, asked) {
             return turn.reply(token, Response::Close);
         }
-        let added = |stage: &super::stage::Stage| stage.added_groups.contains(&group);
+        let added = |stage: &Stage| stage.added_groups.contains(&group);
         if asked.tv1 && self.is_phantom(id, asked.producer, added) {
             return turn.reply(token, Response::Refused(Refusal::InvalidTxnState));
         }
@@ -96,24 +92,18 @@ impl Leader {
         }
         // Also where the transaction is lost anyway: then one abort does for both.
         self.groups.doubt(turn, &request.member, &request.offsets, true);
-        let live = self.transactions.entry(id).live().is_some();
-        if !live {
-            let lost = request.member.generation >= 0;
-            let part = if lost { Err(Refusal::IllegalGeneration) } else { Ok(()) };
-            let parts = vec![part; request.offsets.len()];
-            return self.acknowledge(turn, id, token, Response::Parts(parts));
-        }
         let partitions = request.offsets.iter().map(|write| write.of);
         if let Err(refusal) = self.groups.check_txn_offset_commit(&request.member, partitions) {
             return self.answer_opened(turn, id, token, Response::Refused(refusal));
         }
-        let staged_at = turn.machine.applied().map_or(LogIndex(0), |(index, _)| index);
-        let after = self.proposals.last_ticket();
+        let Some(staged_bytes) = self.transactions.live(id).map(|stage| stage.offset_bytes) else {
+            return self.acknowledge(turn, id, token, Response::Parts(vec![Ok(()); request.offsets.len()]));
+        };
+        let stamp = self.proposals.next_stamp();
         let metadata_max = self.settings.offset_metadata_max_bytes;
-        let staged_bytes = self.transactions.entry(id).live().map_or(0, |stage| stage.offset_bytes);
         let asked_bytes: usize = request.offsets.iter().map(|write| offset_cost(&group, write)).sum();
         if staged_bytes + asked_bytes > self.settings.entry_bytes_max {
-            // Offsets do not go to chunks: this transaction could never commit them.
+            // The commit entry carries all offsets: this transaction could never commit them.
             let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
             return self.acknowledge(turn, id, token, Response::Parts(parts));
         }
@@ -121,14 +111,9 @@ impl Leader {
         for write in request.offsets {
             let part = check_offset(turn.machine, metadata_max, &group, &write);
             parts.push(part);
-            if part.is_ok()
-                && let Some(stage) = self.transactions.entry(id).stage.as_mut()
-            {
-                let offset = StagedOffset { write, member: request.member.clone(), at: staged_at, after };
-                let before = stage.bytes;
-                stage.insert_offset(&group, offset);
-                let after = stage.bytes;
-                self.transactions.staged_bytes = self.transactions.staged_bytes + after - before;
+            if part.is_ok() {
+                let offset = StagedOffset { write, member: request.member.clone(), stamp };
+                self.transactions.update(id, |stage| stage.insert_offset(offset));
                 self.transactions.by_group.entry(group.clone()).or_default().insert(id.clone());
             }
         }
@@ -166,7 +151,6 @@ impl Leader {
             parts.push(pair.and_then(|_| self.stage_batch(turn, id, asked, (*at, batch), keys)));
         }
         self.bound_staged(turn, id);
-        self.chunk_if_large(turn, id);
         self.acknowledge(turn, id, token, Response::Produced(parts));
     }
 
@@ -213,16 +197,33 @@ impl Leader {
         {
             return Err(Refusal::Overloaded);
         }
-        let before = stage.bytes;
-        let inserted = stage.insert(turn.machine, at, batch, keys);
-        let grown = stage.bytes - before;
-        let least_offset = stage.least_offset(turn.machine, at, batch);
-        self.transactions.staged_bytes += grown;
+        let insert = |stage: &mut Stage| (stage.insert(turn.machine, at, batch, keys), stage.aborted);
+        let Some((inserted, aborted)) = self.transactions.update(id, insert) else { unreachable!("opened above") };
         if inserted == Inserted::Overlap {
-            self.doom(turn, id, Doom::Overlap);
-            return Ok(staged(turn.machine, at, batch, None));
+            self.abort_stage(turn, id, AbortCause::Overlap);
         }
+        if aborted == Some(AbortCause::TooLarge) || inserted == Inserted::Stored && self.is_too_large(turn.machine, id)
+        {
+            self.abort_stage(turn, id, AbortCause::TooLarge);
+            return Err(Refusal::PolicyViolation);
+        }
+        let least_offset = self.transactions.live(id).and_then(|stage| stage.least_offset(turn.machine, at, batch));
         Ok(staged(turn.machine, at, batch, least_offset))
+    }
+
+    /// Returns whether a stage that has just grown is over a size limit.
+    ///
+    /// The limits that all stages share apply only to a stage that holds a large part itself, so that one large transaction
+    /// aborts no small one. At feature level 0 every node keeps logged batches in memory.
+    fn is_too_large(&self, machine: &Machine, id: &str) -> bool {
+        let Some(stage) = self.transactions.live(id) else { return false };
+        let is_over = |own: usize, all: usize, max: usize| all > max && own > max / limits::LARGE_SHARE;
+        let all = self.transactions.usage;
+        stage.bytes > self.staging.txn_bytes_max
+            || stage.index_bytes > limits::LOGGED_INDEX_BYTES_MAX / 2
+            || is_over(stage.index_bytes, all.index_bytes, limits::LOGGED_INDEX_BYTES_MAX)
+            || machine.feature_level() < FeatureLevel::RESTARTS
+                && is_over(stage.bytes, all.logged_bytes, self.settings.staged_bytes_max)
     }
 
     /// Judges the pair and the connection and opens the stage; false if the request has been answered.
@@ -249,24 +250,19 @@ impl Leader {
 
     /// Whether a TV1 data request belongs to no transaction that is open (T3): this term has ended one at this pair, and
     /// what the request is about was not added since.
-    fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&super::stage::Stage) -> bool) -> bool {
+    fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&Stage) -> bool) -> bool {
         let Some(transaction) = self.transactions.by_id.get(id) else { return false };
-        // A doomed stage remembers no names, and stores nothing either.
-        let joins = |stage: &super::stage::Stage| !stage.is_live() && stage.producer == producer || added(stage);
+        // An aborted stage remembers no names, and stores nothing either.
+        let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
         transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
     }
 
-    /// Keeps this stage, and all stages together, within their bounds.
+    /// Keeps a stage that has grown within its bounds.
     fn bound_staged(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
-        self.doom_if_too_wide(turn, id);
-        self.keep_within_memory(turn);
-    }
-
-    fn doom_if_too_wide(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
-        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.live());
-        if stage.is_some_and(super::stage::Stage::is_too_wide) {
-            self.doom(turn, id, Doom::OverBudget);
+        if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
+            self.abort_stage(turn, id, AbortCause::TooWide);
         }
+        self.promote_if_large(turn, id);
     }
 }
 

@@ -1,18 +1,20 @@
-//! What the leader knows of each transactional id in this term: its open stage, the EndTxn or InitProducerId in
-//! flight, and the requests that wait behind it (transactions.md §1–§3).
+//! What the leader knows of each transactional id in this term: its open stage, the EndTxn or InitProducerId in flight, and
+//! the requests that wait behind it.
 //!
-//! While an EndTxn or InitProducerId is in flight every other request of that id queues and is judged by the state
-//! after apply. An EndTxn or InitProducerId also waits for a begin marker or chunk in flight, so the entry it
-//! proposes can name them. Once a fate is unknown the id is frozen: its requests are told so until the fate is known
-//! or the term ends (T5).
+//! While an EndTxn or InitProducerId is in flight, every other request of that id queues and is validated against the state
+//! after apply. An EndTxn or InitProducerId also waits for a begin marker or step in flight, so that its entry can name them.
+//! A proposal whose deadline has passed blocks the id until its result is known or the term ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::aborts::AbortCause;
 use super::connections::{Class, Newest};
+use super::handover::Parting;
+use super::placement::Activity;
 use super::proposals::Purpose;
 use super::request::{Caller, Request, Response, Token};
-use super::stage::{Begin, Doom, Stage};
+use super::stage::{Begin, Stage, Usage};
 use super::steps::Steps;
 use super::{Leader, Ticket, Turn};
 use crate::config::limits;
@@ -31,6 +33,8 @@ pub(super) struct Ending {
     pub waiters: Vec<Token>,
     /// Groups held until the fate is known.
     pub held: Vec<Arc<str>>,
+    /// When it was proposed (monotonic).
+    pub proposed_ms: u64,
     /// The deadline passed: frozen.
     pub unknown: bool,
 }
@@ -62,7 +66,7 @@ pub(super) struct Queued {
 /// One transactional id in this term.
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
-    /// The open transaction, live or doomed.
+    /// The open transaction, live or aborted.
     pub stage: Option<Stage>,
     /// What is in flight.
     pub ending: Option<Ending>,
@@ -70,8 +74,8 @@ pub(super) struct Transaction {
     pub queue: VecDeque<Queued>,
     /// The pair that the last EndTxn or InitProducerId of this term left current (T3).
     pub handled: Option<ProducerIdAndEpoch>,
-    /// Its EndTxn, first in the queue, waits for a plain OffsetCommit in flight.
-    pub awaits_commit: bool,
+    /// Its recent transactions.
+    pub activity: Activity,
     /// Its producer's connections.
     pub connections: Newest,
 }
@@ -79,19 +83,19 @@ pub(super) struct Transaction {
 impl Transaction {
     /// Whether something of unknown fate stands before every request.
     pub fn is_frozen(&self) -> bool {
-        let stage = self.stage.as_ref();
-        self.ending.as_ref().is_some_and(|ending| ending.unknown)
-            || stage.is_some_and(|stage| matches!(stage.begin, Begin::Unknown(_)) || stage.chunks.unknown)
+        let is_unknown = |stage: &Stage| {
+            matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(|steps| steps.unknown)
+        };
+        self.ending.as_ref().is_some_and(|ending| ending.unknown) || self.stage.as_ref().is_some_and(is_unknown)
     }
 
     /// Whether this request must wait for a proposal in flight.
     fn must_wait(&self, request: &Request) -> bool {
         let ends = matches!(request, Request::EndTxn(_) | Request::InitProducerId(_));
-        let opening = self
-            .stage
-            .as_ref()
-            .is_some_and(|stage| matches!(stage.begin, Begin::Proposed(_)) || stage.chunks.in_flight.is_some());
-        self.ending.is_some() || ends && (opening || self.awaits_commit)
+        let is_writing = |stage: &Stage| {
+            matches!(stage.begin, Begin::Proposed(_)) || stage.steps.as_ref().is_some_and(|of| of.in_flight.is_some())
+        };
+        self.ending.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
     }
 
     /// Requests that wait for their answer: in the queue, for the EndTxn in flight, or for a step.
@@ -115,12 +119,12 @@ pub(super) struct Transactions {
     pub by_number: BTreeMap<u64, Arc<str>>,
     /// Live stages by the time they run out; not those whose EndTxn is in flight.
     pub deadlines: BTreeSet<(u64, u64)>,
-    /// Which ids have a live stage with offsets of a group, or one whose doom the log does not have yet.
+    /// Which ids have a live stage with offsets of a group, or one whose abort the log does not have yet.
     pub by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Bytes of all stages.
-    pub staged_bytes: usize,
-    /// What `katomic.txn.staging` said when the term began.
-    pub stages_in_log: bool,
+    /// In-memory stages by the time at which they are checked for promotion.
+    promotions: BTreeSet<(u64, u64)>,
+    /// The sum over all stages.
+    pub usage: Usage,
     last_number: u64,
 }
 
@@ -134,6 +138,44 @@ impl Transactions {
     /// The id's soft state, created if need be.
     pub fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
         self.by_id.entry(id.clone()).or_default()
+    }
+
+    /// Returns the id's stage, if it may still commit.
+    pub fn live(&self, id: &str) -> Option<&Stage> {
+        self.by_id.get(id)?.live()
+    }
+
+    /// Returns the id's stage, for changes that leave its usage as it is.
+    pub fn stage_mut(&mut self, id: &str) -> Option<&mut Stage> {
+        self.by_id.get_mut(id)?.stage.as_mut()
+    }
+
+    /// Changes the id's stage, and keeps the sum of all usage right.
+    pub fn update<T>(&mut self, id: &str, change: impl FnOnce(&mut Stage) -> T) -> Option<T> {
+        let stage = self.by_id.get_mut(id)?.stage.as_mut()?;
+        let before = stage.usage();
+        let result = change(stage);
+        self.usage.replace(before, stage.usage());
+        Some(result)
+    }
+
+    /// Returns when the next stage is checked for promotion.
+    pub fn next_promotion_ms(&self) -> Option<u64> {
+        self.promotions.first().map(|(check_ms, _)| *check_ms)
+    }
+
+    /// Sets the promotion timer of a stage that has none.
+    pub fn check_promotion_at(&mut self, id: &str, check_ms: u64) {
+        let Some(stage) = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut()) else { return };
+        stage.promotion_check_ms = Some(check_ms);
+        self.promotions.insert((check_ms, stage.number));
+    }
+
+    /// Takes the next promotion timer that is due, and returns its id.
+    pub fn take_due_promotion(&mut self, now_ms: u64) -> Option<Arc<str>> {
+        self.next_promotion_ms().filter(|check_ms| *check_ms <= now_ms)?;
+        let (_, number) = self.promotions.pop_first()?;
+        self.by_number.get(&number).cloned()
     }
 
     /// Its EndTxn or InitProducerId is in flight: it cannot run out of time (TX03).
@@ -155,7 +197,7 @@ impl Transactions {
         let Some(stage) = self.by_id.get(id).and_then(Transaction::live) else { return };
         self.by_number.insert(stage.number, id.clone());
         self.deadlines.insert((stage.deadline_ms, stage.number));
-        self.staged_bytes += stage.bytes;
+        self.usage.replace(Usage::default(), stage.usage());
         for group in stage.offsets.keys() {
             self.by_group.entry(group.clone()).or_default().insert(id.clone());
         }
@@ -166,7 +208,10 @@ impl Transactions {
         let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref()) else { return };
         self.by_number.remove(&stage.number);
         self.deadlines.remove(&(stage.deadline_ms, stage.number));
-        self.staged_bytes -= stage.bytes;
+        if let Some(check_ms) = stage.promotion_check_ms {
+            self.promotions.remove(&(check_ms, stage.number));
+        }
+        self.usage.replace(stage.usage(), Usage::default());
         let groups: Vec<Arc<str>> = stage.offsets.keys().cloned().collect();
         self.leave_groups(id, &groups);
     }
@@ -209,6 +254,14 @@ pub(super) fn judge_pair(
     }
 }
 
+/// Returns whether an earlier leader may have acknowledged a part of the id's transaction from memory. The id has no stage.
+pub(super) fn is_lost(turn: &Turn<'_>, id: &str, state: &TransactionalId, tv1: bool) -> bool {
+    let transactions = turn.machine.transactions();
+    state.open_begin.is_some()
+        || transactions.has_inherited_grant(id, turn.term)
+        || !tv1 && !transactions.is_clean(id, state, turn.term)
+}
+
 fn transactional_id(request: &Request) -> Option<&Arc<str>> {
     match request {
         Request::Produce(produce) => produce.transactional_id.as_ref(),
@@ -246,8 +299,8 @@ impl Leader {
         if !self.earlier_terms.note(caller.connection) {
             return turn.reply(token, Response::Close);
         }
-        if self.is_parting(turn, &id, token, &request) {
-            return;
+        if self.parting == Parting::Handed {
+            return turn.reply(token, Response::Refused(Refusal::NotLeader));
         }
         if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
             if transaction.is_frozen() {
@@ -256,7 +309,9 @@ impl Leader {
             if transaction.waiting() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
                 return turn.reply(token, Response::Refused(Refusal::Overloaded));
             }
-            if let Some(ending) = transaction.ending.as_mut().filter(|ending| ending.is_same(&request)) {
+            // Behind other requests it may be the EndTxn of the next TV1 transaction, which looks the same.
+            let ending = transaction.ending.as_mut().filter(|_| transaction.queue.is_empty());
+            if let Some(ending) = ending.filter(|ending| ending.is_same(&request)) {
                 return ending.waiters.push(token);
             }
             if !transaction.queue.is_empty() || transaction.must_wait(&request) {
@@ -342,8 +397,7 @@ impl Leader {
             for (token, _) in self.close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default() {
                 turn.reply(token, Response::Refused(Refusal::FateUnknown));
             }
-            let clean = turn.machine.transactions().is_clean(id, state, turn.term);
-            let lost = state.open_begin.is_some() || !asked.tv1 && !clean;
+            let lost = is_lost(turn, id, state, asked.tv1);
             if !lost && self.transactions.by_number.len() >= limits::STAGES_MAX {
                 return Err(Refusal::Overloaded);
             }
@@ -351,12 +405,17 @@ impl Leader {
             let deadline_ms = turn.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
             let mut stage = Stage::new(asked.producer, number, turn.now, deadline_ms);
             if lost {
-                stage.doom(Doom::TermChanged);
-            } else {
-                stage.steps = self.stages_in_log(turn.machine).then(Steps::default);
+                stage.abort(AbortCause::LeaderLost);
+                self.aborts.report(id, AbortCause::LeaderLost);
+            } else if !self.opens_in_memory(turn, id, asked.tv1) {
+                stage.steps = Some(Steps::default());
             }
+            let promotion_ms = self.promotion_ms(&stage).filter(|_| !lost);
             self.transactions.entry(id).stage = Some(stage);
             self.transactions.list(id);
+            if let Some(check_ms) = promotion_ms {
+                self.transactions.check_promotion_at(id, check_ms);
+            }
         }
         let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
         if asked.tv1 && !stage.gated {
@@ -383,23 +442,11 @@ impl Leader {
                 stage.acks.push((token, response));
             }
             Some(stage) => {
-                stage.acknowledged = true;
+                (stage.acknowledged, stage.active_ms) = (true, turn.now.mono_ms);
                 turn.reply(token, response);
             }
             None => turn.reply(token, response),
         }
-    }
-
-    /// Dooms a live stage: its data goes, its chunks are freed. An EndTxn in flight has priority: that stage is frozen.
-    pub(super) fn doom(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, why: Doom) {
-        let Some(transaction) = self.transactions.by_id.get(id) else { return };
-        if transaction.live().is_none() || transaction.ending.is_some() {
-            return;
-        }
-        self.transactions.doom(id, why);
-        self.write_step(turn, id);
-        self.drop_chunks(turn, id);
-        self.stats.timed_out += u64::from(why == Doom::TimedOut);
     }
 
     /// Removes the stage: its transaction has ended, or never was.
@@ -407,36 +454,10 @@ impl Leader {
         if self.transactions.by_id.get(id)?.live().is_some() {
             self.transactions.unlist(id);
         }
-        self.transactions.free_doomed_offsets(id);
+        self.transactions.free_aborted_offsets(id);
         let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
         self.admission.ended(stage.producer.producer_id);
         Some(stage)
-    }
-
-    /// Over the memory cap, which outboxes share: writes what these staged, and then dooms the newest stages until the rest fits.
-    pub(super) fn keep_within_memory(&mut self, turn: &mut Turn<'_>) {
-        while self.transactions.staged_bytes + self.outbox.staged_bytes() > self.settings.staged_bytes_max {
-            if self.flush_first(turn) {
-                continue;
-            }
-            let frozen = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(|txn| txn.ending.is_some());
-            let newest = self.transactions.by_number.values().rev().find(|id| !frozen(id)).cloned();
-            let Some(newest) = newest else { return };
-            self.doom(turn, &newest, Doom::OverBudget);
-        }
-    }
-
-    /// Dooms the transactions whose time is up (§5): no entry, no fencing.
-    pub(super) fn doom_expired(&mut self, turn: &mut Turn<'_>) {
-        while let Some(&(deadline_ms, number)) = self.transactions.deadlines.first() {
-            if deadline_ms > turn.now.mono_ms {
-                return;
-            }
-            self.transactions.deadlines.pop_first();
-            if let Some(id) = self.transactions.by_number.get(&number).cloned() {
-                self.doom(turn, &id, Doom::TimedOut);
-            }
-        }
     }
 }
 

@@ -292,7 +292,8 @@ impl Log {
         let catch_up = CatchUp::new(segments.clone(), options.catch_up_bytes_per_second);
         let replica = recovery::replay(&store, segments, checkpoint.as_ref(), received, &options.progress)?;
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), store.durable(), checkpoint, written));
-        let (leader, timeout) = (Leader::new(options.leader), options.proposal_timeout);
+        let (mut leader, timeout) = (Leader::new(options.leader), options.proposal_timeout);
+        leader.change_staging(options.staging);
         let lease = Arc::new(Lease::new(identity.node_id, store.has_followed(identity.node_id)));
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity.clone(), entry, options.seeds, lease.clone(), catch_up);
@@ -424,6 +425,7 @@ impl Log {
         self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
         *scraped = now;
         Meters::publish_feature_levels(self.feature_levels());
+        self.node.sequencer.publish_staging_metrics();
         Meters::publish_outbox(&self.node.sequencer.outbox_stats());
         metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let written = self.node.checkpoints.written();

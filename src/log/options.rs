@@ -8,7 +8,7 @@ use super::house::CheckpointTimes;
 use super::inline::SoleMember;
 use super::recovery::ReplayProgress;
 use super::{Log, Member};
-use crate::leader::LeaderSettings;
+use crate::leader::{LeaderSettings, StagingSettings};
 use crate::state::command::FeatureLevel;
 use crate::wal::WalOptions;
 
@@ -27,9 +27,11 @@ pub struct LogOptions {
     pub seeds: Vec<String>,
     /// Settings of the leader.
     pub leader: LeaderSettings,
+    /// Where the leader keeps open transactions.
+    pub staging: StagingSettings,
     /// How long a proposal may take before its fate is called unknown (at most a client's request timeout, 30 s).
     pub proposal_timeout: Duration,
-    /// How long open transactions may take to end before leadership moves as planned.
+    /// How long the leader may take to log its open transactions before a planned stop or transfer.
     pub transfer_drain: Duration,
     /// Bytes of entries kept in memory.
     pub tail_cache_bytes_max: usize,
@@ -67,8 +69,9 @@ impl LogOptions {
             listener: None,
             seeds: Vec::new(),
             leader,
+            staging: StagingSettings::default(),
             proposal_timeout: Duration::from_secs(20),
-            transfer_drain: Duration::from_secs(1),
+            transfer_drain: Duration::from_secs(5),
             tail_cache_bytes_max: 64 << 20,
             log_file_bytes_max: if cfg!(test) { 4 << 20 } else { 256 << 20 },
             log_prefill_bytes: if cfg!(test) { 1 << 20 } else { 8 << 20 },

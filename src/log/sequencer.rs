@@ -39,6 +39,7 @@ use crate::state::command::Entry;
 use crate::traces::Trail;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 
+mod aborts;
 mod answers;
 mod features;
 mod looks;
@@ -117,7 +118,8 @@ struct State {
     /// Proposals of this term that have not ended; true once their fate was called unknown.
     proposals: BTreeMap<Ticket, bool>,
     deadlines: Deadlines,
-    /// Rung when no transaction is open any more, for a planned transfer.
+    aborts: aborts::AbortLog,
+    /// Rung when the end of this term would abort no transaction, for a planned stop or transfer.
     draining: Option<Arc<Notify>>,
     /// Leadership is about to move: nothing more is decided, whoever asks is parked.
     handing_over: bool,
@@ -152,6 +154,7 @@ impl Sequencer {
             handling: Handling::default(),
             proposals: BTreeMap::new(),
             deadlines: Deadlines::new(),
+            aborts: aborts::AbortLog::default(),
             draining: None,
             handing_over: false,
             parked: Vec::new(),
@@ -286,6 +289,7 @@ impl Sequencer {
         state.handling = Handling::default();
         drop(machine);
         self.release(state, now);
+        state.aborts.write(now.mono_ms, &state.leader.take_aborts());
         if let Some(drained) = state.draining.as_ref().filter(|_| state.leader.is_drained()) {
             drained.notify_one();
         }

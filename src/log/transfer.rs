@@ -1,14 +1,15 @@
-//! Leadership moves as planned: before a node stops, or because an operator wants it elsewhere.
+//! Moves leadership as planned: before a node stops, or because an operator wants it elsewhere.
 //!
 //! ```text
-//!  drain ──────────▶ list ───────────▶ let go ─────────▶ elected
-//!  open transactions the open ones     the lease ends,   who waited
-//!  get time to end   are replicated    openraft asks     asks there
+//!  drain ───────────▶ hand over ──────▶ let go ─────────▶ elected
+//!  transactions in    new requests      the lease ends,   parked requests
+//!  memory are logged  are parked        openraft asks     go to that node
 //! ```
 //!
-//! - Until the list nothing has happened, and the leader can stay. From the list on it stages nothing more in its term
-//!   (transactions.md T10), so it goes in any case: if the node it asks does not take over, the others elect somebody.
-//! - Nothing is in flight when it lets go, so that no client is told of an unknown fate.
+//! - Until the hand-over the leader can stay. After it, it goes in any case: if the chosen node does not take over, the
+//!   others elect a leader.
+//! - Nothing is in flight when it lets go, so no client is left with an unknown result.
+//! - A node that stops without a successor drains too, so that its own next term resumes the transactions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -58,7 +59,7 @@ pub enum TransferError {
 }
 
 impl Log {
-    /// Makes another node the leader, `to` or the one that follows most closely. Open transactions get time to end first
+    /// Makes another node the leader, `to` or the one that follows most closely. Open transactions are logged first
     /// ([`LogOptions::transfer_drain`](super::LogOptions::transfer_drain)). Returns who leads then.
     ///
     /// # Errors
@@ -73,17 +74,36 @@ impl Log {
         running.await.unwrap_or(Err(TransferError::NotElected))
     }
 
-    /// Gives leadership away before this node stops, if it leads others.
+    /// Prepares a stop: logs the open transactions, and gives leadership away if another node can take it.
     pub async fn step_aside(&self) {
         if self.serving().is_none() {
             return;
         }
         match self.transfer_leadership(None).await {
-            Ok(leader) => tracing::info!(leader, "leadership was given away before the stop"),
+            Ok(leader) => return tracing::info!(leader, "leadership was given away before the stop"),
             Err(TransferError::NobodyElse | TransferError::NotLeader) => {}
             Err(error) => tracing::warn!(%error, "leadership was not given away before the stop"),
         }
+        let sequencer = &self.node.sequencer;
+        if let Some(term) = sequencer.leased()
+            && drain(sequencer, term, self.node.transfer_drain).await.is_ok()
+            && sequencer.hand_over(term)
+        {
+            sequencer.end_transfer();
+        }
     }
+}
+
+/// Waits until the leader has logged the transactions in its memory and revoked its grants, or `within` has passed.
+async fn drain(sequencer: &Arc<Sequencer>, term: Term, within: Duration) -> Result<(), TransferError> {
+    let drained = sequencer.begin_drain(term).ok_or(TransferError::Busy)?;
+    if tokio::time::timeout(within, drained.notified()).await.is_err() {
+        tracing::warn!(
+            ?within,
+            "some transactions are not logged yet and will be aborted; see katomic.transfer.drain.ms"
+        );
+    }
+    Ok(())
 }
 
 /// A planned transfer.
@@ -94,7 +114,7 @@ pub struct Transfer {
     pub raft: Raft,
     /// With this.
     pub sequencer: Arc<Sequencer>,
-    /// How long open transactions may take to end.
+    /// How long open transactions may take to be logged.
     pub drain: Duration,
 }
 
@@ -113,10 +133,7 @@ impl Transfer {
             tokio::time::sleep(IN_SYNC_POLL).await;
             self.still_leads(term)?;
         }
-        let drained = self.sequencer.begin_drain(term).ok_or(TransferError::Busy)?;
-        if tokio::time::timeout(self.drain, drained.notified()).await.is_err() {
-            tracing::info!(within = ?self.drain, "transactions are still open; their clients will have to abort them");
-        }
+        drain(&self.sequencer, term, self.drain).await?;
         let to = match self.still_leads(term).and_then(|()| self.choose(to)) {
             Ok(to) => to,
             Err(error) => {

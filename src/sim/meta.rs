@@ -60,8 +60,11 @@ fn enough_happens() {
         sum.with_offsets += summary.counts.with_offsets;
         sum.plain_commits += summary.counts.plain_commits;
         sum.fused_commits += summary.counts.fused_commits;
+        sum.grants += summary.counts.grants;
+        sum.partial_steps += summary.counts.partial_steps;
     }
-    let Counts { committed, nothing, lost, fenced, acked, terms, with_offsets, plain_commits, fused_commits } = sum;
+    let Counts { committed, nothing, lost, fenced, acked, terms, with_offsets, plain_commits, fused_commits, .. } = sum;
+    assert!(sum.grants >= 10 && sum.partial_steps >= 10, "{sum:?}");
     let few =
         [(committed, 500), (nothing, 100), (lost, 20), (fenced, 1), (acked, 500), (terms, 20), (with_offsets, 50)];
     let of_workers = plain_commits >= 50 && fused_commits >= 50;

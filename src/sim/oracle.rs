@@ -89,6 +89,8 @@ pub struct Counts {
     pub with_offsets: u64,
     pub plain_commits: u64,
     pub fused_commits: u64,
+    pub grants: u64,
+    pub partial_steps: u64,
 }
 
 /// See the module.
@@ -250,20 +252,34 @@ impl Oracle {
             }
         }
         match (applied.entry.as_ref().map(|entry| &entry.command), &applied.outcome) {
-            (Some(Command::TxnCommit(commit)), Outcome::Ended(Ok(_))) => {
+            (Some(Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit)), Outcome::Ended(Ok(_))) => {
                 invariants::offsets_together::committed(self, commit, &numbers);
             }
-            (Some(Command::OffsetCommit(commit)), Outcome::Offsets(results)) => {
+            (
+                Some(Command::OffsetCommit(commit) | Command::StampedOffsetCommit(_, commit)),
+                Outcome::Offsets(results),
+            ) => {
                 self.counts.plain_commits += 1;
                 let written = commit.offsets.iter().zip(results).filter(|(_, result)| result.is_ok());
                 written.for_each(|(write, _)| self.offset_committed(&commit.group, write));
             }
             // Its records are those of the same entry, and of earlier ones.
-            (Some(Command::Fused(Fused { offsets: Some(commit), .. })), Outcome::Fused(Ok(()))) => {
+            (
+                Some(
+                    Command::Fused(Fused { offsets: Some(commit), .. })
+                    | Command::StampedFused(_, Fused { offsets: Some(commit), .. }),
+                ),
+                Outcome::Fused(Ok(())),
+            ) => {
                 self.counts.fused_commits += 1;
                 commit.offsets.iter().for_each(|write| self.offset_committed(&commit.group, write));
             }
             (Some(Command::InitProducerId(init)), Outcome::ProducerId(Ok(pair))) => self.born(init, *pair),
+            _ => {}
+        }
+        match applied.entry.as_ref().map(|entry| &entry.command) {
+            Some(Command::TxnCommitAndGrant(_)) => self.counts.grants += 1,
+            Some(Command::StampedStep(step)) => self.counts.partial_steps += u64::from(step.partial),
             _ => {}
         }
     }

@@ -13,7 +13,7 @@ use super::faults::Fault;
 use super::invariants::everything_ends;
 use super::mutants::Mutant;
 use super::oracle::Counts;
-use super::world::{Event, Setup, World, settings};
+use super::world::{Event, Setup, Staging, World, settings};
 
 /// How long things go wrong.
 const TROUBLE_MS: u64 = 9_000;
@@ -31,11 +31,17 @@ pub struct Summary {
     pub counts: Counts,
 }
 
-/// Every second seed keeps open transactions in memory alone. In the others some nodes, or all, keep them in the log.
+/// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. In every
+/// fifth the cluster begins at feature level 0.
 fn setup(seed: u64, mutant: Mutant) -> Setup {
-    let some = seed / 2 % 7 + 1;
-    let replicated_staging = std::array::from_fn(|node| seed % 2 == 1 && some >> node & 1 == 1);
-    Setup { seed, mutant, rough: true, settings: settings(), replicated_staging }
+    let mixed = |node| [Staging::Auto, Staging::Memory, Staging::Replicated][(seed / 4 / 3_u64.pow(node) % 3) as usize];
+    let staging = std::array::from_fn(|node| match seed % 4 {
+        0 => Staging::Memory,
+        1 => mixed(node as u32),
+        _ => Staging::Auto,
+    });
+    let upgraded_ms = if seed % 5 == 4 { 1_000 + seed % 7 * 1_000 } else { 0 };
+    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms }
 }
 
 fn style(world: &mut World, protocol: Protocol) -> Style {

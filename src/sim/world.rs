@@ -73,8 +73,18 @@ pub struct Setup {
     /// Delays vary and clocks differ.
     pub rough: bool,
     pub settings: LeaderSettings,
-    /// Which nodes keep open transactions in the log.
-    pub replicated_staging: [bool; NODES],
+    /// Where each node keeps open transactions.
+    pub staging: [Staging; NODES],
+    /// From this time of the world on, leaders raise the feature level.
+    pub upgraded_ms: u64,
+}
+
+/// The values of `katomic.txn.staging`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Staging {
+    Auto,
+    Memory,
+    Replicated,
 }
 
 /// Settings of the leader: short times, so that a run meets them.
@@ -270,9 +280,10 @@ impl World {
         place.life += 1;
         place.accepted = 0;
         let (life, now) = (place.life, place.clock.now(self.now_us));
-        let replicated_staging = self.setup.replicated_staging[node];
+        let replicated_staging = self.setup.staging[node] == Staging::Replicated;
         let settings = LeaderSettings { replicated_staging, ..self.setup.settings.clone() };
         let mut running = Node::start(node, disk, &settings, now, self.setup.mutant, &mut self.rng);
+        running.configure(self.setup.staging[node] == Staging::Auto, self.setup.upgraded_ms);
         running.refuses_per_mille = if self.setup.rough { 4 } else { 0 };
         self.oracle.started(node, running.applied);
         self.places[node].node = Some(running);

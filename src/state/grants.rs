@@ -17,11 +17,6 @@ impl Transactions {
         self.grants.get(transactional_id).copied()
     }
 
-    /// Returns the ids that hold a grant of `term`.
-    pub(crate) fn granted_in(&self, term: Term) -> impl Iterator<Item = &str> {
-        self.grants.iter().filter(move |(_, granted)| **granted == term).map(|(id, _)| id.as_str())
-    }
-
     /// Returns whether a leader before `term` may have acknowledged records of this id from its memory.
     pub(crate) fn has_inherited_grant(&self, transactional_id: &str, term: Term) -> bool {
         self.grant(transactional_id).is_some_and(|granted| granted < term)

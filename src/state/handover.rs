@@ -34,7 +34,8 @@ impl Transactions {
             return true;
         }
         let handed = &self.handed;
-        handed.to == term
+        // A list also holds for the later terms whose leaders declared that they lose nothing unnoticed.
+        (handed.to == term || self.stages.kept_since(handed.to))
             && state.clean_term >= handed.clean_since
             && handed.open.get(transactional_id).is_none_or(|open_in| state.clean_term > *open_in)
     }

@@ -172,7 +172,12 @@ fn describe() {
     describe_gauge!("katomic_txn_open", "Open transactions");
     describe_gauge!("katomic_txn_oldest_open_seconds", Unit::Seconds, "Age of the oldest open transaction");
     describe_gauge!("katomic_txn_buffered_bytes", Unit::Bytes, "Staged, uncommitted record bytes");
-    describe_counter!("katomic_txn_raft_entries_total", "Begin, chunk, step and commit entries applied");
+    describe_counter!("katomic_txn_raft_entries_total", "Begin, step and commit entries applied");
+    describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "The part of the staged bytes that is in the log");
+    describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were logged");
+    describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
+    describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");
+    describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicates that logged transactions stored");
     describe_histogram!(
         "katomic_aggregator_batch_requests",
         "Entries per append to the log: requests that share an fdatasync"

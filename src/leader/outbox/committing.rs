@@ -9,7 +9,7 @@ use crate::leader::offsets::Judged;
 use crate::leader::request::{Caller, OffsetCommit, OffsetFetch, Response, Token};
 use crate::leader::{Leader, Ticket, Turn};
 use crate::state::command::{GroupOffsets, Outcome};
-use crate::types::{ConnectionId, LogIndex, Refusal, TopicPartition};
+use crate::types::{ConnectionId, Refusal, TopicPartition};
 
 impl Leader {
     /// An OffsetCommit. It is given back if it is served as any client's.
@@ -198,7 +198,6 @@ impl Leader {
         turn: &mut Turn<'_>,
         key: &ClientKey,
         ticket: Ticket,
-        index: LogIndex,
         outcome: &Outcome,
     ) {
         let Outcome::Fused(result) = outcome else { unreachable!("as the command") };
@@ -215,7 +214,7 @@ impl Leader {
                 let parts = commit.refused.iter().map(|refused| refused.map_or(Ok(()), Err)).collect();
                 turn.reply_applied(token, Response::Parts(parts));
             }
-            self.commit_settled(turn, &commit.group, ticket, Some(index));
+            self.commit_settled(turn, &commit.group, ticket);
         }
         self.follow_life(turn, key);
     }
@@ -231,11 +230,10 @@ impl Leader {
     pub(in crate::leader) fn fused_unknown(&mut self, turn: &mut Turn<'_>, key: &ClientKey, ticket: Ticket) {
         let entry = self.outbox.workers.get_mut(key).and_then(|worker| worker.in_flight.get_mut(&ticket));
         let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) else { return };
-        let group = commit.group.clone();
         if let Some(token) = commit.token.take() {
             turn.reply(token, Response::Refused(Refusal::FateUnknown));
         }
-        self.offset_commit_unknown(turn, &group, ticket);
+        self.commits.timed_out(ticket);
         self.answer_fetches(turn);
     }
 
@@ -262,11 +260,11 @@ impl Leader {
                 turn.reply(token, Response::Refused(Refusal::NotLeader));
             }
         }
-        self.commit_settled(turn, &commit.group, ticket, None);
+        self.commit_settled(turn, &commit.group, ticket);
     }
 
-    fn commit_settled(&mut self, turn: &mut Turn<'_>, group: &Arc<str>, ticket: Ticket, applied: Option<LogIndex>) {
-        self.offset_commit_settled(turn, group, ticket, applied);
+    fn commit_settled(&mut self, turn: &mut Turn<'_>, group: &Arc<str>, ticket: Ticket) {
+        self.commits.settled(group, ticket);
         self.groups.release(turn.now, group, &mut turn.out);
         self.answer_fetches(turn);
         self.follow_groups(turn);

@@ -186,7 +186,7 @@ impl Leader {
         let cost = staged_batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
         let worker = self.outbox.workers.get(key)?;
         let staged_bytes = worker.stage.as_ref().map_or(0, |stage| stage.bytes);
-        let all_bytes = self.outbox.staged_bytes + self.transactions.staged_bytes;
+        let all_bytes = self.outbox.staged_bytes + self.transactions.usage.memory_bytes;
         let over =
             staged_bytes + cost > self.settings.entry_bytes_max || all_bytes + cost > self.settings.staged_bytes_max;
         if over || worker.arming.as_ref()?.ordered.is_some() {

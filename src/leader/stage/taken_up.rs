@@ -1,74 +1,45 @@
-//! A stage as a leader finds it in the log: what it was before, for retries, gaps and the commit.
+//! Rebuilds a stage from the log, so that a new leader recognises retries and gaps and can commit it.
 
-use std::sync::Arc;
-
-use super::super::Ticket;
-use super::super::request::MemberRef;
-use super::super::steps::Steps;
-use super::{Doom, Stage, StagedOffset, StagedPartition};
-use crate::config::limits;
+use super::{Stage, StagedOffset, StagedPartition};
+use crate::leader::aborts::AbortCause;
+use crate::leader::request::MemberRef;
+use crate::leader::steps::Steps;
 use crate::state::Machine;
-use crate::state::command::Batch;
 use crate::state::stages::ReplicatedStage;
-use crate::types::{Now, ProducerIdAndEpoch};
-
-impl StagedPartition {
-    /// Puts a batch in its place that the log has taken in, so it meets no other.
-    fn take_up(&mut self, batch: &Batch) {
-        let sent = batch.as_sent();
-        let span = self.span(&sent);
-        self.acknowledge(span);
-        let at = self.batches.partition_point(|(other, _)| other.first < span.first);
-        self.batches.insert(at, (span, Batch::new(batch.to, &sent)));
-    }
-}
 
 impl Stage {
-    /// The stage `kept`, with its number here and when it times out (monotonic).
-    pub fn taken_up(machine: &Machine, kept: &ReplicatedStage, number: u64, now: Now, deadline_ms: u64) -> Self {
-        let mut stage = Self::new(kept.producer, number, now, deadline_ms);
-        stage.opened_wall_ms = kept.started_ms;
+    /// Fills a new stage with what the log has of the transaction.
+    pub fn take_up(&mut self, machine: &Machine, id: &str, kept: &ReplicatedStage) {
+        self.opened_wall_ms = kept.started_ms;
         // What was sent and never acknowledged is not known here.
-        stage.skips_unknown = true;
+        self.skips_unknown = true;
         if kept.doomed {
-            stage.doom(Doom::TermChanged);
+            self.abort(AbortCause::Inherited);
         }
-        stage.take_up_batches(machine, kept.producer, &kept.batches);
-        stage.add_partitions(kept.partitions.iter().copied());
-        kept.groups.iter().for_each(|group| _ = stage.add_group(&group.as_str().into()));
-        stage.take_up_offsets(kept);
-        // Only now: all this is written.
-        stage.steps = Some(Steps::default());
-        let named = kept.named();
-        stage.chunks.stage_id = Some(named.stage_id);
-        (stage.chunks.count, stage.chunks.crc) = (named.count, named.crc);
-        stage
-    }
-
-    fn take_up_batches(&mut self, machine: &Machine, producer: ProducerIdAndEpoch, batches: &[Batch]) {
-        for batch in batches {
-            let fresh = || StagedPartition::new(machine, producer, batch.to);
-            self.partitions.entry(batch.to).or_insert_with(fresh).take_up(batch);
-            self.bytes += batch.size_bytes() + limits::STAGED_OVERHEAD_BYTES;
+        for batch in kept.batches.iter() {
+            let fresh = || StagedPartition::new(machine, kept.producer, batch.to);
+            self.partitions.entry(batch.to).or_insert_with(fresh).insert(&batch.as_sent(), None);
+            self.count_batch(batch);
             if let Some(keys) = &batch.keys {
-                let own = self.chunked_keys.entry(batch.to).or_default();
-                own.extend(keys.kept().map(|(_, key)| key));
+                self.logged_keys.entry(batch.to).or_default().extend(keys.kept().map(|(_, key)| key));
             }
         }
-    }
-
-    /// The members that staged them are gone with the leader that knew them. Nobody is fenced by that: whoever has their
-    /// partitions now waits for this transaction, as with Kafka (`require_stable`).
-    fn take_up_offsets(&mut self, kept: &ReplicatedStage) {
-        // Their index is known: a plain commit in flight is older or newer by its own.
-        let after = Ticket(0);
+        self.add_partitions(kept.partitions.iter().copied());
+        kept.groups.iter().for_each(|group| self.add_group(&group.as_str().into()));
         for staged in &kept.offsets {
-            let group: Arc<str> = staged.group.as_str().into();
-            let member = MemberRef { group: group.clone(), generation: -1, member_id: "".into(), instance_id: None };
+            let logged = machine.transactions().staging_member(id, staged.staged_at);
+            let (member_id, generation) = logged.map_or(("", -1), |member| (&member.member_id, member.generation));
+            let group = staged.group.as_str().into();
+            let member = MemberRef { group, generation, member_id: member_id.into(), instance_id: None };
             for write in &staged.offsets {
-                let offset = StagedOffset { write: write.clone(), member: member.clone(), at: staged.staged_at, after };
-                self.insert_offset(&group, offset);
+                self.insert_offset(StagedOffset {
+                    write: write.clone(),
+                    member: member.clone(),
+                    stamp: staged.staged_at,
+                });
             }
         }
+        // Last, because the log has all of the above already.
+        self.steps = Some(Steps::continuing(kept.named()));
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! The promise: no id is stored twice (the window is longer than the run), every id that was acknowledged is stored, and
 //! an acknowledgement names an offset at which the log has what was asked for. Another machine that applies the same log
-//! agrees.
+//! agrees. The one exception is a logged transaction whose record another producer stored first: that duplicate is counted.
 
 use std::collections::BTreeMap;
 
@@ -192,12 +192,19 @@ impl World {
             self.carry_out(actions);
         }
         let mut stored: BTreeMap<String, i64> = BTreeMap::new();
+        let mut twice = 0;
         for appended in self.player.appended() {
             for (delta, id) in sample::ids(&appended.records) {
                 let offset = appended.base_offset.0 + delta;
-                assert_eq!(stored.insert(id.clone(), offset), None, "{id} is stored twice");
+                if stored.contains_key(&id) {
+                    assert!(appended.records.is_transactional(), "{id} is stored twice");
+                    twice += 1;
+                }
+                stored.entry(id).or_insert(offset);
             }
         }
+        let stats = self.player.leader.staging_stats();
+        assert!(twice <= stats.stored_duplicates, "{twice} ids are stored twice: {stats:?}");
         for (batch, base) in &self.acknowledged {
             let ids = sample::ids(batch);
             for (_, id) in &ids {

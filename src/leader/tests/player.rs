@@ -22,7 +22,9 @@
 //!   `cut` and `heal`: nobody hears this leader meanwhile, and nobody is elected.
 //!   A planned transfer: `drain`, `drained`, `undrain`, `handover`.
 //! Many: `flood N COMMAND`: the request N times over, all of which wait.
-//! `staging memory|replicated`: how nodes stage from their next term on.
+//! `staging auto|memory|replicated`: how nodes stage from their next term on; `prefix P`: ids that are always logged.
+//! `busy ID [v=3] [client=C] [as=A]`: three short transactions of an eligible client.
+//! `quietly COMMAND; COMMAND …`: plays them and shows nothing. To see: `aborts` since the last call, `grant ID`, `placed`.
 //! `level N`: the feature level that the cluster starts with, by default the latest; `raise`: every member supports the latest.
 //! Set-up: `topic NAME PARTITIONS [SETTING=VALUE …]`, `alter NAME SETTING=VALUE|SETTING …`, `set NAME VALUE` (leader settings),
 //!   `epoch_max N`.
@@ -36,10 +38,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
 use super::super::request::*;
-use super::super::{Action, Leader, LeaderSettings, Ticket};
+use super::super::{Action, Leader, LeaderSettings, StagingSettings, StagingStats, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Appended, Command, ConfigChange, ConfigResource, Entry, FeatureLevel, NewTopic, Outcome};
-use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};
+use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId, TopicPartition};
 use nodes::{Committed, Node};
 use requests::Line;
 pub(super) use requests::assignment;
@@ -86,6 +88,7 @@ pub struct Player {
     pub machine: Machine,
     pub leader: Leader,
     settings: LeaderSettings,
+    staging: StagingSettings,
     pending: VecDeque<Pending>,
     term: Term,
     now: Now,
@@ -111,6 +114,7 @@ impl Player {
             machine: new_machine(),
             leader: Leader::new(settings()),
             settings: settings(),
+            staging: StagingSettings::default(),
             pending: VecDeque::new(),
             term: Term(0),
             now: Now { wall_ms: 1_700_000_000_000, mono_ms: 1_000 },
@@ -174,7 +178,32 @@ impl Player {
                 );
             }
             "set" => self.set(words[0], words[1]),
-            "staging" => self.stage_replicated(words[0] == "replicated"),
+            "staging" => self.stage_as(words[0]),
+            "prefix" => {
+                self.staging.logged_id_prefixes.push(words[0].to_owned());
+                self.leader.change_staging(self.staging.clone());
+            }
+            "aborts" => {
+                let aborts = self.leader.take_aborts();
+                let shown: String =
+                    aborts.iter().map(|(id, cause)| format!("aborted {id}: {}\n", cause.name())).collect();
+                return if shown.is_empty() { "no aborts".to_owned() } else { shown };
+            }
+            "grant" => {
+                let grant = self.machine.transactions().grant(words[0]);
+                return grant.map_or("no grant".to_owned(), |term| format!("grant of term {}", term.0));
+            }
+            "placed" => {
+                let StagingStats { logged_commits, promotions, stored_duplicates, .. } = self.leader.staging_stats();
+                return format!(
+                    "{logged_commits} logged commits, {promotions} promotions, {stored_duplicates} stored duplicates"
+                );
+            }
+            "busy" => self.make_busy(words[0], &words[1..]),
+            "quietly" => {
+                let (_, commands) = command.split_once("quietly").expect("it is the first word");
+                commands.split(';').for_each(|command| drop(self.play(command)));
+            }
             "level" => self.machine.feature_level = FeatureLevel(line.number(0)),
             "raise" => {
                 let actions = self.leader.raise_feature_level(&self.machine, self.now, FeatureLevel::LATEST);
@@ -215,14 +244,17 @@ impl Player {
             "learns" => return self.learns(words[0]),
             "cut" => self.cut_off = true,
             "heal" => return self.heal(),
-            "drain" => self.leader.begin_drain(),
+            "drain" => {
+                self.leader.begin_drain();
+                return self.wait("+0");
+            }
             "drained" => return format!("{}", self.leader.is_drained()),
             "undrain" => {
                 let actions = self.leader.end_drain();
                 return self.carry_out(actions);
             }
             "handover" => {
-                let actions = self.leader.hand_over(&self.machine, self.now);
+                let actions = self.hand_over();
                 return self.carry_out(actions);
             }
             "deposed" => return self.depose(),
@@ -235,7 +267,7 @@ impl Player {
             "producers" => self.make_producers(line.number(0), words.get(1).map_or(0, |_| line.number(1))),
             "stages" => self.make_stages(line.number(0)),
             "count" => return format!("{} producers remembered", self.machine.producers().len()),
-            "loading" => self.leader = Leader::new(self.settings.clone()),
+            "loading" => self.leader = self.new_leader(),
             _ => {
                 let request = self.request(name, &words, &line);
                 return self.ask(&line, request);
@@ -282,14 +314,28 @@ impl Player {
         match name {
             "entry_bytes_max" => self.settings.entry_bytes_max = value,
             "staged_bytes_max" => self.settings.staged_bytes_max = value,
+            "txn_bytes_max" => self.staging.txn_bytes_max = value,
             "fused" => self.settings.outbox.fused = value == 1,
             "flush_ms" => self.settings.outbox.flush_ms = value as u64,
             "offsets_retention_ms" => self.settings.offsets_retention_ms = value as i64,
             "rebalance_delay_ms" => self.settings.group_initial_rebalance_delay_ms = value as i32,
             other => panic!("no setting {other}"),
         }
-        self.leader = Leader::new(self.settings.clone());
+        self.leader = self.new_leader();
         self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(0));
+    }
+
+    fn new_leader(&self) -> Leader {
+        let mut leader = Leader::new(self.settings.clone());
+        leader.change_staging(self.staging.clone());
+        leader
+    }
+
+    /// `auto`, `memory` or `replicated`, from the next term on.
+    pub fn stage_as(&mut self, mode: &str) {
+        self.staging.auto = mode == "auto";
+        self.leader.change_staging(self.staging.clone());
+        self.stage_replicated(mode == "replicated");
     }
 
     /// What a node's setting says counts from its next term on.
@@ -304,6 +350,28 @@ impl Player {
             self.now.wall_ms += 1;
             self.play("init -");
             self.play(&format!("produce - {pid}/0 a-0:0+1"));
+            self.play("apply all");
+        }
+    }
+
+    /// Three short transactions of an id, each with one record for `warm-0`. `v=3` makes them TV1.
+    fn make_busy(&mut self, id: &str, options: &[&str]) {
+        if !self.topics.contains_key("warm") {
+            self.make_topic("warm", 1);
+        }
+        let tv1 = options.contains(&"v=3");
+        let client = if options.iter().any(|option| option.starts_with("client=")) { "" } else { "client=kgo" };
+        for _ in 0..3 {
+            let pair = self.machine.transactions().get(id).expect("the id has a producer").producer;
+            let at = TopicPartition { topic: self.topics["warm"], partition: 0 };
+            let written = self.machine.producers().at(pair.producer_id, at);
+            let sequence = written.and_then(|written| written.expected(pair.epoch)).unwrap_or(0);
+            let (pair, options) = (format!("{}/{}", pair.producer_id, pair.epoch), options.join(" "));
+            if tv1 {
+                self.play(&format!("add {id} {pair} warm-0"));
+            }
+            self.play(&format!("produce {id} {pair} warm-0:{sequence}+1 {options}"));
+            self.play(&format!("end {id} {pair} commit {client} {options}"));
             self.play("apply all");
         }
     }
@@ -413,6 +481,11 @@ impl Player {
         let mut actions = self.leader.end_term();
         actions.extend(self.start_term_after(ConnectionId(0)));
         actions
+    }
+
+    /// Ends a drain.
+    pub fn hand_over(&mut self) -> Vec<Action> {
+        self.leader.hand_over(&self.machine, self.now)
     }
 
     /// Time passes.

@@ -5,7 +5,8 @@
 //! reported lost left nothing; one whose end is not known is whole or absent. Offsets go with it. And a well-behaved
 //! producer never meets a fatal code. Two producers write transactions (TV1, TV2), a third one plain batches.
 //!
-//! All of it holds wherever open transactions are kept. Where that is the log, a change of leader alone costs nobody one.
+//! All of it holds wherever open transactions are kept. Where that is the log, a change of leader alone costs no transaction,
+//! and a planned stop costs none in any mode. Entries are small, so that promotions take several steps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ const PARTITIONS: usize = 2;
 enum Staging {
     Memory,
     Log,
+    Auto,
     /// Each term as chance has it.
     Either,
 }
@@ -91,12 +93,14 @@ struct World {
     staging: Staging,
     /// No transaction runs out of time.
     hurries: bool,
+    /// Every term ends with a planned stop, and no proposal is discarded.
+    plans: bool,
 }
 
 fn caller(connection: ConnectionId) -> Caller {
     Caller {
         connection,
-        software: "".into(),
+        software: "apache-kafka-java".into(),
         client_id: "".into(),
         principal: "User:ANONYMOUS".into(),
         host: "/127.0.0.1".into(),
@@ -244,6 +248,8 @@ impl Client {
             (Request::TxnOffsetCommit(_), Response::Parts(parts)) if parts.iter().all(Result::is_ok) => {
                 self.txn().offset = true;
             }
+            // Every transaction has a group of its own, so a long run fills the table of offsets.
+            (Request::TxnOffsetCommit(_), Response::Parts(parts)) if parts[..] == [Err(Refusal::Overloaded)] => {}
             (Request::Produce(produce), Response::Produced(parts)) => {
                 let (at, batch) = &produce.batches[0];
                 match parts[0] {
@@ -282,7 +288,12 @@ impl Client {
 impl World {
     fn new(staging: Staging) -> Self {
         let mut player = Player::new();
-        player.stage_replicated(staging == Staging::Log);
+        player.play("set entry_bytes_max 600");
+        player.stage_as(match staging {
+            Staging::Memory | Staging::Either => "memory",
+            Staging::Log => "replicated",
+            Staging::Auto => "auto",
+        });
         let actions = player.restart(0);
         player.keep(&actions);
         while player.apply_next().is_some() {}
@@ -292,7 +303,7 @@ impl World {
             Client::new("tv2", Version::Tv2, 2),
             Client::new("plain", Version::Plain, 3),
         ];
-        Self { player, topic, clients, late: Vec::new(), last_connection: 3, staging, hurries: false }
+        Self { player, topic, clients, late: Vec::new(), last_connection: 3, staging, hurries: false, plans: false }
     }
 
     fn fresh_connection(&mut self) -> ConnectionId {
@@ -359,15 +370,27 @@ impl World {
         let actions = match kind % 16 {
             0..=7 => return self.client_turn(usize::from(kind % 16) % self.clients.len(), choice),
             8..=11 => self.player.apply_next(),
-            12 if choice.is_multiple_of(2) => self.player.discard_next(),
+            12 if choice.is_multiple_of(2) && !self.plans => self.player.discard_next(),
             13 => self.player.unknown_next(),
             14 if self.hurries => Some(self.player.pass(1)),
-            14 => Some(self.player.pass(if choice.is_multiple_of(8) { 60_000 } else { 1_000 })),
+            14 if self.staging == Staging::Memory || self.staging == Staging::Log => {
+                Some(self.player.pass(if choice.is_multiple_of(8) { 60_000 } else { 1_000 }))
+            }
+            // Mostly within the time of a short transaction; sometimes a silence, an idle producer or a timeout.
+            14 => Some(self.player.pass(match choice % 32 {
+                0 => 60_000,
+                1 => 9_500,
+                2..=5 => 150,
+                _ => 1,
+            })),
             12 => None,
             _ if choice.is_multiple_of(4) => {
                 let connections: Vec<_> = (0..self.clients.len()).map(|_| self.fresh_connection()).collect();
                 if self.staging == Staging::Either {
-                    self.player.stage_replicated(choice.is_multiple_of(8));
+                    self.player.stage_as(["memory", "replicated", "auto", "auto"][usize::from(choice >> 2) % 4]);
+                }
+                if self.plans {
+                    self.stop_as_planned();
                 }
                 let actions = self.player.restart(usize::from(choice >> 4));
                 for (client, connection) in self.clients.iter_mut().zip(connections) {
@@ -375,6 +398,7 @@ impl World {
                 }
                 Some(actions)
             }
+            _ if choice % 16 == 1 => return self.run_undisturbed(),
             _ if !self.late.is_empty() => {
                 let (connection, request) = self.late.remove(usize::from(choice) % self.late.len());
                 let (_, actions) = self.player.submit(&caller(connection), request);
@@ -385,10 +409,37 @@ impl World {
         self.carry_out(actions.unwrap_or_default());
     }
 
-    fn judge(&mut self) {
+    /// A quiet spell in which the transactional producers commit a few times, so that they count as busy.
+    fn run_undisturbed(&mut self) {
+        for choice in [4, 0].repeat(7).into_iter().chain([20]) {
+            for client in 0..2 {
+                self.client_turn(client, choice);
+                self.apply_all();
+            }
+        }
+    }
+
+    fn apply_all(&mut self) {
         while let Some(actions) = self.player.apply_next() {
             self.carry_out(actions);
         }
+    }
+
+    fn stop_as_planned(&mut self) {
+        self.player.leader.begin_drain();
+        for _ in 0..3 {
+            let actions = self.player.pass(10);
+            self.carry_out(actions);
+            self.apply_all();
+        }
+        assert!(self.player.leader.is_drained());
+        let actions = self.player.hand_over();
+        self.carry_out(actions);
+        self.apply_all();
+    }
+
+    fn judge(&mut self) {
+        self.apply_all();
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for appended in self.player.appended() {
             let body = String::from_utf8_lossy(&appended.records.bytes()[61..]).into_owned();
@@ -421,7 +472,7 @@ impl World {
 }
 
 fn staging() -> impl Strategy<Value = Staging> {
-    prop_oneof![Just(Staging::Memory), Just(Staging::Log), Just(Staging::Either)]
+    prop_oneof![Just(Staging::Memory), Just(Staging::Log), Just(Staging::Auto), Just(Staging::Either)]
 }
 
 proptest! {
@@ -452,7 +503,7 @@ fn play_long(world: &mut World) {
 
 #[test]
 fn the_interleavings_reach_commits_losses_and_aborts() {
-    for staging in [Staging::Memory, Staging::Log, Staging::Either] {
+    for staging in [Staging::Memory, Staging::Log, Staging::Auto, Staging::Either] {
         let mut world = World::new(staging);
         play_long(&mut world);
         for client in &world.clients[..2] {
@@ -474,4 +525,24 @@ fn a_change_of_leader_costs_no_transaction_that_the_log_has() {
     };
     assert_eq!(lost(Staging::Log), 0);
     assert!(lost(Staging::Memory) > 50, "or it would prove nothing");
+}
+
+#[test]
+fn the_interleavings_reach_grants_and_promotions() {
+    let mut world = World::new(Staging::Auto);
+    play_long(&mut world);
+    let (committed, stats) = (world.player.leader.stats().committed, world.player.leader.staging_stats());
+    assert!(stats.promotions > 20 && stats.logged_commits > 50, "{stats:?}");
+    assert!(committed - stats.logged_commits > 50, "of {committed} commits too few are in memory: {stats:?}");
+}
+
+#[test]
+fn a_planned_stop_costs_no_transaction() {
+    for staging in [Staging::Memory, Staging::Log, Staging::Auto, Staging::Either] {
+        let mut world = World::new(staging);
+        (world.hurries, world.plans) = (true, true);
+        play_long(&mut world);
+        assert_eq!(world.clients.iter().map(|client| client.lost).sum::<usize>(), 0, "{staging:?}");
+        assert_eq!(world.player.leader.take_aborts(), [], "{staging:?}");
+    }
 }

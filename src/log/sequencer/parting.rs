@@ -1,7 +1,7 @@
-//! The sequencer's part of a planned transfer ([`transfer`](super::super::transfer)): drain, list, let go.
+//! The sequencer's part of a planned transfer ([`transfer`](super::super::transfer)): drain, hand over, let go.
 //!
-//! From the list on nothing is decided any more. Whoever asks is parked, and told to ask elsewhere once another node
-//! leads: clients that were told at once would ask in vain, and some give up after a few times.
+//! From the hand-over on nothing is decided. Requests are parked, and sent elsewhere once another node leads: clients that
+//! were refused at once would retry in vain, and some give up after a few times.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::leader::request::Response;
 use crate::types::{Refusal, Term};
 
 impl Sequencer {
-    /// Opens no new transactions; the bell rings when none is open any more, or the term ends. None if this is under way,
-    /// or the node does not serve that term.
+    /// Starts to log the transactions in memory. The result is notified when none is left, or the term ends. None if a drain
+    /// is under way, or the node does not serve that term.
     pub fn begin_drain(self: &Arc<Self>, term: Term) -> Option<Arc<Notify>> {
         let mut state = self.state.lock();
         if state.draining.is_some() || state.handing_over || state.lost || state.stopping || state.term != Some(term) {
@@ -37,7 +37,7 @@ impl Sequencer {
         }
     }
 
-    /// Proposes the list of what is open and decides nothing more. False if the term is over: then nothing was done.
+    /// Ends the drain, and decides nothing more. False if the term is over: then nothing was done.
     pub fn hand_over(self: &Arc<Self>, term: Term) -> bool {
         let mut state = self.state.lock();
         state.draining = None;

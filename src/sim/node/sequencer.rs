@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use katomic::leader::request::{Acked, Caller, Produce, Request, Response, Token};
-use katomic::leader::{Action, Leader, LeaderSettings, Ticket};
+use katomic::leader::{Action, Leader, LeaderSettings, StagingSettings, Ticket};
 use katomic::log::entry;
 use katomic::state::Machine;
-use katomic::state::command::{Command, Entry, Outcome, ProduceOutcome};
+use katomic::state::command::{Command, Entry, FeatureLevel, Outcome, ProduceOutcome};
 use katomic::types::{ConnectionId, LogIndex, Now, Offset, Refusal, Term};
 
 use super::super::mutants::Mutant;
@@ -24,7 +24,7 @@ use super::{At, Node, Reply};
 const PROPOSAL_TIMEOUT_MS: u64 = 1_500;
 /// Without a quorum for that long, nobody is served.
 const LOST_MS: u64 = 2 * LEASE_MS;
-/// How long open transactions may take to end before a transfer, and what is in flight after that.
+/// How long open transactions may take to be logged before a transfer, and what is in flight after that.
 const DRAIN_MS: u64 = 300;
 const IN_FLIGHT_MS: u64 = 400;
 
@@ -51,7 +51,7 @@ struct Held {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Parting {
     No,
-    /// Open transactions may end.
+    /// Open transactions are being logged.
     Draining {
         until_ms: u64,
     },
@@ -84,6 +84,8 @@ pub(super) struct Sequencer {
     ended: Vec<(Ticket, u64, Outcome)>,
     held: Vec<Held>,
     parting: Parting,
+    /// From this time of the world on, every member supports the latest feature level.
+    upgraded_ms: u64,
 }
 
 impl Sequencer {
@@ -102,11 +104,20 @@ impl Sequencer {
             ended: Vec::new(),
             held: Vec::new(),
             parting: Parting::No,
+            upgraded_ms: 0,
         }
     }
 }
 
 impl Node {
+    /// Sets whether it stages as `auto`, and when it may raise the feature level.
+    pub fn configure(&mut self, auto: bool, upgraded_ms: u64) {
+        let mut staging = StagingSettings::default();
+        staging.auto = auto;
+        self.sequencer.leader.change_staging(staging);
+        self.sequencer.upgraded_ms = upgraded_ms;
+    }
+
     // === Events ===
 
     /// A request on a connection, which the node numbered `caller.connection`.
@@ -149,6 +160,9 @@ impl Node {
         if self.sequencer.leader.next_deadline_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             self.event(at, |leader, machine, now| leader.handle_timeout(machine, now));
         }
+        if self.machine.feature_level() < FeatureLevel::LATEST && at.world_us / 1_000 >= self.sequencer.upgraded_ms {
+            self.event(at, |leader, machine, now| leader.raise_feature_level(machine, now, FeatureLevel::LATEST));
+        }
         self.release(at);
         self.go_on_parting(at);
     }
@@ -169,7 +183,9 @@ impl Node {
             return;
         }
         let told = match (entry.map(|entry| &entry.command), outcome) {
-            (Some(Command::TxnCommit(commit)), Outcome::Ended(Err(_))) if self.mutant == Mutant::NoOpIsSuccess => {
+            (Some(Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit)), Outcome::Ended(Err(_)))
+                if self.mutant == Mutant::NoOpIsSuccess =>
+            {
                 Outcome::Ended(Ok(commit.producer))
             }
             (_, outcome) => outcome.clone(),

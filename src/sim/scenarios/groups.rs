@@ -80,20 +80,20 @@ fn t12_an_offset_fetch_waits_for_the_commit_in_flight() {
 }
 
 #[test]
-fn t20_offsets_of_a_member_that_is_gone_hold_nobody_up() {
+fn t20_offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
     let gone = stage.join(conn, "g", "m1");
-    stage.stage(conn, "x", pair, at, (0, 1), true);
+    let kept = stage.stage(conn, "x", pair, at, (0, 1), true);
     stage.must(conn, txn_offsets("x", pair, gone.clone(), at, 7, true));
     let held = fetched(stage.ask(conn, fetch("g", at, true)));
     assert_eq!(held, Some(Err(Refusal::UnstableOffsetCommit)));
     stage.leave(conn, &gone);
     stage.join(conn, "g", "m2");
-    assert_eq!(fetched(stage.ask(conn, fetch("g", at, true))), Some(Ok(None)), "not for the whole timeout");
-    assert_eq!(refused(stage.ask(conn, end("x", pair, true, true))), Some(Refusal::TransactionLost));
-    assert!(stage.log(at).is_empty());
+    assert_eq!(fetched(stage.ask(conn, fetch("g", at, true))), Some(Err(Refusal::UnstableOffsetCommit)));
+    stage.end(conn, "x", pair, true, true);
+    assert_eq!((stage.log(at), stage.offset("g", at)), (vec![kept], Some(7)));
 }
 
 #[test]

@@ -26,7 +26,7 @@ use super::mutants::Mutant;
 use super::network::{ConnId, RequestId};
 use super::raft::{NODES, NodeId};
 use super::records::{BatchNumber, batch};
-use super::world::{PROBE, Setup, World, settings};
+use super::world::{PROBE, Setup, Staging, World, settings};
 
 /// How long a request is waited for.
 const WITHIN_MS: u64 = 400;
@@ -45,12 +45,12 @@ impl Stage {
     }
 
     fn with(mutant: Mutant) -> Self {
-        Self::staging(mutant, [false; NODES])
+        Self::staging(mutant, [Staging::Memory; NODES])
     }
 
-    /// The same, where these nodes keep open transactions in the log.
-    fn staging(mutant: Mutant, replicated_staging: [bool; NODES]) -> Self {
-        Self::build(Setup { seed: 1, mutant, rough: false, settings: settings(), replicated_staging })
+    /// The same, where each node stages in its own way.
+    fn staging(mutant: Mutant, staging: [Staging; NODES]) -> Self {
+        Self::build(Setup { seed: 1, mutant, rough: false, settings: settings(), staging, upgraded_ms: 0 })
     }
 
     /// The same, where ids that nobody used for so long are forgotten.
@@ -60,8 +60,8 @@ impl Stage {
             transactional_id_expiration_ms: after_ms,
             ..settings()
         };
-        let replicated_staging = [false; NODES];
-        Self::build(Setup { seed: 1, mutant: Mutant::None, rough: false, settings, replicated_staging })
+        let staging = [Staging::Memory; NODES];
+        Self::build(Setup { seed: 1, mutant: Mutant::None, rough: false, settings, staging, upgraded_ms: 0 })
     }
 
     fn build(setup: Setup) -> Self {
@@ -69,6 +69,8 @@ impl Stage {
         stage.elect(0);
         let conn = stage.open(0);
         stage.create(conn, "a", 2);
+        // The feature level is raised, and the leader declares how it stages.
+        stage.world.run_ms(100);
         stage
     }
 

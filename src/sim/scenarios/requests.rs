@@ -115,7 +115,7 @@ fn t07_an_init_asked_again_and_again_is_answered_and_bumps_once() {
 }
 
 #[test]
-fn t08_chunks_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
+fn t08_steps_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);

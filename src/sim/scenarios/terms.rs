@@ -1,4 +1,4 @@
-//! Schedules in which leadership moves: T1, T5, T9 (chunks, and nodes that stage otherwise), T10, T14, T16, and what only terms tell apart.
+//! Schedules in which leadership moves: T1, T5, T9 (large transactions, and nodes that stage otherwise), T10, T14, T16, and what only terms tell apart.
 
 use katomic::types::Refusal;
 
@@ -79,32 +79,23 @@ fn t05_a_commit_whose_deadline_passed_is_applied_once_and_answered_when_asked_ag
 }
 
 #[test]
-fn t09_chunks_of_an_earlier_leader_are_never_taken_for_complete() {
+fn t09_a_transaction_that_outgrew_one_entry_outlives_its_leader() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
-    for batch in 0..20 {
-        stage.stage(conn, "x", pair, at, (batch, 1), true);
-    }
-    stage.world.run_ms(100);
-    let chunks = |stage: &Stage, node: usize| {
-        stage.world.places[node].node.as_ref().expect("it runs").machine.transactions().open_chunks().count()
-    };
-    assert_eq!(chunks(&stage, 1), 1, "part of it is replicated");
+    let batches: Vec<_> = (0..20).map(|batch| stage.stage(conn, "x", pair, at, (batch, 1), true)).collect();
     stage.fault(Fault::Isolate(0, true));
     stage.elect(1);
     let new = stage.open(1);
-    let lost = stage.ask(new, end("x", pair, true, true));
-    assert_eq!(refused(lost), Some(Refusal::TransactionLost));
-    assert_eq!(chunks(&stage, 1), 0, "and freed with its term");
-    stage.end(new, "x", pair, false, true);
     assert!(stage.log(at).is_empty());
+    stage.end(new, "x", pair, true, true);
+    assert_eq!(stage.log(at), batches);
 }
 
 #[test]
 fn t09_a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_its_own_passes_for_that() {
     // Nodes differ: 0 stages in the log, 1 in memory, 2 in the log again.
-    let mut stage = Stage::staging(Mutant::None, [true, false, true]);
+    let mut stage = Stage::staging(Mutant::None, [Staging::Replicated, Staging::Memory, Staging::Replicated]);
     let (conn, at) = (stage.open(0), stage.at(0));
     let (kept, idle) = (stage.init(conn, "kept", None), stage.init(conn, "idle", None));
     let first = stage.stage(conn, "kept", kept, at, (0, 1), true);
@@ -131,7 +122,7 @@ fn t09_a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_i
 
 #[test]
 fn a_replicated_tv1_transaction_survives_two_leaders_and_a_power_loss() {
-    let mut stage = Stage::staging(Mutant::None, [true; 3]);
+    let mut stage = Stage::staging(Mutant::None, [Staging::Replicated; 3]);
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
     stage.must(conn, add("x", pair, &[at]));
@@ -158,7 +149,11 @@ fn t10(mutant: Mutant) {
     let mut stage = Stage::with(mutant);
     let (conn, at) = (stage.open(0), stage.at(0));
     let (open, clean) = (stage.init(conn, "open", None), stage.init(conn, "clean", None));
-    stage.stage(conn, "open", open, at, (0, 1), true);
+    let promoted = stage.stage(conn, "open", open, at, (0, 1), true);
+    // Other data under the same sequences aborts this one in memory alone: only the list knows of it.
+    let aborted = stage.init(conn, "aborted", None);
+    stage.stage(conn, "aborted", aborted, at, (0, 1), true);
+    stage.stage(conn, "aborted", aborted, at, (0, 2), true);
     stage.fault(Fault::Transfer(0));
     // The list is out; then nobody hears that the leader lets go.
     stage.world.run_ms(310);
@@ -170,8 +165,11 @@ fn t10(mutant: Mutant) {
     let new = stage.open(1);
     let kept = stage.stage(new, "clean", clean, at, (0, 1), true);
     stage.end(new, "clean", clean, true, true);
-    assert_eq!(refused(stage.ask(new, end("open", open, true, true))), Some(Refusal::TransactionLost));
-    assert_eq!(stage.log(at), [kept]);
+    stage.end(new, "open", open, true, true);
+    let other = stage.at(1);
+    stage.stage(new, "aborted", aborted, other, (0, 1), true);
+    assert_eq!(refused(stage.ask(new, end("aborted", aborted, true, true))), Some(Refusal::TransactionLost));
+    assert_eq!(stage.log(at), [kept, promoted]);
 }
 
 #[test]

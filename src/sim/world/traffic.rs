@@ -78,7 +78,7 @@ impl World {
                 }
                 let caller = Caller {
                     connection: number,
-                    software: "sim".into(),
+                    software: "apache-kafka-java".into(),
                     client_id: found.client_id.clone(),
                     principal: "User:ANONYMOUS".into(),
                     host: "/127.0.0.1".into(),

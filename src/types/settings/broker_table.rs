@@ -182,10 +182,11 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "katomic.transfer.drain.ms",
         Long,
-        Some("1000"),
+        Some("5000"),
         Any,
-        "How long open transactions may take to end before leadership moves as planned.",
+        "Time to log open transactions before a planned stop.",
     ),
+    setting("katomic.txn.bytes.max", Long, Some("8589934592"), Any, "Greatest size of one transaction."),
     setting(
         "katomic.txn.entry.bytes.max",
         Long,
@@ -193,19 +194,20 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "Size at which a transaction is no longer one entry of the log.",
     ),
+    setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
     setting(
         "katomic.txn.staged.bytes.max",
         Long,
         Some("536870912"),
         Any,
-        "Greatest size of all open transactions together.",
+        "Greatest size of all transactions in the leader's memory.",
     ),
     setting(
         "katomic.txn.staging",
         String,
-        Some("memory"),
+        Some("auto"),
         Any,
-        "Where open transactions are kept: `memory` of the leader, or `replicated` in the log.",
+        "Where open transactions are kept: in memory, or logged.",
     ),
     setting("katomic.wal.file.bytes", Long, Some("268435456"), Any, "Size of a file of the replicated log."),
     setting(

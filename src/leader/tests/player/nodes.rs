@@ -41,16 +41,16 @@ impl Player {
         if self.here == name {
             return;
         }
-        let fresh = || Node {
+        let fresh = Node {
             machine: super::new_machine(),
-            leader: Leader::new(self.settings.clone()),
+            leader: self.new_leader(),
             pending: VecDeque::new(),
             applied: 0,
             first_connection: 1,
             cut_off: false,
             held: Vec::new(),
         };
-        let mut node = self.away.remove(name).unwrap_or_else(fresh);
+        let mut node = self.away.remove(name).unwrap_or(fresh);
         self.exchange(&mut node);
         let last = std::mem::replace(&mut self.here, name.to_owned());
         self.away.insert(last, node);

@@ -1,0 +1,258 @@
+//! Decides where a transaction is kept: in the leader's memory, or in the log (`katomic.txn.staging`).
+//!
+//! Under `auto`, only a busy producer whose client can repeat a lost transaction gets memory. A TV2 producer needs a
+//! replicated grant for that (`state/grants.rs`), which its third short commit in a row brings. A TV1 producer needs the
+//! same record of commits and no grant, because each of its in-memory transactions writes a begin marker.
+//!
+//! A grant is revoked by InitProducerId, by a promotion, when its id has been idle, and before a planned stop.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::proposals::Purpose;
+use super::request::Caller;
+use super::{Leader, Turn};
+use crate::config::limits;
+use crate::state::Machine;
+use crate::state::command::{Command, FeatureLevel};
+
+/// Short commits in a row that make a producer busy.
+const BUSY_AFTER_COMMITS: u8 = 3;
+/// Time without a transaction after which a producer is idle. With the sweep, its grant is gone within 10 s.
+const IDLE_MS: u64 = 9_000;
+/// How often grants are checked for idle producers, and how soon a revocation that was not applied is repeated.
+const SWEEP_MS: u64 = 500;
+/// A transaction is short below this time, and a client is silent beyond it, while the log answers at once.
+const PATIENCE_MS: u64 = 100;
+/// The same while the log is slow.
+const PATIENCE_MS_MAX: u64 = 2_000;
+/// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
+const TIMEOUT_MS_MAX: i32 = 60_000;
+/// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
+const LOGGED_ID_PREFIXES: [&str; 2] = ["jet.job-", "connect-cluster-"];
+
+/// How a leader stages transactions, beyond [`LeaderSettings`](super::LeaderSettings).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StagingSettings {
+    /// `katomic.txn.staging=auto`. [`replicated_staging`](super::LeaderSettings::replicated_staging) takes precedence.
+    pub auto: bool,
+    /// `katomic.txn.logged.id.prefixes`: transactional ids whose transactions are always logged.
+    pub logged_id_prefixes: Vec<String>,
+    /// `katomic.txn.bytes.max`: the size limit of one transaction.
+    pub txn_bytes_max: usize,
+}
+
+impl Default for StagingSettings {
+    fn default() -> Self {
+        Self { auto: false, logged_id_prefixes: Vec::new(), txn_bytes_max: limits::TXN_BYTES_DEFAULT }
+    }
+}
+
+/// The value of `katomic.txn.staging` that a term goes by.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Mode {
+    Auto,
+    Memory,
+    #[default]
+    Replicated,
+}
+
+/// Counts for metrics about where transactions are kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StagingStats {
+    /// Commits of logged transactions.
+    pub logged_commits: u64,
+    /// Transactions moved from memory to the log.
+    pub promotions: u64,
+    /// Duplicates that logged transactions stored, because the original was committed after their step.
+    pub stored_duplicates: u64,
+    /// Gauge: bytes of open logged transactions.
+    pub logged_bytes: u64,
+    /// Aborts by the broker, in the order of [`AbortCause::ALL`].
+    pub aborts: [u64; AbortCause::ALL.len()],
+}
+
+/// The recent transactions of one id in this term.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// Short commits in a row, up to [`BUSY_AFTER_COMMITS`].
+    short_commits: u8,
+    /// When its last EndTxn was proposed.
+    ended_ms: u64,
+    /// Until then a revocation of its grant is not repeated.
+    revoking_until_ms: u64,
+}
+
+impl Activity {
+    /// Makes the producer earn in-memory staging again.
+    pub fn reset(&mut self) {
+        self.short_commits = 0;
+    }
+
+    fn is_idle(&self, now_ms: u64) -> bool {
+        now_ms >= self.ended_ms + IDLE_MS
+    }
+
+    fn is_busy(&self, now_ms: u64) -> bool {
+        self.short_commits >= BUSY_AFTER_COMMITS && !self.is_idle(now_ms)
+    }
+}
+
+/// What a term knows about placement.
+#[derive(Debug, Default)]
+pub(super) struct Placement {
+    /// Fixed when the term begins.
+    pub mode: Mode,
+    /// Ids that hold a grant of this term, or whose granting commit is in flight. The sweep removes the others.
+    pub granted: BTreeSet<Arc<str>>,
+    /// When the next sweep of `granted` is due.
+    pub sweep_ms: Option<u64>,
+    /// Eight times the moving average of the time that an EndTxn entry takes.
+    latency_x8_ms: u64,
+}
+
+impl Placement {
+    /// Notes how long an EndTxn entry took.
+    pub fn note_latency(&mut self, latency_ms: u64) {
+        self.latency_x8_ms = self.latency_x8_ms - self.latency_x8_ms / 8 + latency_ms;
+    }
+
+    /// Returns the time below which a transaction is short, and beyond which its client is silent.
+    ///
+    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down further.
+    pub fn patience_ms(&self) -> u64 {
+        (PATIENCE_MS + self.latency_x8_ms).min(PATIENCE_MS_MAX)
+    }
+}
+
+/// Returns whether this client reports a lost transaction as an abortable error, and its application then repeats it.
+fn repeats_lost_transactions(caller: &Caller) -> bool {
+    let software = &*caller.software;
+    let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka-");
+    let is_framework = caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
+    (is_librdkafka || matches!(software, "apache-kafka-java" | "kgo" | "sarama")) && !is_framework
+}
+
+impl Leader {
+    /// Goes by these staging settings. A change of the mode counts from the next term on.
+    pub fn change_staging(&mut self, staging: StagingSettings) {
+        self.staging = staging;
+    }
+
+    /// Returns counts for metrics.
+    pub(crate) fn staging_stats(&self) -> StagingStats {
+        let logged_bytes = self.transactions.usage.logged_bytes as u64;
+        StagingStats { logged_bytes, aborts: self.aborts.counts, ..self.staging_stats }
+    }
+
+    /// Fixes the mode of a term that starts.
+    pub(super) fn start_placement(&mut self, turn: &mut Turn<'_>) {
+        let mode = match (self.settings.replicated_staging, self.staging.auto) {
+            (true, _) => Mode::Replicated,
+            (false, true) => Mode::Auto,
+            (false, false) => Mode::Memory,
+        };
+        self.placement = Placement { mode, ..Placement::default() };
+        self.declare_staging(turn);
+    }
+
+    /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
+    pub(super) fn mode(&self, machine: &Machine) -> Mode {
+        if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
+    }
+
+    /// Proposes how this leader stages, unless the log says so already. A repeated entry changes nothing.
+    pub(super) fn declare_staging(&mut self, turn: &mut Turn<'_>) {
+        let replicated = self.mode(turn.machine) != Mode::Memory;
+        if turn.machine.transactions().staging_is_replicated() != replicated {
+            self.proposals.propose(turn, Command::TxnStaging { replicated }, Purpose::Nothing);
+        }
+    }
+
+    /// Returns whether a transaction that this id opens now is kept in memory.
+    pub(super) fn opens_in_memory(&self, turn: &Turn<'_>, id: &str, tv1: bool) -> bool {
+        let transactions = turn.machine.transactions();
+        match self.mode(turn.machine) {
+            _ if self.is_draining() => false,
+            Mode::Replicated => false,
+            Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
+            Mode::Auto => {
+                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(turn.now.mono_ms));
+                busy && (tv1 || transactions.grant(id) == Some(turn.term))
+            }
+        }
+    }
+
+    /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
+    pub(super) fn note_end(&mut self, turn: &Turn<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
+        if self.mode(turn.machine) != Mode::Auto {
+            return false;
+        }
+        let (now_ms, patience_ms) = (turn.now.mono_ms, self.placement.patience_ms());
+        let eligible = !self.is_draining() && self.is_eligible(turn.machine, id, caller);
+        let transaction = self.transactions.entry(id);
+        let stage = transaction.live();
+        let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
+        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + patience_ms);
+        let activity = &mut transaction.activity;
+        activity.short_commits = match (eligible, in_memory, short) {
+            (true, true, _) => BUSY_AFTER_COMMITS,
+            (true, false, true) if activity.is_idle(now_ms) => 1,
+            (true, false, true) => (activity.short_commits + 1).min(BUSY_AFTER_COMMITS),
+            (true, false, false) | (false, ..) => 0,
+        };
+        activity.ended_ms = now_ms;
+        activity.is_busy(now_ms)
+    }
+
+    fn is_eligible(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
+        repeats_lost_transactions(caller)
+            && machine.transactions().get(id).is_some_and(|state| state.timeout_ms <= TIMEOUT_MS_MAX)
+            && !LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix))
+            && !self.is_listed(id)
+    }
+
+    fn is_listed(&self, id: &str) -> bool {
+        self.staging.logged_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+    }
+
+    /// Notes that a commit with a grant is proposed.
+    pub(super) fn note_grant(&mut self, turn: &Turn<'_>, id: &Arc<str>) {
+        self.placement.granted.insert(id.clone());
+        self.placement.sweep_ms.get_or_insert(turn.now.mono_ms + SWEEP_MS);
+    }
+
+    /// Revokes the grants of idle ids, or of all ids before a planned stop.
+    ///
+    /// An id with a stage keeps its grant: the stage may be live in memory, or aborted in memory alone. From the proposal on
+    /// the id's transactions are logged, so nothing is acknowledged from memory under a grant that may be gone.
+    pub(super) fn revoke_grants(&mut self, turn: &mut Turn<'_>) {
+        let (now_ms, draining) = (turn.now.mono_ms, self.is_draining());
+        let (mut ids, mut bytes) = (Vec::new(), 0);
+        self.placement.granted.retain(|id| {
+            let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
+            if transaction.ending.is_some() {
+                return true;
+            }
+            if turn.machine.transactions().grant(id) != Some(turn.term) {
+                return false;
+            }
+            let activity = &mut transaction.activity;
+            let due = (draining || activity.is_idle(now_ms)) && now_ms >= activity.revoking_until_ms;
+            if due && transaction.stage.is_none() && bytes < limits::EXPIRED_NAME_BYTES_MAX {
+                activity.reset();
+                activity.revoking_until_ms = now_ms + SWEEP_MS;
+                bytes += id.len() + size_of::<u32>();
+                ids.push(id.to_string());
+            }
+            true
+        });
+        if !ids.is_empty() {
+            self.proposals.propose(turn, Command::RevokeGrants(ids), Purpose::Nothing);
+        }
+        let next_ms = if bytes < limits::EXPIRED_NAME_BYTES_MAX { now_ms + SWEEP_MS } else { now_ms };
+        self.placement.sweep_ms = (!self.placement.granted.is_empty()).then_some(next_ms);
+    }
+}

@@ -1,0 +1,80 @@
+//! Promotion: moves a transaction from the leader's memory to the log.
+//!
+//! It happens when the transaction outgrows one entry, when the memory budget is full, before a planned stop, and under
+//! `auto` when its client falls silent or it stays open for long. What the stage holds becomes its first steps
+//! ([`super::steps`]). Acknowledgements wait behind them from then on.
+
+use std::sync::Arc;
+
+use super::placement::Mode;
+use super::stage::{Begin, Stage};
+use super::{Leader, Turn};
+use crate::config::limits;
+
+/// Under `auto`, a transaction is promoted at this age even if its client keeps sending.
+const AGE_MS_MAX: u64 = 1_000;
+
+impl Leader {
+    /// Promotes a stage that has grown too large for one entry, or for the memory budget that it shares with outbox workers.
+    ///
+    /// Only the stage that grew is promoted, so one producer never slows another down.
+    pub(super) fn promote_if_large(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+        let Some(stage) = self.transactions.live(id).filter(|stage| stage.steps.is_none()) else { return };
+        let over_entry = stage.entry_bytes > self.settings.entry_bytes_max;
+        while !over_entry && self.is_over_budget() && self.flush_first(turn) {}
+        if over_entry || self.is_over_budget() {
+            self.promote(turn, id);
+        }
+    }
+
+    fn is_over_budget(&self) -> bool {
+        self.transactions.usage.memory_bytes + self.outbox.staged_bytes() > self.settings.staged_bytes_max
+    }
+
+    /// Returns when an in-memory stage is promoted if its client sends nothing more. None if time does not promote it.
+    pub(super) fn promotion_ms(&self, stage: &Stage) -> Option<u64> {
+        let patience_ms = self.placement.patience_ms();
+        let due_ms = (stage.active_ms + patience_ms).min(stage.opened_ms + AGE_MS_MAX.max(patience_ms));
+        (self.placement.mode == Mode::Auto && stage.steps.is_none()).then_some(due_ms)
+    }
+
+    /// Promotes the stages whose client is silent, or that are old. Requests do not move the timer; this sets it again.
+    pub(super) fn promote_silent(&mut self, turn: &mut Turn<'_>) {
+        let now_ms = turn.now.mono_ms;
+        while let Some(id) = self.transactions.take_due_promotion(now_ms) {
+            let Some(due_ms) = self.transactions.live(&id).and_then(|stage| self.promotion_ms(stage)) else { continue };
+            if due_ms > now_ms {
+                self.transactions.check_promotion_at(&id, due_ms);
+            } else if !self.promote_if_room(turn, &id) {
+                self.transactions.check_promotion_at(&id, now_ms + self.placement.patience_ms());
+            }
+        }
+    }
+
+    /// Promotes every stage that can be promoted now.
+    pub(super) fn promote_all(&mut self, turn: &mut Turn<'_>) {
+        let open: Vec<Arc<str>> = self.transactions.by_number.values().cloned().collect();
+        for id in open {
+            self.promote_if_room(turn, &id);
+        }
+    }
+
+    /// Leaves half of the proposals to clients: a promotion that no request waits for can be tried again later.
+    fn promote_if_room(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) -> bool {
+        self.proposals.len() < limits::PROPOSALS_IN_FLIGHT_MAX / 2 && self.promote(turn, id)
+    }
+
+    /// Starts the promotion. Returns false if the stage is not in memory, or an entry of its id is in flight.
+    fn promote(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) -> bool {
+        let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
+        let ready = |stage: &Stage| stage.steps.is_none() && matches!(stage.begin, Begin::Absent | Begin::Applied(_));
+        if transaction.ending.is_some() || !transaction.live().is_some_and(ready) {
+            return false;
+        }
+        transaction.activity.reset();
+        self.transactions.update(id, Stage::promote);
+        self.staging_stats.promotions += 1;
+        self.write_step(turn, id);
+        true
+    }
+}

@@ -1,0 +1,157 @@
+//! The batches of one transaction at one partition, in the order of their sequences.
+//!
+//! A gap is accepted, and decides at the commit. An exact duplicate (the same sequences and CRC, apart from the time at
+//! which the client stamped it) is stored once. Any other overlap is new data under old sequences.
+//!
+//! Sequences wrap, so they are compared as distances from the *anchor*, the sequence that continues what is committed at
+//! this epoch.
+
+use crate::state::Machine;
+use crate::state::command::Batch;
+use crate::state::producers::SEQUENCE_WINDOW;
+use crate::types::record_batch::sequence_plus;
+use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, TopicPartition};
+
+/// Sequences are 31 bits wide.
+const SEQUENCES: i64 = 1 << 31;
+
+/// What recognises a batch: its sequences as distances from the anchor, its CRC and its greatest timestamp.
+#[derive(Clone, Copy, Debug)]
+struct Span {
+    first: i64,
+    last: i64,
+    crc: u32,
+    max_timestamp: i64,
+}
+
+/// What became of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::leader) enum Inserted {
+    /// It is new.
+    Stored,
+    /// The same batch is there already.
+    Duplicate,
+    /// Other data has the same sequences.
+    Overlap,
+}
+
+/// The batches of one partition.
+#[derive(Debug)]
+pub(super) struct StagedPartition {
+    anchor: i32,
+    /// Sequences that an aborted transaction of this epoch used, as distances. A commit may start inside or right behind them.
+    aborted: Option<(i64, i64)>,
+    spans: Vec<Span>,
+    /// One for each span while the stage is in memory. A logged stage keeps none.
+    pub batches: Vec<Batch>,
+    /// Least and greatest sequence acknowledged, stored or not: what an abort reports as skipped.
+    acknowledged: Option<(i64, i64)>,
+}
+
+fn distance(anchor: i32, sequence: i32) -> i64 {
+    (i64::from(sequence) - i64::from(anchor)).rem_euclid(SEQUENCES)
+}
+
+impl StagedPartition {
+    pub fn new(machine: &Machine, producer: ProducerIdAndEpoch, at: TopicPartition) -> Self {
+        let written = machine.producers().at(producer.producer_id, at).filter(|state| state.epoch == producer.epoch);
+        let anchor = written.and_then(|state| state.last_sequence()).map_or(0, |last| sequence_plus(last, 1));
+        let aborted = written.and_then(|state| state.aborted);
+        let aborted = aborted.map(|(first, last)| {
+            let first_at = distance(anchor, first);
+            (first_at, first_at + distance(first, last))
+        });
+        // Where nothing is written at this epoch, an aborted transaction may have used any sequences.
+        let unknown = written.is_none() && machine.producers().may_skip(producer);
+        let aborted = aborted.or_else(|| unknown.then_some((0, i64::from(SEQUENCE_WINDOW))));
+        Self { anchor, aborted, spans: Vec::new(), batches: Vec::new(), acknowledged: None }
+    }
+
+    /// Returns how far the batch's first sequence is from the anchor.
+    fn start_of(&self, batch: &RecordBatch) -> i64 {
+        distance(self.anchor, batch.base_sequence())
+    }
+
+    /// Notes that the batch's sequences are acknowledged, and returns the first and last as distances.
+    pub fn acknowledge(&mut self, batch: &RecordBatch) -> (i64, i64) {
+        let first = self.start_of(batch);
+        let last = first + i64::from(batch.last_offset_delta());
+        let (low, high) = self.acknowledged.unwrap_or((first, last));
+        self.acknowledged = Some((low.min(first), high.max(last)));
+        (first, last)
+    }
+
+    /// Puts a batch in its place. `kept` is the batch to hold in memory, if the stage is not logged.
+    pub fn insert(&mut self, batch: &RecordBatch, kept: Option<Batch>) -> Inserted {
+        let (first, last) = self.acknowledge(batch);
+        let at = self.spans.partition_point(|other| other.first < first);
+        let next = self.spans.get(at);
+        let is_retry_of = |other: &Span| {
+            (other.first, other.last) == (first, last)
+                && (other.crc == batch.crc() || other.crc == batch.crc_moved_to(other.max_timestamp))
+        };
+        if next.is_some_and(is_retry_of) {
+            return Inserted::Duplicate;
+        }
+        if next.is_some_and(|other| other.first <= last) || at > 0 && self.spans[at - 1].last >= first {
+            return Inserted::Overlap;
+        }
+        self.spans.insert(at, Span { first, last, crc: batch.crc(), max_timestamp: batch.max_timestamp() });
+        if let Some(kept) = kept {
+            self.batches.insert(at, kept);
+        }
+        Inserted::Stored
+    }
+
+    /// Frees the batches and keeps the acknowledged range.
+    pub fn clear(&mut self) {
+        (self.spans, self.batches) = (Vec::new(), Vec::new());
+    }
+
+    fn may_start_at(&self, first: i64) -> bool {
+        first == 0 || self.aborted.is_some_and(|(low, high)| (low..=high + 1).contains(&first))
+    }
+
+    /// Returns whether the batches follow each other without a gap, from an allowed start on.
+    pub fn is_whole(&self) -> bool {
+        self.spans.first().is_none_or(|span| self.may_start_at(span.first))
+            && self.spans.windows(2).all(|pair| pair[1].first == pair[0].last + 1)
+    }
+
+    /// Returns whether the batch may come first only because an aborted transaction used unknown sequences.
+    pub fn begins_in_the_unknown(&self, batch: &RecordBatch) -> bool {
+        let first = self.start_of(batch);
+        let is_wide = |(low, high): (i64, i64)| high - low >= i64::from(SEQUENCE_WINDOW);
+        first != 0 && self.aborted.is_some_and(is_wide) && self.may_start_at(first)
+    }
+
+    /// Returns the offset that an inserted batch gets if the transaction is appended at `end`.
+    pub fn offset_from(&self, end: Offset, batch: &RecordBatch) -> Option<Offset> {
+        self.acknowledged.map(|(first, _)| Offset(end.0 + self.start_of(batch) - first))
+    }
+
+    /// Returns the first and last sequence that were acknowledged.
+    pub fn skipped(&self) -> Option<(i32, i32)> {
+        let sequence = |at: i64| ((i64::from(self.anchor) + at) % SEQUENCES) as i32;
+        self.acknowledged.map(|(low, high)| (sequence(low), sequence(high)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::TopicId;
+    use crate::types::record_batch::sample;
+
+    #[test]
+    fn a_batch_that_its_client_stamped_again_is_stored_once_and_other_data_overlaps() {
+        let producer = ProducerIdAndEpoch { producer_id: 7, epoch: 0 };
+        let to = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
+        let mut partition = StagedPartition::new(&Machine::default(), producer, to);
+        let first = sample::batch((7, 0), 0, 3, true, b"abc");
+        assert_eq!(partition.insert(&first, None), Inserted::Stored);
+        assert_eq!(partition.insert(&sample::stamped_later(&first, 400), None), Inserted::Duplicate);
+        let other = sample::stamped_later(&sample::batch((7, 0), 0, 3, true, b"abd"), 400);
+        assert_eq!(partition.insert(&other, None), Inserted::Overlap);
+    }
+}

@@ -1,0 +1,68 @@
+//! What a change in a group means for the offsets that open transactions have staged (KIP-447).
+//!
+//! Offsets that a valid member staged stay valid when it leaves or the partition moves. The next owner gets
+//! UNSTABLE_OFFSET_COMMIT until the transaction ends, as in Kafka. The transaction is aborted in two cases: the group expels
+//! the member, or the next owner reads the offset without `require_stable`. So two members never commit one partition.
+
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::request::{Caller, OffsetFetch};
+use super::stage::StagedOffset;
+use super::{Leader, Turn};
+
+impl Leader {
+    /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only marked.
+    pub(super) fn abort_stages_of_member(&mut self, turn: &mut Turn<'_>, group: &str, member_id: &str) {
+        for id in self.ids_with_offset(group, |offset| *offset.member.member_id == *member_id) {
+            self.transactions.update(&id, |stage| stage.member_expelled = true);
+            self.abort_stage(turn, &id, AbortCause::MemberExpelled);
+        }
+    }
+
+    /// Resumes a stage that an EndTxn or InitProducerId left as it was. Nothing could abort it meanwhile.
+    pub(super) fn thaw(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+        self.transactions.start_clock(id);
+        if self.transactions.live(id).is_some_and(|stage| stage.member_expelled) {
+            self.abort_stage(turn, id, AbortCause::MemberExpelled);
+        }
+    }
+
+    /// Aborts the transactions of former owners whose offsets a member is about to read past. Returns the ids that could
+    /// not be aborted because their EndTxn or InitProducerId is in flight.
+    ///
+    /// A client that is no member of the group, such as a lag monitor, aborts nothing.
+    pub(super) fn abort_former_owners(
+        &mut self,
+        turn: &mut Turn<'_>,
+        caller: &Caller,
+        request: &OffsetFetch,
+    ) -> Vec<Arc<str>> {
+        if request.require_stable || !self.transactions.by_group.contains_key(&request.group) {
+            return Vec::new();
+        }
+        let client = (caller.principal.clone(), caller.client_id.clone());
+        if request.member.is_none() && !self.groups.live(&client).any(|(group, _)| *group == request.group) {
+            return Vec::new();
+        }
+        let mut asked = request.partitions.clone();
+        asked.iter_mut().for_each(|asked| asked.sort_unstable());
+        let mut ids = self.ids_with_offset(&request.group, |StagedOffset { write, member, .. }| {
+            asked.as_ref().is_none_or(|asked| asked.binary_search(&write.of).is_ok())
+                && !self.groups.still_owns(turn.machine, member, &[write.of])
+        });
+        ids.iter().for_each(|id| self.abort_stage(turn, id, AbortCause::OffsetsRead));
+        ids.retain(|id| self.transactions.live(id).is_some());
+        ids
+    }
+
+    /// Returns the ids whose live stage has such an offset of the group.
+    fn ids_with_offset(&self, group: &str, such: impl Fn(&StagedOffset) -> bool) -> Vec<Arc<str>> {
+        let ids = self.transactions.by_group.get(group).into_iter().flatten();
+        let has_one = |id: &&Arc<str>| {
+            let offsets = self.transactions.live(id).and_then(|stage| stage.offsets.get(group));
+            offsets.is_some_and(|offsets| offsets.values().any(&such))
+        };
+        ids.filter(has_one).cloned().collect()
+    }
+}

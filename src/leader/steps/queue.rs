@@ -1,0 +1,201 @@
+//! What a logged stage has taken in and no step carries yet, and how many steps it has proposed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::config::limits;
+use crate::leader::Ticket;
+use crate::leader::request::{Response, Token};
+use crate::leader::stage::StagedOffset;
+use crate::state::command::{Batch, Chunks, MemberOffsets, StagedOffsets, StagingMember, StampedStep, TxnStep};
+use crate::state::transactions::chunks_crc;
+use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
+
+/// What a stage took in, or owes an answer for.
+#[derive(Debug)]
+pub(in crate::leader) enum Arrival {
+    Partition(TopicPartition),
+    Group(Arc<str>),
+    Offset(StagedOffset),
+    Batch(Batch),
+    Abort,
+    /// Everything that was staged in memory stands in front of this.
+    Promoted,
+    /// Sent once everything in front of it is applied.
+    Ack(Token, Response),
+}
+
+impl Arrival {
+    /// Returns what it takes in an entry.
+    fn size_bytes(&self) -> usize {
+        let bytes = match self {
+            Arrival::Group(group) => group.len(),
+            Arrival::Offset(StagedOffset { write, member, .. }) => {
+                member.group.len() + member.member_id.len() + write.metadata.len()
+            }
+            Arrival::Batch(batch) => batch.size_bytes(),
+            Arrival::Partition(_) | Arrival::Abort => 0,
+            Arrival::Ack(..) | Arrival::Promoted => return 0,
+        };
+        bytes + limits::ENTRY_OVERHEAD_BYTES
+    }
+}
+
+/// The steps of one stage. The queue is bounded by the requests that wait for it
+/// ([`limits::QUEUED_PER_TRANSACTIONAL_ID_MAX`]): once a step's deadline has passed, no request is taken in.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Steps {
+    waiting: VecDeque<Arrival>,
+    acks: usize,
+    /// The index of the first step, once it is applied.
+    stage_id: Option<LogIndex>,
+    /// Steps proposed.
+    count: u32,
+    /// CRC-32C over their batches, in order.
+    crc: u32,
+    /// [`Arrival::Promoted`] is still in the queue.
+    partial: bool,
+    /// The log does not have everything that was acknowledged from memory yet.
+    pub promoting: bool,
+    /// The step in flight. The next waits for it.
+    pub in_flight: Option<Ticket>,
+    /// Its deadline passed.
+    pub unknown: bool,
+    /// Groups whose offsets went with an abort that the log does not have yet.
+    pub aborted_groups: Vec<Arc<str>>,
+}
+
+impl Steps {
+    /// Returns the steps of a stage that is promoted with this content.
+    pub fn promoting(content: impl Iterator<Item = Arrival>) -> Self {
+        Self {
+            waiting: content.chain([Arrival::Promoted]).collect(),
+            partial: true,
+            promoting: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the steps of a stage of which the log has that much.
+    pub fn continuing(logged: Chunks) -> Self {
+        Self { stage_id: Some(logged.stage_id), count: logged.count, crc: logged.crc, ..Self::default() }
+    }
+
+    /// Returns what the commit must name.
+    pub fn named(&self) -> Option<Chunks> {
+        self.stage_id.map(|stage_id| Chunks { stage_id, count: self.count, crc: self.crc })
+    }
+
+    /// Queues something to write, or an answer.
+    pub fn arrive(&mut self, arrival: Arrival) {
+        self.acks += usize::from(matches!(arrival, Arrival::Ack(..)));
+        self.waiting.push_back(arrival);
+    }
+
+    /// Replaces everything that waits to be written by the abort.
+    pub fn abort(&mut self) {
+        self.waiting.retain(|arrival| matches!(arrival, Arrival::Ack(..)));
+        self.waiting.push_front(Arrival::Abort);
+        self.partial = false;
+    }
+
+    /// Falls back to the steps that the log has after a step of a promotion was lost. Only the abort can follow them.
+    pub fn rewind(&mut self, logged: Option<Chunks>) {
+        let aborted_groups = std::mem::take(&mut self.aborted_groups);
+        *self = Self { promoting: true, aborted_groups, ..logged.map(Self::continuing).unwrap_or_default() };
+        self.abort();
+    }
+
+    /// Returns how many answers wait for steps that are not proposed yet.
+    pub fn acks(&self) -> usize {
+        self.acks
+    }
+
+    /// Returns whether an abort waits for its step.
+    pub fn owes_abort(&self) -> bool {
+        matches!(self.waiting.front(), Some(Arrival::Abort))
+    }
+
+    /// Takes the answers that wait for steps that are not proposed yet.
+    pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
+        self.acks = 0;
+        let mut acks = Vec::new();
+        for arrival in std::mem::take(&mut self.waiting) {
+            match arrival {
+                Arrival::Ack(token, response) => acks.push((token, response)),
+                other => self.waiting.push_back(other),
+            }
+        }
+        acks
+    }
+
+    /// Takes the next step, at most `room` bytes of it, and the answers that are due when it is applied.
+    ///
+    /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the answer to
+    /// EndTxn depends on whether a transaction is open.
+    pub fn take(
+        &mut self,
+        id: &str,
+        producer: ProducerIdAndEpoch,
+        mut room: usize,
+    ) -> (Option<StampedStep>, Vec<(Token, Response)>) {
+        let mut step = TxnStep {
+            transactional_id: id.to_owned(),
+            producer,
+            stage_id: self.stage_id,
+            number: self.count,
+            doomed: false,
+            partitions: Vec::new(),
+            groups: Vec::new(),
+            offsets: Vec::new(),
+            batches: Vec::new(),
+        };
+        let (mut offsets, mut acks, mut is_empty) = (Vec::new(), Vec::new(), true);
+        while let Some(next) = self.waiting.pop_front() {
+            let cost = next.size_bytes();
+            // An arrival that is larger than an entry should be goes by itself.
+            if cost > room && !is_empty {
+                self.waiting.push_front(next);
+                break;
+            }
+            room = room.saturating_sub(cost);
+            is_empty &= cost == 0;
+            match next {
+                Arrival::Partition(at) => step.partitions.push(at),
+                Arrival::Group(group) => step.groups.push(group.to_string()),
+                Arrival::Offset(offset) => push_offset(&mut offsets, offset),
+                Arrival::Batch(batch) => step.batches.push(batch),
+                Arrival::Abort => step.doomed = true,
+                Arrival::Promoted => self.partial = false,
+                Arrival::Ack(token, response) => acks.push((token, response)),
+            }
+        }
+        self.acks -= acks.len();
+        let is_needed = !is_empty || self.stage_id.is_none();
+        (is_needed.then_some(StampedStep { step, offsets, partial: self.partial }), acks)
+    }
+
+    /// Counts a step with these batches.
+    pub fn note_proposed(&mut self, batches: &[Batch]) {
+        self.count += 1;
+        self.crc = chunks_crc(self.crc, batches);
+    }
+
+    /// Notes that the step in flight was applied at `index`.
+    pub fn note_applied(&mut self, index: LogIndex) {
+        (self.in_flight, self.unknown) = (None, false);
+        self.stage_id.get_or_insert(index);
+        self.promoting &= self.partial || self.owes_abort();
+    }
+}
+
+/// Adds an offset to the list of its stamp.
+fn push_offset(lists: &mut Vec<MemberOffsets>, StagedOffset { write, member, stamp }: StagedOffset) {
+    match lists.last_mut().filter(|last| last.staged.staged_at == stamp) {
+        Some(last) => last.staged.offsets.push(write),
+        None => lists.push(MemberOffsets {
+            staged: StagedOffsets { group: member.group.to_string(), staged_at: stamp, offsets: vec![write] },
+            member: StagingMember { member_id: member.member_id.to_string(), generation: member.generation },
+        }),
+    }
+}

@@ -1,0 +1,75 @@
+//! Logs the transactions that the leader aborts, at a bounded rate, and publishes where transactions are kept.
+
+use metrics::{counter, gauge};
+
+use super::Sequencer;
+use crate::leader::AbortCause;
+
+/// Warnings within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
+const WARNINGS_PER_WINDOW: u32 = 200;
+const WINDOW_MS: u64 = 10_000;
+
+/// The rate limit of abort warnings.
+#[derive(Debug, Default)]
+pub(super) struct AbortLog {
+    window_ends_ms: u64,
+    logged: u32,
+    suppressed: u64,
+}
+
+impl AbortLog {
+    /// Logs these aborts. Once a window has ended, also logs how many of its warnings were left out.
+    pub fn write(&mut self, now_ms: u64, aborts: &[(std::sync::Arc<str>, AbortCause)]) {
+        if self.suppressed > 0 && now_ms >= self.window_ends_ms {
+            let suppressed = std::mem::take(&mut self.suppressed);
+            tracing::warn!(
+                suppressed,
+                "more transactions were aborted; katomic_txn_broker_aborts_total has the causes"
+            );
+        }
+        for (id, cause) in aborts {
+            if self.admits(now_ms) {
+                let (cause, remedy) = (cause.name(), cause.remedy());
+                tracing::warn!(transactional_id = ?id, cause, remedy, "the broker aborted a transaction");
+            }
+        }
+    }
+
+    fn admits(&mut self, now_ms: u64) -> bool {
+        if now_ms >= self.window_ends_ms {
+            (self.window_ends_ms, self.logged) = (now_ms + WINDOW_MS, 0);
+        }
+        let admitted = self.logged < WARNINGS_PER_WINDOW;
+        self.logged += u32::from(admitted);
+        self.suppressed += u64::from(!admitted);
+        admitted
+    }
+}
+
+impl Sequencer {
+    /// Publishes the counts of logged, promoted and aborted transactions.
+    pub(in crate::log) fn publish_staging_metrics(&self) {
+        let stats = self.state.lock().leader.staging_stats();
+        counter!("katomic_txn_logged_commits_total").absolute(stats.logged_commits);
+        counter!("katomic_txn_promotions_total").absolute(stats.promotions);
+        counter!("katomic_dedupe_stored_duplicates_total").absolute(stats.stored_duplicates);
+        gauge!("katomic_txn_logged_bytes").set(stats.logged_bytes as f64);
+        for (cause, count) in AbortCause::ALL.into_iter().zip(stats.aborts) {
+            counter!("katomic_txn_broker_aborts_total", "cause" => cause.name()).absolute(count);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_is_logged_up_to_the_limit_and_the_rest_is_counted() {
+        let mut log = AbortLog::default();
+        let admitted = (0..WARNINGS_PER_WINDOW + 7).filter(|_| log.admits(1_000)).count();
+        assert_eq!((admitted, log.suppressed), (WARNINGS_PER_WINDOW as usize, 7));
+        log.write(1_000 + WINDOW_MS, &[("t".into(), AbortCause::TimedOut)]);
+        assert_eq!((log.logged, log.suppressed), (1, 0));
+    }
+}
