@@ -196,6 +196,20 @@ impl Broker {
         }
     }
 
+    /// Stops the node with SIGTERM, and keeps its directory.
+    pub fn terminate(&mut self) {
+        self.signal("-TERM");
+        if let Some((node, _)) = &mut self.started {
+            assert!(node.wait().unwrap().success());
+        }
+    }
+
+    /// What the node has logged since its last start.
+    pub fn log(&self) -> String {
+        let (_, dir) = self.started.as_ref().expect("this test started the node");
+        std::fs::read_to_string(dir.path().join("log")).unwrap()
+    }
+
     /// Ends the node without a word, and keeps its directory.
     pub fn kill(&mut self) {
         if let Some((node, _)) = &mut self.started {

@@ -189,6 +189,12 @@ impl Cluster {
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
     }
 
+    /// Stops a node with SIGTERM.
+    pub fn terminate(&mut self, node: usize) {
+        self.signal(node, "-TERM");
+        assert!(self.nodes[node - 1].wait().unwrap().success());
+    }
+
     pub fn kill(&mut self, node: usize) {
         self.nodes[node - 1].kill().unwrap();
         self.nodes[node - 1].wait().unwrap();

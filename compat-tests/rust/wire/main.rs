@@ -35,6 +35,7 @@ mod maintenance;
 mod members;
 mod moving;
 mod offsets;
+mod open_transactions;
 mod outbox;
 mod pages;
 mod producing;

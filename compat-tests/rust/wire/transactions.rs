@@ -20,7 +20,10 @@ pub struct Producer {
 
 impl Producer {
     pub fn new(broker: &Broker, software: &'static str, id: &m::TransactionalId) -> Self {
-        let mut client = broker.connect().introduced(software);
+        Self::over(broker.connect().introduced(software), id)
+    }
+
+    pub fn over(mut client: Client, id: &m::TransactionalId) -> Self {
         let pair = init(&mut client, id, 4);
         assert_eq!(pair.error_code, 0);
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
