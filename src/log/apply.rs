@@ -124,6 +124,7 @@ impl Replica {
                     let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
                     configure(&self.segments, &machine, changed);
                     touched.extend(effects.appended.iter().map(|appended| appended.to));
+                    touched.extend(effects.stages.committed.iter().map(|run| run.to));
                     if let Some(trail) = proposal.trail() {
                         trail.reached(Moment::Committed, started);
                         trail.reached(Moment::Applied, Instant::now());
@@ -131,11 +132,11 @@ impl Replica {
                     outcome
                 }
                 EntryPayload::Blank => {
-                    machine.apply_blank(index, term);
+                    self.segments.apply(index, term, &machine.apply_blank_with_effects(index, term));
                     Outcome::Done
                 }
                 EntryPayload::Membership(members) => {
-                    machine.apply_blank(index, term);
+                    self.segments.apply(index, term, &machine.apply_blank_with_effects(index, term));
                     *self.membership.lock() = StoredMembership::new(Some(entry.log_id), members.clone());
                     Outcome::Done
                 }

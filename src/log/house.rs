@@ -91,6 +91,11 @@ impl Keeper {
             if grown < self.times.log_bytes && (grown == 0 || then.elapsed() < every) {
                 continue;
             }
+            // A checkpoint holds up the segment writer until its copies have ended, so it is postponed by up to one interval.
+            let overdue = scarce || grown / 2 >= self.times.log_bytes || then.elapsed() / 2 >= every;
+            if self.segments.is_in_long_copy() && !overdue {
+                continue;
+            }
             (bytes_then, then) = (bytes_now, Instant::now());
             let mut checkpoint = std::pin::pin!(self.checkpoint());
             let done = loop {

@@ -4,6 +4,7 @@
 //! Visibility: one atomic index. `log::apply` pushes an entry's batches to all tails and then publishes the index;
 //! a reader loads it once per request and sees everything at it (storage.md, «Apply»).
 
+mod apply;
 mod checkpoint;
 mod compaction;
 mod fetcher;
@@ -17,6 +18,7 @@ mod records;
 mod recovery;
 mod removal;
 mod segment;
+mod staged;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -37,11 +39,10 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::disk::Disk;
-use crate::state::command::Effects;
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
-use compaction::{Compactor, Pending};
+use compaction::Compactor;
 pub use fetcher::{Asked, Incoming, Staged, TransferProgress};
 use files::Files;
 pub use pieces::{FileRange, ReadBatches, ReadPiece};
@@ -49,7 +50,7 @@ use pins::Pins;
 use queue::{CheckpointJob, InstallJob, Job, Queue};
 use reading::Reading;
 use segment::Roll;
-use tail::{Partition, TailBatch, TailRead};
+use tail::{Partition, TailRead};
 use transfer::Transfers;
 pub use transfer::{FileRef, Offer, Piece, TransferError, Want};
 pub use verify::{Verified, verify};
@@ -230,62 +231,6 @@ impl Segments {
         Ok((Self { shared, closer }, recovered.checkpoint))
     }
 
-    /// Follows an applied entry: creates and deletes partitions, pushes batches to the tails. No I/O; not yet visible.
-    pub fn apply(&self, index: LogIndex, term: Term, effects: &Effects) {
-        let mut jobs = Vec::with_capacity(effects.appended.len());
-        for (topic, name, partitions) in &effects.created {
-            self.create(index, *topic, name, *partitions, &mut jobs);
-        }
-        for appended in &effects.appended {
-            let partition = self.shared.table.read().get(&appended.to).cloned();
-            let partition = partition.expect("state appends only to partitions that it created");
-            let batch = TailBatch {
-                index,
-                base: appended.base_offset.0,
-                next: appended.next_offset.0,
-                epoch: term.leader_epoch(),
-                entry_ms: effects.now_ms,
-                records: appended.records.clone(),
-            };
-            partition.tail.lock().push(batch.clone());
-            jobs.push(Job::Batch(partition, batch));
-        }
-        for (of, start) in &effects.trimmed {
-            let partition = self.shared.table.read().get(of).cloned();
-            let partition = partition.expect("state trims only partitions that it created");
-            partition.tail.lock().start_at(index, start.0, self.shared.pins.least());
-            jobs.push(Job::Trim(partition, index, start.0));
-        }
-        for compact in &effects.compacted {
-            let partition = self.shared.table.read().get(&compact.of).cloned();
-            let partition = partition.expect("state compacts only partitions that it created");
-            let (upto, delete_retention_ms) = (compact.upto.0, compact.delete_retention_ms);
-            jobs.push(Job::Compact(partition, Pending { index, upto, now_ms: effects.now_ms, delete_retention_ms }));
-        }
-        for topic in &effects.deleted {
-            let table = self.shared.table.read();
-            let numbers = (0..).map_while(|partition| table.get(&TopicPartition { topic: *topic, partition }));
-            numbers.for_each(|partition| partition.delete(index));
-            jobs.push(Job::Delete(*topic, index));
-        }
-        if !jobs.is_empty() {
-            self.shared.queue.push(jobs);
-        }
-    }
-
-    fn create(&self, index: LogIndex, topic: TopicId, name: &str, partitions: i32, jobs: &mut Vec<Job>) {
-        let name: Arc<str> = name.into();
-        let mut table = self.shared.table.write();
-        for partition in 0..partitions {
-            let id = TopicPartition { topic, partition };
-            table.entry(id).or_insert_with(|| {
-                let partition = Arc::new(Partition::new(id, name.clone(), index, (0, 0), Vec::new()));
-                jobs.push(Job::Create(partition.clone()));
-                partition
-            });
-        }
-    }
-
     /// Tells a topic's settings, in the order of the calls to [`Segments::apply`]: after the entry that created the topic
     /// or changed them. Segments roll by them, so every replica must call this at the same place in the log.
     pub fn configure(&self, topic: TopicId, settings: &TopicSettings) {
@@ -312,7 +257,7 @@ impl Segments {
 
     fn find(&self, partition: TopicPartition, visible: LogIndex) -> Result<Arc<Partition>, SegmentError> {
         let found = self.shared.table.read().get(&partition).cloned();
-        found.filter(|partition| partition.exists_at(visible)).ok_or(SegmentError::UnknownPartition)
+        found.filter(|partition| partition.is_readable_at(visible)).ok_or(SegmentError::UnknownPartition)
     }
 
     /// Bounds of a partition at `visible`.
@@ -343,25 +288,33 @@ impl Segments {
             let room = bytes_max.saturating_sub(read.bytes);
             let at_least_one = at_least_one && read.bytes == 0;
             let looked = partition.tail.lock().read(visible, from, room, at_least_one);
-            match looked {
+            let until = match looked {
                 TailRead::OutOfRange => return Err(SegmentError::OffsetOutOfRange),
                 TailRead::Found(more) => {
                     read.extend(more);
                     return Ok(read);
                 }
-                TailRead::InFiles(until) => {
-                    let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
-                    let Some(reading) = Reading::open(&self.shared.files, &partition, segment)? else { continue };
-                    let (more, next) = reading.read(from, until, room, at_least_one)?;
+                TailRead::InFiles(until) => until,
+                TailRead::Staged(run) => {
+                    let (more, next) = self.read_staged(&partition, &run, from, room, at_least_one)?;
                     read.extend(more);
-                    // The limit was reached within the segment; else go on in the next one or in the tail.
-                    if next < until && next < segment.next {
-                        read.cut = true;
+                    if read.cut {
                         return Ok(read);
                     }
                     from = next;
+                    continue;
                 }
+            };
+            let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
+            let Some(reading) = Reading::open(&self.shared.files, &partition, segment)? else { continue };
+            let (more, next) = reading.read(from, until, room, at_least_one)?;
+            read.extend(more);
+            // The limit was reached within the segment; else go on in the next one or in the tail.
+            if next < until && next < segment.next {
+                read.cut = true;
+                return Ok(read);
             }
+            from = next;
         }
     }
 
@@ -382,7 +335,7 @@ impl Segments {
         match looked {
             TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
             TailRead::Found(read) => Ok(Some(read)),
-            TailRead::InFiles(_) => Ok(None),
+            TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
         }
     }
 
@@ -452,7 +405,7 @@ impl Segments {
     pub fn sizes(&self) -> Vec<(TopicPartition, u64)> {
         let Some(visible) = self.visible() else { return Vec::new() };
         let partitions: Vec<_> = self.shared.table.read().values().cloned().collect();
-        let existing = partitions.iter().filter(|partition| partition.exists_at(visible));
+        let existing = partitions.iter().filter(|partition| partition.is_readable_at(visible));
         let mut sizes: Vec<_> = existing.map(|partition| (partition.id, partition.size_bytes())).collect();
         sizes.sort_unstable();
         sizes

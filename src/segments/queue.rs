@@ -9,7 +9,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -19,9 +19,10 @@ use parking_lot::{Condvar, Mutex};
 use super::compaction::{Pending, Step};
 use super::fetcher::Staged;
 use super::segment::Roll;
+use super::staged::StagedRun;
 use super::tail::{Partition, TailBatch};
 use super::{OnInstalled, SegmentError};
-use crate::config::limits::FREE_BYTES_MIN;
+use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
 use crate::types::{LogIndex, Term, TopicId};
 
 /// How long the writer gathers.
@@ -47,6 +48,8 @@ pub(super) struct InstallJob {
 pub(super) enum Job {
     /// Write a batch.
     Batch(Arc<Partition>, TailBatch),
+    /// Copy committed batches from a hidden partition.
+    Copy(Arc<Partition>, Arc<StagedRun>),
     /// Partitions that exist from here on.
     Create(Arc<Partition>),
     /// A topic that does not exist any more, since that entry.
@@ -76,6 +79,7 @@ impl Job {
     fn bytes(&self) -> usize {
         match self {
             Job::Batch(_, batch) => batch.memory_bytes(),
+            Job::Copy(..) => SEGMENT_BATCH_OVERHEAD_BYTES,
             _ => 0,
         }
     }
@@ -86,6 +90,7 @@ impl Job {
             #[cfg(test)]
             Job::Flush(_) | Job::Settle(_) => true,
             Job::Batch(..)
+            | Job::Copy(..)
             | Job::Create(_)
             | Job::Delete(..)
             | Job::Configure(..)
@@ -122,6 +127,10 @@ pub(super) struct Queue {
     low_space: AtomicBool,
     /// Part of the floor below which records are refused and small entries are not yet.
     reserve: AtomicI64,
+    /// Free space that was set aside at the last look for copies from hidden partitions. It is not part of `room`.
+    for_copies: AtomicI64,
+    /// Bytes of committed transactions that the writer has yet to copy.
+    pub(super) uncopied_bytes: AtomicU64,
     /// Files wait for the next manifest to be removed.
     pub(super) awaiting_manifest: AtomicBool,
     failure: OnceLock<String>,
@@ -142,6 +151,8 @@ impl Queue {
             room: AtomicI64::new(i64::MAX),
             low_space: AtomicBool::new(false),
             reserve: AtomicI64::new(0),
+            for_copies: AtomicI64::new(0),
+            uncopied_bytes: AtomicU64::new(0),
             awaiting_manifest: AtomicBool::new(false),
             failure: OnceLock::new(),
             waiting_for_room: Mutex::default(),
@@ -169,7 +180,8 @@ impl Queue {
         }
     }
 
-    /// The next jobs. Nothing is waiting if `idle` passed first; None once closed and drained.
+    /// The next jobs. Nothing is waiting if `idle` passed first; None once closed and drained. With an `idle` of zero
+    /// the writer has other work, so it does not linger either.
     pub(super) fn take(&self, idle: Option<Duration>) -> Option<VecDeque<Job>> {
         let mut waiting = self.waiting.lock();
         while waiting.jobs.is_empty() && !waiting.closed {
@@ -182,7 +194,7 @@ impl Queue {
                 }
             }
         }
-        let until = Instant::now() + LINGER;
+        let until = Instant::now() + if idle == Some(Duration::ZERO) { Duration::ZERO } else { LINGER };
         while !waiting.urgent && !waiting.closed && waiting.bytes < EAGER_BYTES {
             if self.wake.wait_until(&mut waiting, until).timed_out() {
                 break;
@@ -232,10 +244,19 @@ impl Queue {
         }
     }
 
-    /// So many bytes are free. Nothing more is admitted once they do not cover what waits to be written and `floor`.
+    /// Sets free space aside for copies from hidden partitions, from the next [`Queue::set_free`] on.
+    pub(super) fn set_aside_for_copies(&self, bytes: u64) {
+        self.for_copies.store(bytes as i64, Ordering::Relaxed);
+    }
+
+    pub(super) fn unwritten_bytes(&self) -> usize {
+        self.unwritten.load(Ordering::Relaxed)
+    }
+
+    /// So many bytes are free. Nothing more is admitted once they do not cover what waits to be written or copied and `floor`.
     pub(super) fn set_free(&self, free_bytes: u64, floor: u64) {
         let free = i64::try_from(free_bytes).unwrap_or(i64::MAX);
-        let room = free - floor as i64 - self.unwritten.load(Ordering::Relaxed) as i64;
+        let room = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
         self.room.store(room, Ordering::Relaxed);
         // What a manifest and the log need is no reserve.
         self.reserve.store((floor - (floor / 2).max(FREE_BYTES_MIN).min(floor)) as i64, Ordering::Relaxed);
@@ -345,17 +366,24 @@ impl super::Segments {
     pub fn has_reserve(&self) -> bool {
         self.shared.queue.has_reserve()
     }
+
+    /// Returns whether the entry that ends a spilled stage may be written. It may use the space set aside for the copy.
+    pub(crate) fn has_room_to_end_stage(&self) -> bool {
+        let queue = &self.shared.queue;
+        let kept = queue.reserve.load(Ordering::Relaxed) + queue.for_copies.load(Ordering::Relaxed);
+        !queue.no_space.load(Ordering::Relaxed) && queue.room().saturating_add(kept) >= 0
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
+    use crate::segments::tail::TailItem;
 
     #[test]
     fn the_overhead_counted_is_not_less_than_the_structures() {
         // Half of a queue and of a tail may be empty; the buffer of a batch has a shared header.
-        let structures = 2 * (size_of::<Job>() + size_of::<TailBatch>()) + 40;
+        let structures = 2 * (size_of::<Job>() + size_of::<TailItem>()) + 40;
         assert!(structures <= SEGMENT_BATCH_OVERHEAD_BYTES, "{structures}");
     }
 

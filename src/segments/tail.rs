@@ -3,7 +3,7 @@
 //! The tail is a deque of batches in offset order, each with the log index of its entry. Everything in front of it is
 //! in the files; a batch leaves it only after it was written and only if no reader may still need its index. So the
 //! high watermark at a visible index is always found in the tail: the next offset of its last batch at or below the
-//! index, or where the tail begins.
+//! index, or where the tail begins. The commit of a large transaction is one item that refers to its batches (`staged.rs`).
 //!
 //! Two small locks, never held together and never across I/O: `tail` (apply pushes, the writer trims, readers clone
 //! references) and `files` (the writer publishes what it has written, readers copy a segment's numbers).
@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::compaction::Pending;
 use super::segment::{Measure, Segment};
+use super::staged::{StagedRun, is_hidden};
 use super::{Bounds, ReadBatches};
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
@@ -64,13 +65,59 @@ impl TailBatch {
     }
 }
 
+/// What a tail holds.
+#[derive(Clone, Debug)]
+pub(super) enum TailItem {
+    /// A batch in memory.
+    Batch(TailBatch),
+    /// Batches on disk, in a hidden partition or already copied from it.
+    Staged(Arc<StagedRun>),
+}
+
+impl TailItem {
+    fn index(&self) -> LogIndex {
+        match self {
+            Self::Batch(batch) => batch.index,
+            Self::Staged(run) => run.index,
+        }
+    }
+
+    fn base(&self) -> i64 {
+        match self {
+            Self::Batch(batch) => batch.base,
+            Self::Staged(run) => run.base,
+        }
+    }
+
+    fn next(&self) -> i64 {
+        match self {
+            Self::Batch(batch) => batch.next,
+            Self::Staged(run) => run.next,
+        }
+    }
+
+    /// Returns what the memory bounds count for it. A run's records are on disk, so they hold up no other writes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.as_batch().map_or(SEGMENT_BATCH_OVERHEAD_BYTES, TailBatch::memory_bytes)
+    }
+
+    pub(super) fn as_batch(&self) -> Option<&TailBatch> {
+        match self {
+            Self::Batch(batch) => Some(batch),
+            Self::Staged(_) => None,
+        }
+    }
+}
+
 /// What a look into the tail found.
 #[derive(Debug)]
 pub(super) enum TailRead {
     /// The batches, perhaps none.
     Found(ReadBatches),
-    /// The offset is in front of the tail, which begins at this offset: read files up to it.
+    /// The partition's files hold the offset: read them up to this one.
     InFiles(i64),
+    /// The offset is in the part of this run that is not copied yet.
+    Staged(Arc<StagedRun>),
     /// Before the log's start or beyond the high watermark.
     OutOfRange,
 }
@@ -85,49 +132,65 @@ pub(super) struct Tail {
     /// Offset behind the last batch.
     end: i64,
     /// Unwritten batches and the newest written ones, in offset order without holes.
-    batches: VecDeque<TailBatch>,
+    batches: VecDeque<TailItem>,
+    /// How many of those are staged runs.
+    staged_runs: usize,
 }
 
 impl Tail {
     /// A log whose content up to `end` is in files.
     pub(super) fn new(log_start: i64, end: i64) -> Self {
-        Self { log_start, earlier_starts: Vec::new(), end, batches: VecDeque::new() }
+        Self { log_start, earlier_starts: Vec::new(), end, batches: VecDeque::new(), staged_runs: 0 }
     }
 
     /// Appends.
     ///
     /// # Panics
     /// If the batch does not begin where the log ends: state and segments disagree, and going on would store it wrongly.
-    pub(super) fn push(&mut self, batch: TailBatch) {
-        assert_eq!(batch.base, self.end, "a batch begins where its partition ends");
-        assert!(batch.next > batch.base, "a batch holds at least one record");
-        self.end = batch.next;
-        self.batches.push_back(batch);
+    pub(super) fn push(&mut self, item: TailItem) {
+        assert_eq!(item.base(), self.end, "a batch begins where its partition ends");
+        assert!(item.next() > item.base(), "a batch holds at least one record");
+        self.end = item.next();
+        self.staged_runs += usize::from(item.as_batch().is_none());
+        self.batches.push_back(item);
+    }
+
+    pub(super) fn has_staged_run(&self) -> bool {
+        self.staged_runs > 0
     }
 
     /// Where the part in memory begins.
     pub(super) fn begin(&self) -> i64 {
-        self.batches.front().map_or(self.end, |batch| batch.base)
+        self.batches.front().map_or(self.end, TailItem::base)
     }
 
     fn high_watermark(&self, visible: LogIndex) -> i64 {
         // Nearly always so. Every fetch asks several times for each partition, and a search misses the cache at each step.
-        if self.batches.back().is_none_or(|last| last.index <= visible) {
+        if self.batches.back().is_none_or(|last| last.index() <= visible) {
             return self.end;
         }
-        match self.batches.partition_point(|batch| batch.index <= visible) {
+        match self.batches.partition_point(|item| item.index() <= visible) {
             0 => self.begin(),
-            count => self.batches[count - 1].next,
+            count => self.batches[count - 1].next(),
         }
     }
 
-    /// How many batches lie wholly in front of `offset`.
+    /// How many items lie wholly in front of `offset`.
     fn count_before(&self, offset: i64) -> usize {
-        let is_before = |batch: &TailBatch| batch.next <= offset;
+        let is_before = |item: &TailItem| item.next() <= offset;
         match self.batches.iter().rev().take(NEAR_THE_END_BATCHES).position(is_before) {
             Some(behind) => self.batches.len() - behind,
             None => self.batches.partition_point(is_before),
         }
+    }
+
+    /// Returns the batch with this base offset, if it is in memory.
+    pub(super) fn batch_at(&self, base: i64) -> Option<RecordBatch> {
+        if base < self.begin() {
+            return None;
+        }
+        let batch = self.batches.get(self.count_before(base))?.as_batch()?;
+        (batch.base == base).then(|| batch.records.clone())
     }
 
     /// What can be read at `visible`.
@@ -151,35 +214,42 @@ impl Tail {
             return TailRead::InFiles(self.begin());
         }
         let first = self.count_before(from);
+        if let Some(TailItem::Staged(run)) = self.batches.get(first) {
+            let copied = run.copied();
+            return if from < copied { TailRead::InFiles(copied) } else { TailRead::Staged(run.clone()) };
+        }
         let (mut bytes, mut cut) = (0, false);
-        let taken = self.batches.range(first..).take_while(|batch| {
-            let size = batch.records.size_bytes();
-            let fits = bytes + size <= bytes_max || (bytes == 0 && at_least_one);
-            cut = batch.index <= visible && !fits;
-            bytes += size;
-            batch.index <= visible && fits
+        let taken = self.batches.range(first..).take_while(|item| item.index() <= visible).map_while(|item| {
+            // A staged run ends the read as the limit does: the reader gets it with its next fetch.
+            let fitting = item.as_batch().filter(|batch| {
+                let is_first = bytes == 0;
+                bytes += batch.records.size_bytes();
+                bytes <= bytes_max || (is_first && at_least_one)
+            });
+            cut = fitting.is_none();
+            fitting
         });
         let read = patched(taken);
         TailRead::Found(ReadBatches { cut, ..read })
     }
 
-    /// Looks at up to `count` visible batches from `from` on; returns where to go on (`from` itself at the end), or None if
+    /// Looks at up to `count` visible items from `from` on; returns where to go on (`from` itself at the end), or None if
     /// `from` is in front of the tail.
     pub(super) fn scan(
         &self,
         visible: LogIndex,
         from: i64,
         count: usize,
-        mut look: impl FnMut(&TailBatch),
+        mut look: impl FnMut(&TailItem),
     ) -> Option<i64> {
         if from < self.begin() {
             return None;
         }
         let first = self.count_before(from);
         let mut next = from;
-        for batch in self.batches.range(first..).take(count).take_while(|batch| batch.index <= visible) {
-            look(batch);
-            next = batch.next;
+        for item in self.batches.range(first..).take(count).take_while(|item| item.index() <= visible) {
+            look(item);
+            next = item.next();
         }
         Some(next)
     }
@@ -187,9 +257,12 @@ impl Tail {
     /// The time that retention counts of the batch with that record: the greatest of its timestamps, without any that of
     /// its entry. None if it is not in memory.
     pub(super) fn time_of(&self, offset: i64) -> Option<i64> {
-        let batch = self.batches.get(self.count_before(offset))?;
-        let timestamp = batch.records.max_timestamp();
-        (batch.base <= offset).then_some(if timestamp >= 0 { timestamp } else { batch.entry_ms })
+        let item = self.batches.get(self.count_before(offset)).filter(|item| item.base() <= offset)?;
+        let (timestamp, entry_ms) = match item {
+            TailItem::Batch(batch) => (batch.records.max_timestamp(), batch.entry_ms),
+            TailItem::Staged(run) => (run.batches_from(offset).next()?.1.max_timestamp, run.entry_ms),
+        };
+        Some(if timestamp >= 0 { timestamp } else { entry_ms })
     }
 
     /// First offset of the log at `visible`.
@@ -211,10 +284,11 @@ impl Tail {
     pub(super) fn trim(&mut self, through: i64, least: LogIndex, bytes_max: usize) -> usize {
         let mut bytes = 0;
         while let Some(front) = self.batches.front() {
-            if front.next > through || front.index > least || bytes >= bytes_max {
+            if front.next() > through || front.index() > least || bytes >= bytes_max {
                 break;
             }
             bytes += front.memory_bytes();
+            self.staged_runs -= usize::from(front.as_batch().is_none());
             self.batches.pop_front();
         }
         if self.batches.capacity() > 4 * self.batches.len().max(4) {
@@ -225,7 +299,7 @@ impl Tail {
 }
 
 /// References to the stored bytes behind patched prefixes; the prefixes of one read share one allocation.
-fn patched<'a>(batches: impl Iterator<Item = &'a TailBatch>) -> ReadBatches {
+pub(super) fn patched<'a>(batches: impl Iterator<Item = &'a TailBatch>) -> ReadBatches {
     let mut read = ReadBatches::default();
     let mut prefixes = BytesMut::new();
     let mut rests = Vec::new();
@@ -314,6 +388,11 @@ impl Partition {
     pub(super) fn exists_at(&self, visible: LogIndex) -> bool {
         // Relaxed: a reader that loaded an index ≥ deleted_at (Acquire) also sees this store, made before its publish.
         self.created_at <= visible && visible.0 < self.deleted_at.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether clients and operators see it at `visible`. They never see the hidden partition of a stage.
+    pub(super) fn is_readable_at(&self, visible: LogIndex) -> bool {
+        self.exists_at(visible) && !is_hidden(self.id.topic)
     }
 
     /// Notes that the entry at `index` deleted it.

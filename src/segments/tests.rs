@@ -7,6 +7,7 @@ mod hostile;
 mod model;
 mod roll;
 mod space;
+mod staged;
 mod time;
 mod transfer;
 mod trim;
@@ -19,7 +20,7 @@ use std::sync::mpsc;
 use super::*;
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::disk::faulty::FaultyDisk;
-use crate::state::command::Appended;
+use crate::state::command::{Appended, Effects};
 use crate::types::RecordBatch;
 use crate::types::record_batch::sample;
 

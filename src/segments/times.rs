@@ -2,7 +2,8 @@
 
 use super::reading::Reading;
 use super::segment::{Kind, SegmentName};
-use super::tail::Partition;
+use super::staged::StagedRun;
+use super::tail::{Partition, TailItem};
 use super::{SegmentError, Segments, records};
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
 
@@ -11,7 +12,7 @@ const SCAN_BATCHES: usize = 256;
 
 impl Segments {
     /// Walks over what time queries look at, in offset order: segments up to an offset, then the tail's visible batches
-    /// with their base offsets; both are told where the log starts. Stops at the first answer.
+    /// with their base offsets, and its staged runs. Each closure gets the log start offset. Stops at the first answer.
     fn walk<T>(
         &self,
         partition: &Partition,
@@ -19,14 +20,15 @@ impl Segments {
         mut in_segment: impl FnMut(&Reading<'_>, i64, i64) -> Result<Option<T>, SegmentError>,
         wanted: impl Fn(&RecordBatch) -> bool,
         mut in_batch: impl FnMut(i64, &RecordBatch, i64) -> Option<T>,
+        mut in_run: impl FnMut(&StagedRun, i64) -> Result<Option<T>, SegmentError>,
     ) -> Result<Option<T>, SegmentError> {
         let start = partition.tail.lock().log_start(visible);
         let mut from = start;
         loop {
-            let mut batches = Vec::new();
-            let scanned = partition.tail.lock().scan(visible, from, SCAN_BATCHES, |batch| {
-                if wanted(&batch.records) {
-                    batches.push((batch.base, batch.records.clone()));
+            let mut items = Vec::new();
+            let scanned = partition.tail.lock().scan(visible, from, SCAN_BATCHES, |item| {
+                if item.as_batch().is_none_or(|batch| wanted(&batch.records)) {
+                    items.push(item.clone());
                 }
             });
             let Some(next) = scanned else {
@@ -44,14 +46,30 @@ impl Segments {
                 from = until;
                 continue;
             };
-            if let Some(answer) = batches.iter().find_map(|(base, batch)| in_batch(*base, batch, start)) {
-                return Ok(Some(answer));
+            for item in items {
+                let answer = match item {
+                    TailItem::Batch(batch) => in_batch(batch.base, &batch.records, start),
+                    TailItem::Staged(run) => in_run(&run, start)?,
+                };
+                if answer.is_some() {
+                    return Ok(answer);
+                }
             }
             if next == from {
                 return Ok(None);
             }
             from = next;
         }
+    }
+
+    /// Reads the batch that contains `offset`. Returns None if compaction has left nothing visible from there on.
+    fn batch_with(&self, log: &Partition, visible: LogIndex, offset: i64) -> Result<Option<RecordBatch>, SegmentError> {
+        let read = self.read(log.id, visible, Offset(offset), 0, true)?;
+        let bytes = read.concat().map_err(|source| {
+            let name = log.segment_from(offset).map_or(SegmentName::appended(0), |segment| segment.name());
+            SegmentError::Io { path: self.shared.files.path(log, name, Kind::Log), source }
+        })?;
+        Ok((!bytes.is_empty()).then(|| RecordBatch::stored(bytes)))
     }
 
     /// First record with a timestamp ≥ `timestamp_ms`: (timestamp, offset). Exact inside compressed batches.
@@ -71,6 +89,15 @@ impl Segments {
             |reading, start, until| reading.first_at(timestamp_ms, start, until),
             |batch| batch.max_timestamp() >= timestamp_ms,
             |base, batch, start| first_record_at(batch, base, start, timestamp_ms),
+            |run, start| {
+                for (base, _) in run.batches_from(start).filter(|(_, batch)| batch.max_timestamp >= timestamp_ms) {
+                    let Some(batch) = self.batch_with(&partition, visible, base.max(start))? else { break };
+                    if let Some(found) = first_record_at(&batch, batch.base_offset(), start, timestamp_ms) {
+                        return Ok(Some(found));
+                    }
+                }
+                Ok(None)
+            },
         )
     }
 
@@ -117,21 +144,20 @@ impl Segments {
                 offer(timestamp, base + i64::from(batch.last_offset_delta()));
                 None
             },
+            |run, start| {
+                for (base, batch) in run.batches_from(start) {
+                    let trimmed = if base < start { self.batch_with(&log, visible, start)? } else { None };
+                    let greatest = |records: RecordBatch| greatest_from(&records, records.base_offset(), start);
+                    offer(trimmed.map_or(batch.max_timestamp, greatest), batch.next_offset - 1);
+                }
+                Ok(None)
+            },
         )?;
         let (timestamp, last) = best.get();
         if timestamp < 0 {
             return Ok(None);
         }
-        let read = self.read(partition, visible, Offset(last), 0, true)?;
-        let bytes = read.concat().map_err(|source| {
-            let name = log.segment_from(last).map_or(SegmentName::appended(0), |segment| segment.name());
-            SegmentError::Io { path: self.shared.files.path(&log, name, Kind::Log), source }
-        })?;
-        if bytes.is_empty() {
-            // Compacted meanwhile, and nothing is visible behind it.
-            return Ok(None);
-        }
-        let batch = RecordBatch::stored(bytes);
+        let Some(batch) = self.batch_with(&log, visible, last)? else { return Ok(None) };
         let start = log.tail.lock().log_start(visible) - batch.base_offset();
         let found = records::first_where(&batch, start, |of_record| of_record == timestamp).ok().flatten();
         Ok(Some((timestamp, Offset(batch.base_offset() + found.map_or(start.max(0), |(_, delta)| delta)))))

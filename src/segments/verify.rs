@@ -9,6 +9,7 @@ use super::SegmentError;
 use super::checkpoint;
 use super::index::read_exact;
 use super::segment::{Kind, Segment, file_name, folder, set_aside};
+use super::staged::is_hidden;
 use crate::disk::{Disk, File};
 use crate::types::LogIndex;
 use crate::types::checksum::crc32c;
@@ -20,7 +21,7 @@ const CRC: std::ops::Range<usize> = 17..21;
 /// What was read.
 #[derive(Debug, Default)]
 pub struct Verified {
-    /// Partitions with records.
+    /// Partitions with records. The hidden partitions of open transactions are read too, but not counted here.
     pub partitions: u64,
     /// Batches whose checksum is right.
     pub batches: u64,
@@ -40,7 +41,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
     let applied = loaded.checkpoint.applied.map_or(LogIndex(0), |(index, _)| index);
     for topic in &loaded.manifest.topics {
         for partition in topic.partitions.iter().filter(|partition| !partition.segments.is_empty()) {
-            verified.partitions += 1;
+            verified.partitions += u64::from(!is_hidden(topic.id));
             // As a start finds it: a topic deleted since has another folder until the next manifest, and its name may be another's; and a node
             // that ended while it installed a checkpoint has its own files aside.
             let of = |deleted| folder(dir, &topic.name, topic.id, partition.partition, deleted);

@@ -8,6 +8,7 @@
 //! (`Segments::is_full`). Any other error is final and stops the node (`Segments::failure`).
 
 mod compact;
+pub(super) mod copies;
 mod install;
 mod syncing;
 mod tails;
@@ -30,6 +31,7 @@ use super::{Checkpoint, Shared};
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 use compact::Compactions;
+use copies::Copies;
 use syncing::Indexes;
 use tails::Written;
 
@@ -67,6 +69,7 @@ pub(super) struct Writer {
     root_dirty: bool,
     removals: Removals,
     compactions: Compactions,
+    copies: Copies,
     written: VecDeque<Written>,
     /// Bytes of `written`.
     resident_bytes: usize,
@@ -94,6 +97,7 @@ impl Writer {
             root_dirty: false,
             removals: Removals::default(),
             compactions,
+            copies: Copies::default(),
             written: VecDeque::new(),
             resident_bytes: 0,
             space_looked_at: None,
@@ -114,7 +118,7 @@ impl Writer {
         }
         while let Some(mut jobs) = self.shared.queue.take(self.idle_max()) {
             let result = self.look_at_space().and_then(|()| self.carry_out(&mut jobs));
-            let result = result.and_then(|()| self.follow_compaction());
+            let result = result.and_then(|()| self.continue_copies()).and_then(|()| self.follow_compaction());
             match result {
                 Ok(()) => {
                     self.trim();
@@ -130,7 +134,9 @@ impl Writer {
     }
 
     fn idle_max(&self) -> Option<Duration> {
-        if self.resident_bytes > self.shared.tail_bytes_max || self.compactions.is_held() {
+        if self.copies.is_ready() {
+            Some(Duration::ZERO)
+        } else if self.resident_bytes > self.shared.tail_bytes_max || self.compactions.is_held() {
             Some(TRIM_INTERVAL)
         } else {
             // Also without work here: the log and other programs take space that nobody else looks at.
@@ -142,24 +148,32 @@ impl Writer {
         let mut runs: BTreeMap<TopicPartition, Vec<TailBatch>> = BTreeMap::new();
         while let Some(job) = jobs.pop_front() {
             match job {
-                Job::Batch(partition, batch) => runs.entry(partition.id).or_default().push(batch),
+                Job::Batch(partition, batch) => {
+                    if let Some(batch) = self.copies.defer(partition.id, batch) {
+                        runs.entry(partition.id).or_default().push(batch);
+                    }
+                }
+                Job::Copy(partition, run) => self.begin_copy(partition.id, run),
                 Job::Create(partition) => self.create(partition),
                 Job::Configure(topic, roll) => {
                     self.write(&mut runs)?;
+                    self.finish_copies(|id| id.topic == topic)?;
                     self.rolls.insert(topic, roll);
                 }
                 Job::Trim(partition, index, start) => {
                     self.write(&mut runs)?;
+                    self.finish_copies(|id| id == partition.id)?;
                     self.drop_below(&partition, index, start);
                 }
                 Job::Compact(partition, pending) => {
                     self.write(&mut runs)?;
+                    self.finish_copies(|id| id == partition.id)?;
                     self.compact(&partition, pending);
                 }
                 Job::Compacted(number, step) => self.compacted(number, step)?,
                 Job::Delete(topic, index) => {
                     self.write(&mut runs)?;
-                    self.delete(topic, index)?;
+                    self.delete_after_copies(topic, index)?;
                 }
                 Job::Checkpoint(job) => {
                     if let Err(stop) = self.write(&mut runs) {
@@ -169,7 +183,7 @@ impl Writer {
                     self.checkpoint(job)?;
                 }
                 Job::Install(job) => {
-                    if let Err(stop) = self.write(&mut runs) {
+                    if let Err(stop) = self.write(&mut runs).and_then(|()| self.finish_copies(|_| true)) {
                         jobs.push_front(Job::Install(job));
                         return Err(stop);
                     }
@@ -178,6 +192,7 @@ impl Writer {
                 #[cfg(test)]
                 Job::Flush(done) => {
                     self.write(&mut runs)?;
+                    self.try_finish_copies(|_| true)?;
                     self.trim();
                     self.removals.carry_out(&self.shared).map_err(Stop::Failed)?;
                     let _ = done.send(());
@@ -198,16 +213,21 @@ impl Writer {
     fn write(&mut self, runs: &mut BTreeMap<TopicPartition, Vec<TailBatch>>) -> Result<(), Stop> {
         for (id, batches) in std::mem::take(runs) {
             let partition = self.partitions.get(&id).expect("batches come between create and delete").clone();
-            self.write_run(&partition, &batches)?;
-            let bytes: usize = batches.iter().map(TailBatch::memory_bytes).sum();
-            let last = batches.last().expect("a run is not empty");
-            self.bounds.get_mut(&id).expect("made with the partition").1 = last.next;
-            self.written.push_back(Written { partition, through: last.next, bytes });
-            self.resident_bytes += bytes;
-            self.bytes_since_space += batches.iter().map(|batch| batch.records.size_bytes()).sum::<usize>();
-            self.shared.queue.written(bytes);
+            self.copies.owed_bytes += self.write_batches(&partition, &batches)?;
+            let bytes = batches.iter().map(TailBatch::memory_bytes).sum();
+            self.note_written(Written { partition, through: self.bounds[&id].1, bytes });
         }
         Ok(())
+    }
+
+    /// Writes batches at the end of a partition, and returns their bytes.
+    fn write_batches(&mut self, partition: &Arc<Partition>, batches: &[TailBatch]) -> Result<usize, Stop> {
+        self.write_run(partition, batches)?;
+        let last = batches.last().expect("a run is not empty");
+        self.bounds.get_mut(&partition.id).expect("made with the partition").1 = last.next;
+        let bytes = batches.iter().map(|batch| batch.records.size_bytes()).sum();
+        self.bytes_since_space += bytes;
+        Ok(bytes)
     }
 
     fn write_run(&mut self, partition: &Arc<Partition>, batches: &[TailBatch]) -> Result<(), Stop> {
@@ -356,7 +376,14 @@ impl Writer {
 
     fn checkpoint(&mut self, job: CheckpointJob) -> Result<(), Stop> {
         let CheckpointJob { applied, raft, state, done } = job;
-        if let Err(stop) = self.sync(Indexes::Sealed) {
+        let copied = self.try_finish_copies(|_| true);
+        if matches!(copied, Ok(false)) {
+            // Waiting here would block the deletion of a topic, which cancels its copies.
+            let path = self.files().dir().to_owned();
+            done(Err(super::SegmentError::Io { path, source: io::ErrorKind::StorageFull.into() }));
+            return Ok(());
+        }
+        if let Err(stop) = copied.and_then(|_| self.sync(Indexes::Sealed)) {
             if let Stop::Failed(failure) = &stop {
                 self.shared.queue.set_failure(failure.clone());
             }
@@ -427,11 +454,14 @@ impl Writer {
         }
         self.space_looked_at = Some(Instant::now());
         self.bytes_since_space = 0;
-        let dir = self.files().dir();
-        let free = self.files().disk().free_bytes(dir);
-        let free = free.map_err(|error| Stop::Failed(format!("{}: {error}", dir.display())))?;
-        self.shared.queue.set_free(free, self.shared.free_bytes_min);
+        self.shared.queue.set_aside_for_copies(self.bytes_to_copy());
+        self.shared.queue.set_free(self.free_bytes()?, self.shared.free_bytes_min);
         Ok(())
+    }
+
+    fn free_bytes(&self) -> Result<u64, Stop> {
+        let dir = self.files().dir();
+        self.files().disk().free_bytes(dir).map_err(|error| Stop::Failed(format!("{}: {error}", dir.display())))
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Command, StampedStep};
+use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{BatchKeys, RecordBatch, SentKeys, TopicPartition};
 
 /// One record batch for one partition.
@@ -15,9 +16,10 @@ use crate::types::{BatchKeys, RecordBatch, SentKeys, TopicPartition};
 pub struct Batch {
     /// Where it goes.
     pub to: TopicPartition,
-    /// Length of `records`: the metadata carries it, the bytes follow behind.
+    /// Length of the whole batch: the metadata carries it, the bytes follow behind.
     pub records_len: u32,
     /// The batch as the client sent it, or without the records that are duplicates. Not part of the metadata.
+    /// A stage whose batches are on disk keeps only the header here.
     #[serde(skip)]
     pub records: Bytes,
     /// Its keys, where its topic is deduplicated. An entry has them behind the metadata.
@@ -51,6 +53,11 @@ impl Batch {
     /// Bytes that it takes in an entry, but for a fixed part.
     pub fn size_bytes(&self) -> usize {
         self.records.len() + self.keys.as_ref().map_or(0, |keys| keys.keys.size_bytes() + 4 * keys.dropped().len())
+    }
+
+    /// Returns whether deduplication dropped every record. Such a batch takes no offsets and is not stored.
+    pub(super) fn is_all_duplicates(&self) -> bool {
+        self.keys.is_some() && self.records_len as usize == HEADER_BYTES
     }
 
     /// The header of the batch as it was sent: what its producer will send again.

@@ -12,6 +12,7 @@ pub use super::batch::Batch;
 pub use super::compact::Compact;
 pub use super::feature_level::FeatureLevel;
 pub use super::groups::GroupChange;
+pub use super::stage_storage::StageEffects;
 pub use super::step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 
@@ -408,6 +409,8 @@ pub struct Effects {
     pub trimmed: Vec<(TopicPartition, Offset)>,
     /// Partitions whose segments are compacted, by the time of this entry.
     pub compacted: Vec<Compact>,
+    /// What happened to logged transactions whose batches are on disk.
+    pub stages: StageEffects,
 }
 
 /// Where a batch of a plain Produce ended up.

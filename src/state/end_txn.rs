@@ -23,15 +23,16 @@ impl Machine {
         if !self.is_open(at, known, commit) {
             return Err(Refusal::TransactionLost);
         }
-        let stage = self.transactions.replicated_stage(&commit.transactional_id);
-        let steps = stage.map(|stage| stage.in_sequence(&self.producers));
-        // An `Arc`: freeing the chunks does not take them from under this commit.
-        let chunked = if steps.is_some() { None } else { self.chunks_of(commit)? };
-        let earlier = steps.as_deref().or(chunked.as_ref().map(|stage| &stage.batches[..])).unwrap_or_default();
-        let batches = || earlier.iter().chain(&commit.batches);
+        // Both are `Arc`s, so this commit can read them while it changes the state.
+        let stage = self.transactions.replicated_stage(&commit.transactional_id).cloned();
+        let chunked = if stage.is_some() { None } else { self.chunks_of(commit)? };
+        let stages = &self.transactions.stages;
+        let steps = stage.as_ref().map(|stage| stages.in_sequence(stage, &self.producers)).unwrap_or_default();
+        let in_memory = || chunked.iter().flat_map(|chunks| &chunks.batches).chain(&commit.batches);
+        let batches = || steps.iter().map(|(batch, _)| *batch).chain(in_memory());
         self.check_batches(commit.producer, batches())?;
         // A logged transaction dropped only duplicates of stored records, and clients such as Flink cannot repeat it.
-        let is_sifted = steps.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
+        let is_sifted = stage.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
         if !is_sifted && !self.have_originals(at, batches()) {
             return Err(Refusal::TransactionLost);
         }
@@ -40,7 +41,11 @@ impl Machine {
             return Err(Refusal::TransactionLost);
         }
         // Nothing below can fail: from here on it is all or all.
-        for batch in batches() {
+        for (batch, location) in &steps {
+            let source = stage.as_ref().map(|stage| stage.stage_id).zip(*location);
+            self.append_from(at, batch, source, effects);
+        }
+        for batch in in_memory() {
             self.append(at, batch, effects);
         }
         for staged in &commit.offsets {

@@ -27,6 +27,7 @@ pub mod partitions;
 mod produce;
 pub mod producers;
 pub mod snapshot;
+pub(crate) mod stage_storage;
 pub mod stages;
 mod step;
 pub mod topics;
@@ -84,6 +85,7 @@ impl Machine {
         let at = At { index, term, now_ms: entry.now_ms };
         let mut effects = Effects { now_ms: entry.now_ms, ..Effects::default() };
         let outcome = self.apply_command(at, &entry.command, &mut effects);
+        self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);
         (effects, outcome)
     }
 
@@ -105,7 +107,9 @@ impl Machine {
             Command::TxnBegin(begin) => Outcome::Staged(self.transactions.apply_begin(at, begin)),
             Command::TxnChunk(chunk) => Outcome::Staged(self.transactions.apply_chunk(at, chunk)),
             Command::TxnStep(step) => Outcome::Staged(self.transactions.apply_step(at, step)),
-            Command::StampedStep(step) => Outcome::Staged(self.transactions.apply_stamped_step(at, step)),
+            Command::StampedStep(step) => {
+                Outcome::Staged(self.transactions.apply_stamped_step(at, step, self.feature_level))
+            }
             Command::TxnCommit(commit) => Outcome::Ended(self.apply_txn_commit(at, commit, effects)),
             Command::TxnCommitAndGrant(commit) => Outcome::Ended(self.apply_txn_commit_and_grant(at, commit, effects)),
             Command::TxnAbort(abort) => Outcome::Ended(self.apply_txn_abort(at, abort)),
@@ -147,7 +151,15 @@ impl Machine {
     /// # Panics
     /// If entries come out of order.
     pub fn apply_blank(&mut self, index: LogIndex, term: Term) {
+        self.apply_blank_with_effects(index, term);
+    }
+
+    /// Does what [`Machine::apply_blank`] does, and returns the hidden partitions that a new term releases.
+    pub(crate) fn apply_blank_with_effects(&mut self, index: LogIndex, term: Term) -> Effects {
         self.advance(index, term);
+        let mut effects = Effects::default();
+        self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);
+        effects
     }
 
     /// The first entry of a term frees all chunks: their stages died with the leader that staged the rest

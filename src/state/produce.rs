@@ -4,12 +4,14 @@
 //! in-flight state; here it is made again on applied state, which alone decides.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::command::{Appended, Batch, Effects, Gap, Outcome, ProduceOutcome};
 use super::dedupe::Originals;
 use super::producers::{Verdict, WrittenBatch, judge_behind};
+use super::stage_storage::{BatchRef, CommittedRun, Location, hidden_partition};
 use super::{At, Machine};
-use crate::types::{BatchKeys, Offset, Refusal, TopicPartition};
+use crate::types::{BatchKeys, LogIndex, Offset, Refusal, TopicPartition};
 
 /// Gaps by producer id and partition.
 pub(super) type Gaps<'a> = BTreeMap<(i64, TopicPartition), &'a Gap>;
@@ -81,23 +83,44 @@ impl Machine {
     /// Gives a batch the next offsets of a partition that is known to exist, and remembers its producer and its keys. A
     /// batch of which every record was dropped takes none.
     pub(super) fn append(&mut self, at: At, batch: &Batch, effects: &mut Effects) -> ProduceOutcome {
+        self.append_from(at, batch, None, effects)
+    }
+
+    /// Appends a batch. If `source` names a stage and a location, the records are on disk and are appended by reference.
+    pub(super) fn append_from(
+        &mut self,
+        at: At,
+        batch: &Batch,
+        source: Option<(LogIndex, Location)>,
+        effects: &mut Effects,
+    ) -> ProduceOutcome {
         let (to, view) = (batch.to, batch.view());
         let settings = &self.topics.get(to.topic).expect("the caller found the partition").settings;
         let log_append_time_ms = if settings.log_append_time { at.now_ms } else { -1 };
-        let outcome = match batch.keys.as_ref().filter(|_| view.is_header_only()) {
+        let outcome = match batch.keys.as_ref().filter(|_| batch.is_all_duplicates()) {
             Some(keys) => self.acknowledge_original(at, to, keys),
             None => {
-                let records = if settings.log_append_time { view.with_log_append_time(at.now_ms) } else { view };
+                let log_append_time = settings.log_append_time;
                 let window_ms = settings.dedupe_header.is_some().then_some(settings.dedupe_window_ms);
                 let topic = self.topics.get_mut(to.topic).expect("the caller found the partition");
                 let number = usize::try_from(to.partition).expect("a partition that exists has a number from 0 on");
                 let partition = topic.partitions.get_mut(number).expect("the caller found the partition");
                 let log_start_offset = partition.log_start_offset;
-                let (base_offset, next_offset) = partition.append(at.term, records.offset_count());
+                let (base_offset, next_offset) = partition.append(at.term, view.offset_count());
                 if let (Some(keys), Some(window_ms)) = (&batch.keys, window_ms) {
                     self.dedupe.remember(at.now_ms, window_ms, to, base_offset, keys);
                 }
-                effects.appended.push(Appended { to, base_offset, next_offset, records });
+                if let Some((stage_id, source)) = source {
+                    let max_timestamp = if log_append_time { at.now_ms } else { view.max_timestamp() };
+                    let size_bytes = batch.records_len;
+                    let reference = BatchRef { source, size_bytes, next_offset: next_offset.0, max_timestamp };
+                    let from = hidden_partition(stage_id);
+                    let run = || CommittedRun { from, to, base_offset, log_append_time, batches: Arc::default() };
+                    effects.stages.commit(to, reference, run);
+                } else {
+                    let records = if log_append_time { view.with_log_append_time(at.now_ms) } else { view };
+                    effects.appended.push(Appended { to, base_offset, next_offset, records });
+                }
                 ProduceOutcome { base_offset, log_append_time_ms, log_start_offset }
             }
         };

@@ -5,7 +5,7 @@
 //! | from format 5 on: the replicated stages in postcard
 //! | format 6 only: feature level, grants, details of the stages and group members in postcard
 //! | of the batches of all open chunks, by stage id, in order, and of all replicated stages, by transactional id:
-//!   their keys in postcard | their records
+//!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
 //! Format 6 is written from feature level 1 on. At level 0 the state stays readable for builds without feature levels: format 5
@@ -25,8 +25,10 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use super::Machine;
 use super::command::{Batch, FeatureLevel};
 use super::groups::GroupsTable;
+use super::stage_storage::keep_headers;
 use super::stages::StagesExtension;
 use crate::types::checksum::crc32c;
+use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{BatchKeys, Term};
 
 /// Why checkpointed state cannot be read.
@@ -108,10 +110,12 @@ impl Machine {
         // A buffer that grows by and by is copied again and again.
         let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + self.dedupe.packed_bytes());
         head.extend_from_slice(&[format, 0, 0, 0, 0]);
-        let chunked = self.transactions.open_chunks().flat_map(|(_, stage)| &stage.batches);
-        let staged = self.transactions.replicated_stages().flat_map(|(_, stage)| &stage.batches);
-        let batches: Vec<&Batch> = chunked.chain(staged).collect();
-        let keys: Vec<_> = batches.iter().map(|batch| &batch.keys).collect();
+        let storage = &self.transactions.stages.extension.storage;
+        let chunked = self.transactions.open_chunks().map(|(_, stage)| (&stage.batches, false));
+        let staged = self.transactions.replicated_stages();
+        let staged = staged.map(|(_, stage)| (&stage.batches, storage.is_spilled(stage.stage_id)));
+        let stages: Vec<_> = chunked.chain(staged).collect();
+        let keys: Vec<_> = stages.iter().flat_map(|(batches, _)| *batches).map(|batch| &batch.keys).collect();
         let mut out = postcard::to_extend(self, head).expect("the state can be encoded into memory");
         if format >= FORMAT_WITH_STAGES {
             out = postcard::to_extend(&self.transactions.stages, out).expect("the state can be encoded into memory");
@@ -120,9 +124,12 @@ impl Machine {
             out = postcard::to_extend(&Extension::of(self), out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
-        for batch in batches {
-            assert!(batch.records.len() == batch.records_len as usize, "metadata and bytes agree");
-            out.extend_from_slice(&batch.records);
+        for (batches, is_spilled) in stages {
+            for batch in batches {
+                let len = if is_spilled { HEADER_BYTES } else { batch.records_len as usize };
+                assert!(batch.records.len() == len, "metadata and bytes agree");
+                out.extend_from_slice(&batch.records);
+            }
         }
         let crc = crc32c(&out[BODY_AT..]);
         out[1..BODY_AT].copy_from_slice(&crc.to_le_bytes());
@@ -158,8 +165,14 @@ impl Machine {
         }
         let stages: Vec<_> = machine.transactions.stages.by_id.keys().cloned().collect();
         for id in stages {
-            let stage = machine.transactions.stages.by_id.get_mut(&id).expect("its key was just read");
-            read_batches(&mut Arc::make_mut(stage).batches, &mut keys, &mut records)?;
+            let stage = Arc::make_mut(machine.transactions.stages.by_id.get_mut(&id).expect("its key was just read"));
+            let storage = &mut machine.transactions.stages.extension.storage;
+            if storage.is_spilled(stage.stage_id) {
+                read_headers(&mut stage.batches, &mut keys, &mut records)?;
+            } else {
+                read_batches(&mut stage.batches, &mut keys, &mut records)?;
+                storage.count_inline(stage.stage_id, &stage.batches);
+            }
         }
         machine.topics.read_settings_again();
         machine.group_offsets.count_bytes();
@@ -180,6 +193,21 @@ fn read_batches(
         batch.records = Bytes::copy_from_slice(own);
         batch.keys = keys.next().ok_or(SnapshotError::Truncated)?;
         *records = behind;
+    }
+    Ok(())
+}
+
+/// Gives the batches of a spilled stage their keys and headers.
+fn read_headers(
+    batches: &mut [Batch],
+    keys: &mut impl Iterator<Item = Option<Arc<BatchKeys>>>,
+    records: &mut &[u8],
+) -> Result<(), SnapshotError> {
+    let (headers, behind) = records.split_at_checked(batches.len() * HEADER_BYTES).ok_or(SnapshotError::Truncated)?;
+    keep_headers(batches, Bytes::copy_from_slice(headers));
+    *records = behind;
+    for batch in batches {
+        batch.keys = keys.next().ok_or(SnapshotError::Truncated)?;
     }
     Ok(())
 }

@@ -14,9 +14,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::At;
-use super::command::{Batch, Chunks, GroupOffsets, OffsetWrite, StagedOffsets};
+use super::command::{Batch, Chunks, FeatureLevel, GroupOffsets, OffsetWrite, StagedOffsets};
 use super::producers::{Producers, sequences_between};
 use super::snapshot::ordered;
+use super::stage_storage::{Location, StageStorage};
 pub use super::step::TxnStep;
 use super::step::{StagingMember, StampedStep};
 use super::transactions::{Transactions, chunks_crc};
@@ -43,7 +44,8 @@ pub struct ReplicatedStage {
     pub groups: BTreeSet<String>,
     /// Offsets, each once, with their stamp. Those of a [`TxnStep`] have its index for a stamp.
     pub offsets: Vec<StagedOffsets>,
-    /// Batches, in the order in which they came. Record bytes are part of the checkpoint, as those of chunks are.
+    /// Batches, in the order in which they came. A small stage has their records here and in the checkpoint. A large one has
+    /// only their headers, and the records are on disk.
     pub batches: Vec<Batch>,
 }
 
@@ -61,6 +63,7 @@ pub(crate) struct StageDetails {
 pub(super) struct StagesExtension {
     #[serde(deserialize_with = "ordered")]
     details: imbl::OrdMap<String, Arc<StageDetails>>,
+    pub(super) storage: StageStorage,
 }
 
 /// Consecutive terms whose leaders declared `auto` or `replicated` staging.
@@ -133,20 +136,25 @@ impl ReplicatedStage {
         let offsets = newest.into_values().cloned().collect();
         self.offsets.push(StagedOffsets { group: group.to_owned(), staged_at, offsets });
     }
+}
 
-    /// Its batches as the commit appends them: one that came late stands behind its successors here (T13).
-    pub(super) fn in_sequence(&self, producers: &Producers) -> Vec<Batch> {
-        let ProducerIdAndEpoch { producer_id, epoch } = self.producer;
+impl Stages {
+    /// Returns the batches of a stage as the commit appends them, by partition and sequence: a retried batch may have arrived
+    /// after its successors. Each has its location if its records are on disk.
+    pub(super) fn in_sequence<'a>(
+        &self,
+        stage: &'a ReplicatedStage,
+        producers: &Producers,
+    ) -> Vec<(&'a Batch, Option<Location>)> {
+        let ProducerIdAndEpoch { producer_id, epoch } = stage.producer;
         let expected = |to| producers.at(producer_id, to).and_then(|written| written.expected(epoch)).unwrap_or(0);
-        let mut batches = self.batches.clone();
-        batches.sort_by_cached_key(|batch| {
+        let mut batches = self.extension.storage.locate(stage);
+        batches.sort_by_cached_key(|(batch, _)| {
             (batch.to, sequences_between(expected(batch.to), batch.view().base_sequence()))
         });
         batches
     }
-}
 
-impl Stages {
     /// Whether there is nothing to tell of them.
     pub(super) fn are_unused(&self) -> bool {
         self.by_id.is_empty() && self.run.is_none()
@@ -166,13 +174,15 @@ impl Stages {
             self.extension.details.remove(&id);
             if let Some(stage) = self.by_id.get_mut(&id) {
                 Arc::make_mut(stage).abort();
+                self.extension.storage.release(stage.stage_id);
             }
         }
     }
 
     /// Removes the stage of an id.
     pub(super) fn remove(&mut self, transactional_id: &str) {
-        if self.by_id.remove(transactional_id).is_some() {
+        if let Some(stage) = self.by_id.remove(transactional_id) {
+            self.extension.storage.release(stage.stage_id);
             self.extension.details.remove(transactional_id);
         }
     }
@@ -217,17 +227,22 @@ impl Transactions {
     pub(super) fn apply_step(&mut self, at: At, step: &TxnStep) -> Result<(), Refusal> {
         let known = self.current(&step.transactional_id, step.producer)?;
         let may_begin = known.open_begin.is_none();
-        self.append_step(at, step, may_begin).map(drop)
+        self.append_step(at, step, may_begin, false).map(drop)
     }
 
     /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
-    pub(super) fn apply_stamped_step(&mut self, at: At, stamped: &StampedStep) -> Result<(), Refusal> {
+    pub(super) fn apply_stamped_step(
+        &mut self,
+        at: At,
+        stamped: &StampedStep,
+        level: FeatureLevel,
+    ) -> Result<(), Refusal> {
         let StampedStep { step, offsets, partial } = stamped;
         let id = &step.transactional_id;
         let known = self.current(id, step.producer)?;
         let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
         let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
-        let stage = self.append_step(at, step, may_begin)?;
+        let stage = self.append_step(at, step, may_begin, level >= FeatureLevel::RESTARTS)?;
         for newer in offsets.iter().filter(|_| !step.doomed) {
             stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
         }
@@ -249,7 +264,13 @@ impl Transactions {
     }
 
     /// Adds the next step to its stage. Refuses one that does not continue the stage.
-    fn append_step(&mut self, at: At, step: &TxnStep, may_begin: bool) -> Result<&mut ReplicatedStage, Refusal> {
+    fn append_step(
+        &mut self,
+        at: At,
+        step: &TxnStep,
+        may_begin: bool,
+        may_spill: bool,
+    ) -> Result<&mut ReplicatedStage, Refusal> {
         let fits = match self.stages.by_id.get(&step.transactional_id) {
             Some(stage) => Some(stage.stage_id) == step.stage_id && stage.count == step.number && !stage.doomed,
             None => step.stage_id.is_none() && step.number == 0 && may_begin,
@@ -262,6 +283,12 @@ impl Transactions {
         // In place: a stage has many steps, and is copied only while a checkpoint holds on to it.
         let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
         stage.take(at, step);
+        let storage = &mut self.stages.extension.storage;
+        if step.doomed {
+            storage.release(stage.stage_id);
+        } else {
+            storage.store(stage, step.batches.len(), may_spill);
+        }
         Ok(stage)
     }
 }

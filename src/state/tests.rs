@@ -3,6 +3,7 @@
 mod hostile;
 mod properties;
 mod script;
+mod stage_storage;
 
 use super::Machine;
 

@@ -17,11 +17,25 @@ impl Sequencer {
             return !segments.has_reserve();
         }
         let asked = match request {
-            Request::Produce(produce) => produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum(),
+            Request::Produce(produce) => {
+                let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
+                // Once in the log and once in the segments. A large transaction is also written to its hidden partition.
+                bytes * if produce.transactional_id.is_some() { 3 } else { 2 }
+            }
             _ => 0,
         };
-        // Once in the log, and once in the segments.
-        segments.is_out_of_space() || segments.room_bytes() < 2 * (self.in_flight.bytes() + asked) as u64
+        let is_full = segments.is_out_of_space() || segments.room_bytes() < (2 * self.in_flight.bytes() + asked) as u64;
+        is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
+    }
+
+    /// Returns whether a request ends a transaction that is on disk. Its commit has space set aside, and its abort frees space.
+    fn ends_spilled_stage(&self, request: &Request) -> bool {
+        let transactional_id = match request {
+            Request::EndTxn(end) => Some(&end.transactional_id),
+            Request::InitProducerId(init) => init.transactional_id.as_ref(),
+            _ => None,
+        };
+        transactional_id.is_some_and(|id| self.replica.read().has_spilled_stage(id))
     }
 }
 

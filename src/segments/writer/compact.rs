@@ -22,7 +22,7 @@ pub(super) struct Compactions {
     running: Option<u64>,
     /// What is done of it and not taken yet.
     steps: VecDeque<(u64, Step)>,
-    /// Tails that have records in front of this offset which compaction went over.
+    /// Tails to evict up to this offset: compaction went over their records, or their staged run is copied.
     pub tails: BTreeMap<TopicPartition, i64>,
     #[cfg(test)]
     settling: Vec<std::sync::mpsc::Sender<()>>,
@@ -40,6 +40,12 @@ impl Compactions {
     pub(super) fn begin_again(&mut self, partitions: &BTreeMap<TopicPartition, Arc<Partition>>) {
         let steps = std::mem::take(&mut self.steps);
         *self = Self { steps, ..Self::of(partitions) };
+    }
+
+    /// Evicts a partition's tail up to an offset as soon as no reader needs it.
+    pub(super) fn evict_tail(&mut self, of: TopicPartition, upto: i64) {
+        let known = self.tails.entry(of).or_insert(upto);
+        *known = upto.max(*known);
     }
 
     /// Whether something waits for readers, or for whoever holds the segments, to let go.
@@ -189,7 +195,7 @@ impl Writer {
         if is_other {
             self.dirty.remove(&(partition.id, old.base));
             self.removals.note_leftovers(&self.shared, partition, *old);
-            self.compactions.tails.insert(partition.id, before.next);
+            self.compactions.evict_tail(partition.id, before.next);
         }
         Ok(())
     }

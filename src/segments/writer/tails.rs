@@ -16,6 +16,13 @@ pub(super) struct Written {
 }
 
 impl Writer {
+    /// Moves a stretch of a tail from the unwritten bytes to those that may be trimmed.
+    pub(super) fn note_written(&mut self, written: Written) {
+        self.resident_bytes += written.bytes;
+        self.shared.queue.written(written.bytes);
+        self.written.push_back(written);
+    }
+
     /// Brings written tails under their bound, oldest first, as far as readers let go of them.
     pub(super) fn trim(&mut self) {
         let Some(least) = self.shared.pins.least() else { return };

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::script::Script;
+use super::stage_storage::state_with_stages;
 use super::{FORMAT_2, unhex};
 use crate::fuzz::{cases, damage, damaged, held_by};
 use crate::state::Machine;
@@ -41,14 +42,14 @@ static STATES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         lines.iter().for_each(|line| drop(script.run(line)));
         script.machine().to_bytes()
     };
-    vec![state_after(&LINES), unhex(FORMAT_2), state_after(&STAGED)]
+    vec![state_after(&LINES), unhex(FORMAT_2), state_after(&STAGED), state_with_stages()]
 });
 
 proptest! {
     #![proptest_config(cases(2_000))]
 
     #[test]
-    fn a_state_that_says_anything_is_read_within_its_size(which in select(vec![0_usize, 1, 2]), damage in damage()) {
+    fn a_state_that_says_anything_is_read_within_its_size(which in select(vec![0_usize, 1, 2, 3]), damage in damage()) {
         let good = &STATES[which];
         let mut bytes = [&good[..5], &damaged(&good[5..], &damage)].concat();
         let crc = crc32c::crc32c(&bytes[5..]);

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 use crate::state::Machine;
 use crate::state::command::*;
+use crate::state::stage_storage::InlineBounds;
 use crate::types::keys::{CutBatch, Keys};
 use crate::types::record_batch::sample;
 use crate::types::{BatchKeys, Key, LogIndex, Offset, ProducerIdAndEpoch, Term, TopicId, TopicPartition};
@@ -151,6 +152,24 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
+/// Turns some commands into their counterparts of feature level 1, and adds the commands that only that level has.
+fn command_of_any_level() -> impl Strategy<Value = Command> {
+    let stamped = (command(), index(), prop::bool::weighted(0.3)).prop_map(|(command, stamp, partial)| match command {
+        Command::TxnStep(mut step) => {
+            let offsets = step.offsets.drain(..).map(|GroupOffsets { group, offsets }| MemberOffsets {
+                staged: StagedOffsets { group, staged_at: stamp, offsets },
+                member: StagingMember { member_id: "m".into(), generation: 1 },
+            });
+            Command::StampedStep(StampedStep { offsets: offsets.collect(), step, partial })
+        }
+        Command::TxnCommit(commit) => Command::TxnCommitAndGrant(commit),
+        Command::OffsetCommit(offsets) => Command::StampedOffsetCommit(stamp, offsets),
+        other => other,
+    });
+    let revoke = id().prop_map(|id| Command::RevokeGrants(vec![id]));
+    prop_oneof![20 => command(), 20 => stamped, 1 => revoke, 2 => Just(Command::RaiseFeatureLevel(FeatureLevel::RESTARTS))]
+}
+
 /// What must hold after every entry, whatever it was.
 fn check_invariants(before: &Machine, after: &Machine, effects: &Effects) {
     for topic in before.topics.iter() {
@@ -184,19 +203,25 @@ fn check_invariants(before: &Machine, after: &Machine, effects: &Effects) {
     for (id, stage) in after.transactions.replicated_stages() {
         let owner = after.transactions.get(id).expect("a stage goes with its id");
         assert_eq!(owner.producer, stage.producer, "any bump frees a stage");
-        assert!(owner.open_begin.is_none(), "nothing else can be open");
+        let is_promoted = !stage.doomed && !after.transactions.stages.is_partial(id);
+        assert!(owner.open_begin.is_none() || !is_promoted, "the last step of a promotion removes the begin marker");
     }
 }
+
+/// Two batches spill a stage.
+const INLINE_BOUNDS: InlineBounds = InlineBounds { per_stage: 100, total: 150 };
 
 fn machine() -> Machine {
     let mut machine = Machine::default();
     machine.transactions.set_epoch_max(2);
+    machine.set_inline_bounds(INLINE_BOUNDS);
     machine
 }
 
 fn through_bytes(machine: &Machine) -> Machine {
     let mut again = Machine::from_bytes(&Bytes::from(machine.to_bytes())).expect("own bytes are read");
     again.transactions.set_epoch_max(2);
+    again.set_inline_bounds(INLINE_BOUNDS);
     again
 }
 
@@ -205,7 +230,7 @@ proptest! {
 
     #[test]
     fn replicas_agree_also_through_a_checkpoint(
-        commands in prop::collection::vec((command(), 0..20u8), 1..60),
+        commands in prop::collection::vec((command_of_any_level(), 0..20u8), 1..60),
         cut in 0..60usize,
     ) {
         let (mut one, mut other, mut term) = (machine(), machine(), 1);
@@ -217,7 +242,8 @@ proptest! {
             }
             // Some entries are the first of a term.
             term += u64::from(dice == 0);
-            if dice == 1 {
+            // A leader proposes nothing above the feature level.
+            if dice == 1 || command.feature_level() > one.feature_level() {
                 one.apply_blank(index, Term(term));
                 other.apply_blank(index, Term(term));
                 continue;

@@ -1,0 +1,92 @@
+//! Follows applied entries: updates the partition table and the tails, and queues the writer's jobs. Does no I/O.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Segments;
+use super::compaction::Pending;
+use super::queue::Job;
+use super::staged::{HIDDEN_ROLL, StagedRun, hidden_name};
+use super::tail::{Partition, TailBatch, TailItem};
+use crate::state::command::{Appended, Effects};
+use crate::state::stage_storage::stage_of;
+use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};
+
+impl Segments {
+    /// Follows an applied entry: creates and deletes partitions, pushes batches to the tails. No I/O; not yet visible.
+    pub fn apply(&self, index: LogIndex, term: Term, effects: &Effects) {
+        let (stages, epoch) = (&effects.stages, term.leader_epoch());
+        let mut jobs = Vec::with_capacity(effects.appended.len() + stages.spilled.len());
+        for (topic, name, partitions) in &effects.created {
+            self.create(index, *topic, name, *partitions, &mut jobs);
+        }
+        for first in stages.spilled.iter().filter(|spilled| spilled.base_offset.0 == 0) {
+            let stage_id = stage_of(first.to.topic).expect("state spills only to hidden partitions");
+            self.create(index, first.to.topic, &hidden_name(stage_id), 1, &mut jobs);
+            jobs.push(Job::Configure(first.to.topic, HIDDEN_ROLL));
+        }
+        for committed in &stages.committed {
+            let run = Arc::new(StagedRun::new(self.known(committed.from), committed, index, epoch, effects.now_ms));
+            let partition = self.known(committed.to);
+            partition.tail.lock().push(TailItem::Staged(run.clone()));
+            jobs.push(Job::Copy(partition, run));
+        }
+        for appended in stages.spilled.iter().chain(&effects.appended) {
+            jobs.push(self.push_batch(appended, index, epoch, effects.now_ms));
+        }
+        for (of, start) in &effects.trimmed {
+            let partition = self.known(*of);
+            partition.tail.lock().start_at(index, start.0, self.shared.pins.least());
+            jobs.push(Job::Trim(partition, index, start.0));
+        }
+        for compact in &effects.compacted {
+            let (upto, delete_retention_ms) = (compact.upto.0, compact.delete_retention_ms);
+            let pending = Pending { index, upto, now_ms: effects.now_ms, delete_retention_ms };
+            jobs.push(Job::Compact(self.known(compact.of), pending));
+        }
+        for topic in effects.deleted.iter().chain(&stages.released) {
+            let table = self.shared.table.read();
+            let numbers = (0..).map_while(|partition| table.get(&TopicPartition { topic: *topic, partition }));
+            numbers.for_each(|partition| partition.delete(index));
+            jobs.push(Job::Delete(*topic, index));
+        }
+        if !jobs.is_empty() {
+            self.shared.queue.push(jobs);
+        }
+    }
+
+    fn known(&self, id: TopicPartition) -> Arc<Partition> {
+        self.shared.table.read().get(&id).cloned().expect("state names only partitions that it created")
+    }
+
+    /// Pushes a batch to its partition's tail, and returns the job that writes it.
+    fn push_batch(&self, appended: &Appended, index: LogIndex, epoch: i32, entry_ms: i64) -> Job {
+        let partition = self.known(appended.to);
+        let mut tail = partition.tail.lock();
+        let records = if tail.has_staged_run() {
+            // The batch waits for the copy. A slice would keep its whole Raft message in memory, which no bound counts.
+            RecordBatch::stored(Bytes::copy_from_slice(appended.records.bytes()))
+        } else {
+            appended.records.clone()
+        };
+        let (base, next) = (appended.base_offset.0, appended.next_offset.0);
+        let batch = TailBatch { index, base, next, epoch, entry_ms, records };
+        tail.push(TailItem::Batch(batch.clone()));
+        drop(tail);
+        Job::Batch(partition, batch)
+    }
+
+    fn create(&self, index: LogIndex, topic: TopicId, name: &str, partitions: i32, jobs: &mut Vec<Job>) {
+        let name: Arc<str> = name.into();
+        let mut table = self.shared.table.write();
+        for partition in 0..partitions {
+            let id = TopicPartition { topic, partition };
+            table.entry(id).or_insert_with(|| {
+                let partition = Arc::new(Partition::new(id, name.clone(), index, (0, 0), Vec::new()));
+                jobs.push(Job::Create(partition.clone()));
+                partition
+            });
+        }
+    }
+}
