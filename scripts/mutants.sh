@@ -10,8 +10,9 @@
 #   --pace, --patience   as in faults.sh
 #   NAME        only these; all of scripts/mutants/*.patch if none
 #
-# Each patch says on its first line what is broken, on its second which faults are to find it. A patch that no longer
-# applies or does not compile is an error (exit code 2): the source has moved on, and the patch must follow.
+# Each patch says on its first line what is broken, on its second which faults are to find it, and in a line `Settings:`
+# which broker settings it needs. A patch that no longer applies or does not compile is an error (exit code 2): the source
+# has moved on, and the patch must follow.
 # Sources, builds and outputs are kept out of the tree. The last line is `mutants: N of M were caught`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
@@ -65,11 +66,13 @@ for name in "${names[@]}"; do
   fi
   [ -n "$trying" ] || continue
   faults=$(sed -n 's/^Faults: //p' "$patch" | head -n 1)
+  settings=()
+  for setting in $(sed -n 's/^Settings: //p' "$patch"); do settings+=(--set "$setting"); done
   verdict=MISSED began=$SECONDS
   for seed in $(seq "$tries"); do
     rm -rf "$work/run"
     "$ROOT/scripts/faults.sh" --seconds "$seconds" --seed "$seed" --faults "$faults" --binary "$work/bin/$name" \
-      --dir "$work/run" ${more[@]+"${more[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
+      --dir "$work/run" ${more[@]+"${more[@]}"} ${settings[@]+-- "${settings[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
     # A run that only came to no end proves nothing: the machine may have been slow.
     found=$(sed -n 's/^faults: FAIL[^:]*: //p' "$work/out/$name.$seed" | sed 's/\(, \)*not finished x [0-9]*\(, \)*//')
     if [ -n "$found" ]; then

@@ -95,6 +95,7 @@ stage "real faults, seed 4"      scripts/faults.sh --seconds 720 --seed 4 --pace
 stage "real faults, seed 5"      scripts/faults.sh --seconds 720 --seed 5 --pace 60 --patience 150
 stage "real faults, five nodes"  scripts/faults.sh --nodes 5 --seconds 300 --seed 7 --pace 60 --patience 150
 stage "real faults, replicated staging" scripts/faults.sh --seconds 300 --seed 6 --pace 60 --patience 150 -- --set katomic.txn.staging=replicated
+stage "real faults, memory staging" scripts/faults.sh --seconds 300 --seed 8 --pace 60 --patience 150 -- --set katomic.txn.staging=memory
 stage "crash proof, 10 min"      scripts/crash.sh --seconds 600 --seed 7
 stage "fan-out worker, 30 min"   compat-tests/outbox/run.sh --seconds 1800 --seed 7 --patience 300
 stage "Flink, 10 restarts"       compat-tests/apps/run.sh flink flink-commit --restarts 10

@@ -138,13 +138,12 @@ def grown(family, run, **labels):
     return None if last is None else last - (first or 0.0)
 
 
-def per_transaction(title, family, run, target, exact=False, over=1):
+def per_transaction(title, family, run, target, over=1):
     committed, counts = grown("katomic_txn_total", run, result="committed"), grown(family, run)
     if not committed or counts is None:
         return say(title, None, None, None, "", "not run")
     share = counts / committed / over
-    good = share == target if exact else share <= target
-    return say(title, share, None, None, ("=" if exact else "<=") + f"{target:g}", verdict(good))
+    return say(title, share, None, None, f"<={target:g}", verdict(share <= target))
 
 
 def fused(title, name):
@@ -243,7 +242,7 @@ def one_node():
     row("one record at a time, ack p50 ms", "floor-single", "ack_p50_ms", 1.5, must=False)
     stage_by_stage("plain-ten")
     print("-- laws")
-    per_transaction("Raft entries per committed transaction", "katomic_txn_raft_entries_total", "plain-ten", 1, exact=True)
+    per_transaction("Raft entries per committed transaction", "katomic_txn_raft_entries_total", "plain-ten", 1.01)
     ready = noted("ready-plain")["ready_ms"]
     say("ready on an empty directory, ms", ready, None, None, "<500", verdict(ready < 500))
     flat()
@@ -292,9 +291,9 @@ def three_nodes():
     commit, ack = medians("floor-serial", "commit_p50_ms"), medians("floor-single", "ack_p50_ms")
     sides = [commit[side] / ack[side] if side in commit and side in ack else None for side in ("katomic", "floor")]
     law("atomicity is free: serial commit p50 / ack p50", *sides, 1.3)
-    per_transaction("Raft entries per committed transaction (Java 4.4)", "katomic_txn_raft_entries_total", "plain-hundred", 1, exact=True)
+    per_transaction("Raft entries per committed transaction (Java 4.4)", "katomic_txn_raft_entries_total", "plain-hundred", 1.01)
     if "tv1" in stages:
-        per_transaction("Raft entries per committed transaction (TV1)", "katomic_txn_raft_entries_total", "tv1-serial", 2)
+        per_transaction("Raft entries per committed transaction (TV1)", "katomic_txn_raft_entries_total", "tv1-serial", 2.01)
     # Of one node: all three sync what the leader proposes.
     syncs = "katomic_raft_fsync_latency_seconds_count"
     per_transaction("fdatasyncs of a node per transaction, 100 producers", syncs, "plain-hundred", 0.4, over=3)

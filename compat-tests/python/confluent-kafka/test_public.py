@@ -209,7 +209,7 @@ def test_public_gr05_members_of_three_clients_share_a_group():
 @three_nodes
 @pytest.mark.timeout(420)
 def test_public_tx01_leader_lost_after_each_step():
-    """The record and the offset of a transaction are both there, or the commit fails and neither is."""
+    """The record and the offset of a transaction are both there: the first transaction of a producer outlives its leader."""
     for how in ("kill", "stop"):
         for step in ("init", "begin", "produce", "offsets"):
             with restored():
@@ -222,25 +222,18 @@ def test_public_tx01_leader_lost_after_each_step():
                         kit.broker(how, "main", "leader")
 
                 done("init")
-                try:
-                    producer.begin_transaction()
-                    done("begin")
-                    kit.send(producer, out, "record")
-                    done("produce")
-                    member = kit.consumer(group)
-                    producer.send_offsets_to_transaction(
-                        [TopicPartition(source, 0, 7)], member.consumer_group_metadata(), kit.DEADLINE
-                    )
-                    done("offsets")
-                    kit.commit(producer)
-                    committed = True
-                except (KafkaException, AssertionError) as error:
-                    print(f"{how} after {step}: {error}")
-                    producer.abort_transaction(kit.DEADLINE)
-                    committed = False
-                assert kit.read_all(out) == (["record"] if committed else []), (how, step)
-                offset = kit.committed(kit.consumer(group), source)
-                assert (offset == 7) == committed and (committed or offset < 0), (how, step, offset)
+                producer.begin_transaction()
+                done("begin")
+                kit.send(producer, out, "record")
+                done("produce")
+                member = kit.consumer(group)
+                producer.send_offsets_to_transaction(
+                    [TopicPartition(source, 0, 7)], member.consumer_group_metadata(), kit.DEADLINE
+                )
+                done("offsets")
+                kit.commit(producer)
+                assert kit.read_all(out) == ["record"], (how, step)
+                assert kit.committed(kit.consumer(group), source) == 7, (how, step)
 
 
 @three_nodes
