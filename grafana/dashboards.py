@@ -344,13 +344,19 @@ def transactions():
                 "Log entries per transaction",
                 "none",
                 "Raft entries written for transactions, per committed one: 1 is a transaction that is one entry. 2: clients "
-                "of the older protocol, as librdkafka, which write one more at the beginning. More: transactions so large "
-                "that they are written in chunks, or many that abort.",
+                "of the older protocol, as librdkafka, which write one more at the beginning. More: logged transactions, "
+                "which are slow, rare or large ones and those of frameworks, or many that abort.",
                 (
                     "entries per commit",
                     "sum(rate(katomic_txn_raft_entries_total{@}[$__rate_interval]))"
                     ' / (sum(rate(katomic_txn_total{@,result="committed"}[$__rate_interval])) > 0)',
                 ),
+            ),
+            graph(
+                "Transactions aborted by the broker",
+                "ops",
+                "Per second, by cause. The leader's log names the transactional id and the remedy.",
+                ("{{cause}}", "sum by (cause) (rate(katomic_txn_broker_aborts_total{@}[$__rate_interval]))"),
             ),
             graph(
                 "Open transactions",
@@ -368,7 +374,7 @@ def transactions():
             graph(
                 "Uncommitted record bytes",
                 "bytes",
-                "Records of open transactions that wait on the leader for their commit.",
+                "Records of open transactions that wait for their commit, in the leader's memory or logged.",
                 ("staged", "sum(katomic_txn_buffered_bytes{@})"),
             ),
             graph(

@@ -55,6 +55,7 @@ METRICS = {
     "redpanda_cpu_busy_seconds_total": ("shard",),
     "katomic_txn_total": ("result",),
     "katomic_txn_commit_latency_seconds_bucket": ("result", "le"),
+    "katomic_txn_broker_aborts_total": ("cause",),
     "katomic_txn_open": (),
     "katomic_txn_oldest_open_seconds": (),
     "katomic_txn_buffered_bytes": (),
