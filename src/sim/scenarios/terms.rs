@@ -1,6 +1,6 @@
 //! Schedules in which leadership moves: T1, T5, T9 (large transactions, and nodes that stage otherwise), T10, T14, T16, and what only terms tell apart.
 
-use katomic::types::Refusal;
+use katomic::types::{Refusal, Term};
 
 use super::super::faults::Fault;
 use super::*;
@@ -156,7 +156,12 @@ fn t10(mutant: Mutant) {
     stage.stage(conn, "aborted", aborted, at, (0, 2), true);
     stage.fault(Fault::Transfer(0));
     // The list is out; then nobody hears that the leader lets go.
-    stage.world.run_ms(310);
+    let listed = stage.world.run_until(WITHIN_MS, |world| {
+        let machine = &world.places[0].node.as_ref().expect("it runs").machine;
+        let next = Term(machine.applied().expect("it serves").1.0 + 1);
+        machine.transactions().is_clean("clean", machine.transactions().get("clean").expect("it is known"), next)
+    });
+    assert!(listed);
     stage.fault(Fault::OneWay(0, false, true));
     let (request, _) = stage.batch("clean", clean, at, (0, 1), true);
     let late = stage.ask(conn, request);
