@@ -18,6 +18,15 @@ pub const GROUP_METADATA_BYTES_MAX: usize = 4 << 20;
 /// All assignments of one SyncGroup by a leader. More is refused (42).
 pub const GROUP_ASSIGNMENT_BYTES_MAX: usize = 32 << 20;
 
+/// The assignment of one member. With its metadata it must fit into one entry. More is refused with INVALID_REQUEST.
+pub(crate) const GROUP_MEMBER_ASSIGNMENT_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
+
+/// Groups with a membership entry in flight. Further groups wait in order, which leaves proposals for other requests.
+pub(crate) const GROUP_WRITES_IN_FLIGHT_MAX: usize = 256;
+
+/// The pause before a group's discarded write is repeated, unless a request of the group repeats it sooner.
+pub(crate) const GROUP_WRITE_RETRY_MS: u64 = 500;
+
 /// Metadata, assignments and names of all groups together. Over it, groups are forgotten that have been empty for longest; if
 /// none is, joins and assignments are refused as overload, and heartbeats and commits go on.
 pub const GROUPS_BYTES_MAX: usize = if cfg!(test) { 16 << 20 } else { 256 << 20 };
@@ -191,13 +200,16 @@ pub const PRODUCER_IDS_MAX: usize = if cfg!(test) { 200 } else { 1_000_000 };
 /// Partitions that producer ids have written to, over all ids: some 300 bytes each. Beyond, the ids idle longest leave likewise.
 pub const PRODUCER_PARTITIONS_MAX: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 
-/// How long after a change of leader members may come that had the one before: Java's session timeout. Later, they are out of their group.
+/// Unused since group membership is replicated.
+#[doc(hidden)]
 pub const GROUP_MEMBERS_RETURN_MS: u64 = 45_000;
 
-/// Members that are asked after a change of leader what they read. One beyond joins anew.
+/// Unused since group membership is replicated.
+#[doc(hidden)]
 pub const GROUP_MEMBERS_ASKED_MAX: usize = 100_000;
 
-/// How long after a change of leader it is not known whether a group has members: they send heartbeats every 3 s (classic) or 5 s.
+/// Unused since group membership is replicated.
+#[doc(hidden)]
 pub const GROUP_MEMBERS_HEARD_MS: u64 = 6_000;
 
 /// How far the wall clock may go ahead of the one for timers between two looks, some minutes, and still be believed where data is deleted

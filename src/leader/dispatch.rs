@@ -30,18 +30,17 @@ impl Leader {
             | Request::TxnOffsetCommit(_)
             | Request::EndTxn(_) => self.transactional(turn, caller, token, request),
             Request::JoinGroup(join) => self.join_group(turn, caller, token, join),
-            Request::SyncGroup(sync) if self.comes_back(turn, caller, &sync.member) => {
-                turn.reply(token, Response::Refused(Refusal::RebalanceInProgress));
-            }
             Request::SyncGroup(sync) => self.groups.sync(turn.machine, turn.now, token, sync, &mut turn.out),
             Request::Heartbeat(member) => self.heartbeat(turn, caller, token, &member),
             Request::LeaveGroup(leave) => {
                 let left = self.groups.leave(turn.machine, turn.now, &leave, &mut turn.out);
-                turn.reply(token, Response::Left(left));
+                self.groups.reply_logged(&leave.group, token, Response::Left(left), &mut turn.out);
             }
             Request::ConsumerGroupHeartbeat(beat) => {
-                let told = self.groups.consumer_heartbeat(turn.machine, turn.now, caller, *beat, &mut turn.out);
-                turn.reply(token, told.map_or_else(Response::Refused, Response::Standing));
+                let group = beat.group.clone();
+                let result = self.groups.consumer_heartbeat(turn.machine, turn.now, caller, *beat, &mut turn.out);
+                let response = result.map_or_else(Response::Refused, Response::Standing);
+                self.groups.reply_logged(&group, token, response, &mut turn.out);
                 self.outbox_joined(turn, caller, None);
             }
             Request::OffsetCommit(commit) => self.offset_commit(turn, caller, token, commit),
@@ -118,9 +117,12 @@ impl Leader {
             Purpose::Expire => self.expired(turn, true),
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, Some((index, outcome))),
             Purpose::Fused(key) => self.fused_applied(turn, &key, ticket, &outcome),
+            Purpose::Group(group) => self.group_change_applied(turn, &group),
             Purpose::FeatureLevel => self.declare_staging(turn),
             Purpose::Nothing => {}
         }
+        // After a raise of the feature level, this writes all groups.
+        self.log_groups(turn);
     }
 
     /// A proposal of this term will never be applied.
@@ -153,8 +155,10 @@ impl Leader {
             }
             Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, None),
             Purpose::Fused(key) => self.fused_discarded(turn, &key, ticket),
+            Purpose::Group(group) => self.groups.write_discarded(turn.now, &group, &mut turn.out),
             Purpose::LateTopics | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
+        self.log_groups(turn);
     }
 
     /// A proposal's deadline passed. Where its fate still matters, it stays known.
@@ -171,6 +175,7 @@ impl Leader {
             }
             Purpose::Arm(key) => self.arm_settled(turn, key, ticket, None),
             Purpose::Fused(key) => self.fused_unknown(turn, key, ticket),
+            Purpose::Group(group) => self.groups.write_timed_out(group, &mut turn.out),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
             Purpose::ProducerId(_)
             | Purpose::LateTopics
@@ -197,13 +202,7 @@ impl Leader {
     }
 
     fn heartbeat(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, member: &MemberRef) {
-        // It keeps its id and what it reads until it has joined again, and may commit: after a 25 it could do neither.
-        let beat = if self.comes_back(turn, caller, member) {
-            self.groups.await_member(turn.now, member);
-            Err(Refusal::RebalanceInProgress)
-        } else {
-            self.groups.heartbeat(turn.now, member)
-        };
+        let beat = self.groups.heartbeat(turn.now, member);
         self.outbox_heard(turn, caller, &member.member_id);
         turn.reply(token, beat.map_or_else(Response::Refused, |()| Response::Done));
     }
@@ -211,22 +210,8 @@ impl Leader {
     fn join_group(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, join: JoinGroup) {
         let known = Some(&join.member.member_id).filter(|id| !id.is_empty());
         let member = known.unwrap_or(&join.fresh_member_id).clone();
-        if self.comes_back(turn, caller, &join.member) {
-            self.groups.expect(turn.now, &join);
-        }
         self.groups.join(turn.machine, turn.now, caller, token, join, &mut turn.out);
         self.outbox_joined(turn, caller, Some(&member));
-    }
-
-    /// Whether a member of the classic protocol that this term does not know had another leader until just now, and the group has made no
-    /// generation without it: after that it must give up what it reads. Not an outbox worker's: what it was told there decides what it may do.
-    fn comes_back(&mut self, turn: &Turn<'_>, caller: &Caller, member: &MemberRef) -> bool {
-        let is_dynamic = !member.member_id.is_empty() && member.instance_id.is_none();
-        is_dynamic
-            && !self.outbox.knows(caller)
-            && !self.groups.has_moved_on(&member.group, &member.member_id)
-            && (self.groups.is_awaited(turn.now, member)
-                || self.groups.awaits_return(turn.machine, turn.now, &member.group, limits::GROUP_MEMBERS_RETURN_MS))
     }
 }
 
@@ -249,12 +234,14 @@ impl Purpose {
             | Purpose::Expire
             | Purpose::Arm(_)
             | Purpose::Fused(_)
+            | Purpose::Group(_)
             | Purpose::FeatureLevel
             | Purpose::Nothing => None,
         }
     }
 }
 
+/// Returns whether a request adds proposals of its own. Group membership has a separate bound.
 fn may_propose(request: &Request) -> bool {
     match request {
         Request::JoinGroup(_)

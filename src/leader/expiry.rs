@@ -172,7 +172,8 @@ impl Leader {
                 last_members_ms.insert(name, turn.now.wall_ms);
                 let mut old =
                     state.offsets.iter().filter(|(_, committed)| committed.committed_ms < since_ms).peekable();
-                // What the members read is looked up only if it matters. After a leader change some may not have joined again.
+                // What the members read is looked up only if it matters.
+                // At feature level 0, some may not have rejoined after a leader change.
                 if old.peek().is_some()
                     && turn.now.mono_ms >= self.expiry.offsets_from_ms
                     && !self.transactions.by_group.contains_key(group)

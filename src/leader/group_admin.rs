@@ -1,11 +1,10 @@
 //! What operators ask of groups: ListGroups, DescribeGroups, ConsumerGroupDescribe, DeleteGroups, OffsetDelete (Kafka's
 //! `GroupMetadataManager` and `OffsetMetadataManager`).
 //!
-//! A group is what has members, a generation to remember, or committed offsets. Of one that has only offsets nothing else is
-//! known: it is Empty, and its protocol type is the empty string until somebody joins. Kafka remembers the type of a group that
-//! a client has joined; here a new leader does not.
+//! A group is what has members, a generation to remember, or committed offsets. One that has only offsets is Empty, and
+//! its protocol type is the empty string until a client joins.
 //!
-//! The members' side is deleted when it is decided, the offsets by an entry. An OffsetCommit decided before the deletion is
+//! One entry deletes a group and its offsets. An OffsetCommit decided before the deletion is
 //! in the log before it, so nothing is left of it. A group whose offsets an open transaction holds is not deleted (68): records and
 //! offsets of that one are one (Kafka drops the offsets and keeps the records). After OffsetDelete it puts back what it staged.
 
@@ -77,18 +76,15 @@ impl Leader {
             if self.transactions.by_group.contains_key(id) {
                 return Err(Refusal::NonEmptyGroup);
             }
-            if self.groups.get(id).is_none()
-                && self.groups.consumer(id).is_none()
-                && self.groups.awaits_return(turn.machine, turn.now, id, limits::GROUP_MEMBERS_HEARD_MS)
-            {
-                // It may have members, who do not know this leader yet.
+            let stored = turn.machine.groups().get(id);
+            if !self.groups.has_members(id) && stored.is_some_and(|group| !group.members.is_empty()) {
+                // The removal of its last member is not applied yet, so the next leader could still load that member.
                 return Err(Refusal::Overloaded);
             }
             match self.groups.delete(id) {
                 Err(Refusal::GroupIdNotFound) if turn.machine.group_offsets().group(id).is_some() => {}
                 decided => decided?,
             }
-            self.groups.is_reset(turn.machine, turn.now, id);
             bytes += id.len();
             deleted.push(DeletedOffsets { group: id.to_string(), partitions: None });
             Ok(())
@@ -106,7 +102,6 @@ impl Leader {
         let partitions: Vec<TopicPartition> = partitions.filter(|(_, ok)| ok.is_ok()).map(|(of, _)| of).collect();
         let mut deleted = Vec::new();
         if !partitions.is_empty() {
-            self.groups.is_reset(turn.machine, turn.now, &request.group);
             deleted.push(DeletedOffsets { group: request.group.to_string(), partitions: Some(partitions) });
         }
         self.propose_deletion(turn, token, deleted, results);

@@ -283,6 +283,7 @@ impl Leader {
         self.proposals.start_term(machine);
         self.start_placement(&mut turn);
         self.take_up_stages(&mut turn);
+        self.expel_tainted(&mut turn);
         turn.out
     }
 

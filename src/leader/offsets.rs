@@ -84,47 +84,15 @@ pub(super) struct Fetching {
 impl Leader {
     /// OffsetCommit.
     pub(super) fn offset_commit(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: OffsetCommit) {
-        self.groups.doubt(turn, &request.member, &request.offsets, false);
         let Some(request) = self.outbox_commit(turn, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
         if let Err(refusal) = self.groups.check_offset_commit(turn.now, &request.member, partitions) {
-            if !self.comes_from_before(turn, refusal, &request) {
-                return turn.reply(token, Response::Refused(refusal));
-            }
-            if self.commits.in_flight.contains_key(&request.member.group) {
-                // Only once that is applied it is known what is forward.
-                return turn.reply(token, Response::Refused(Refusal::Overloaded));
-            }
-        }
-        if request.member.generation < 0 {
-            self.groups.is_reset(turn.machine, turn.now, &request.member.group);
+            return turn.reply(token, Response::Refused(refusal));
         }
         let Some(Judged { group, offsets, refused, .. }) = self.judge_offsets(turn, token, request) else { return };
         let command = Command::OffsetCommit(GroupOffsets { group: group.to_string(), offsets });
         let ticket = self.proposals.propose(turn, command, Purpose::OffsetCommit(token, group.clone(), refused));
         self.commits.proposed(&group, ticket);
-    }
-
-    /// Whether a member commits that this term does not know, for nobody told it of the new leader: refused, it would read everything again
-    /// since its last commit, and applications on Java's client mostly end at the error. Whoever it is has read all in front of these offsets,
-    /// so they may only go forward: one that was replaced long ago must not send its successor back. Nor may it go ahead of a successor
-    /// that this term knows, whose next commit would take back what was acknowledged.
-    fn comes_from_before(&mut self, turn: &Turn<'_>, refusal: Refusal, request: &OffsetCommit) -> bool {
-        let (machine, member) = (turn.machine, &request.member);
-        let claims = member.generation >= 0 && !member.member_id.is_empty();
-        let forward = |write: &OffsetWrite| {
-            let before = machine.group_offsets().get(&member.group, write.of);
-            before.is_none_or(|before| before.offset <= write.offset)
-        };
-        // 22: it joins just now, and the group has no generation yet.
-        let joins = refusal == Refusal::IllegalGeneration && self.groups.get(&member.group).is_some();
-        (joins || matches!(refusal, Refusal::UnknownMemberId | Refusal::GenerationForgotten))
-            && !self.groups.has_given_out(&member.group, request.offsets.iter().map(|write| write.of))
-            && claims
-            && request.offsets.iter().all(forward)
-            && (joins
-                || self.groups.is_awaited(turn.now, member)
-                || self.groups.awaits_return(machine, turn.now, &member.group, limits::GROUP_MEMBERS_RETURN_MS))
     }
 
     /// What of an OffsetCommit may be proposed; answers it at once if that is nothing.
@@ -285,6 +253,7 @@ impl Leader {
             self.expiry.saw_members(&group, turn.now.wall_ms);
             self.follow_lives(turn, &group);
         }
+        self.log_groups(turn);
     }
 
     /// Topics were made, grew or went: consumer groups that read them get another assignment.

@@ -45,6 +45,8 @@ pub(super) enum Purpose {
     Arm(ClientKey),
     /// A flush or a commit of that outbox worker.
     Fused(ClientKey),
+    /// Changes the membership of that group.
+    Group(Arc<str>),
     /// Raises the feature level.
     FeatureLevel,
     /// Nobody waits.

@@ -10,6 +10,9 @@
 //!
 //! Every function takes the group and a [`Context`]; what clients see is pushed to `Context::out`, in order. A parked
 //! request is taken before it is answered, so none is answered twice.
+//!
+//! A new generation, its assignment and the removal of a member are written to the log. The start of a rebalance alone
+//! is not: the member that caused it repeats its JoinGroup at the next leader.
 
 use std::sync::Arc;
 
@@ -47,9 +50,6 @@ pub(super) fn prepare(group: &mut Group, cx: &mut Context<'_>) {
     cx.shared.timers.cancel(Timer::Sync(Arc::clone(&group.id)));
     if group.state == State::Empty {
         let delay_ms = u64::try_from(cx.settings.group_initial_rebalance_delay_ms).unwrap_or(0);
-        // The others that had another leader come with their next heartbeats, whatever is set for new groups.
-        let comes_back = group.generation_min > 1 && group.generation == 0;
-        let delay_ms = if comes_back { delay_ms.max(RETURN_MS) } else { delay_ms };
         let remaining_ms = group.rebalance_timeout_ms().saturating_sub(delay_ms);
         group.new_member_added = false;
         transition(group, State::PreparingRebalance, cx);
@@ -65,12 +65,6 @@ pub(super) fn prepare(group: &mut Group, cx: &mut Context<'_>) {
         cx.shared.timers.set(Timer::Join(Arc::clone(&group.id)), due_ms);
     }
 }
-
-/// The usual interval of heartbeats in the classic protocol.
-const RETURN_MS: u64 = 3_000;
-
-/// How often a rebalance looks whether the members are back that it waits for.
-const RETURN_STEP_MS: u64 = 1_000;
 
 /// The first members of a group usually start together: wait for them, so that they rebalance once and not one by one.
 fn wait_initially(group: &mut Group, delay_ms: u64, remaining_ms: u64, cx: &mut Context<'_>) {
@@ -90,22 +84,13 @@ pub(super) fn continue_join(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// The timer of the join phase: extends the initial delay while members keep coming, else goes on without the missing. Those of another
-/// leader come within one interval of heartbeats, but for those that are known to be busy.
+/// The timer of the join phase: extends the initial delay while members keep coming, else goes on without the missing.
 pub(super) fn join_time_is_up(group: &mut Group, cx: &mut Context<'_>) {
     if group.state != State::PreparingRebalance {
         return;
     }
     match group.join_wait {
-        JoinWait::Initial { delay_ms, remaining_ms }
-            if group.resumes && remaining_ms > 0 && cx.awaits_members(group) =>
-        {
-            let next_ms = RETURN_STEP_MS.min(remaining_ms);
-            wait_initially(group, next_ms, remaining_ms.saturating_sub(delay_ms), cx);
-        }
-        JoinWait::Initial { delay_ms, remaining_ms }
-            if group.new_member_added && remaining_ms > 0 && !group.resumes =>
-        {
+        JoinWait::Initial { delay_ms, remaining_ms } if group.new_member_added && remaining_ms > 0 => {
             group.new_member_added = false;
             let full_delay_ms = u64::try_from(cx.settings.group_initial_rebalance_delay_ms).unwrap_or(0);
             let next_ms = full_delay_ms.min(remaining_ms);
@@ -153,8 +138,8 @@ fn complete_join(group: &mut Group, cx: &mut Context<'_>) {
         cx.shared.timers.set(Timer::Join(Arc::clone(&group.id)), due_ms);
         return;
     }
-    group.generation = group.generation.saturating_add(1).max(group.generation_min);
-    group.resumes = false;
+    group.generation = group.generation.saturating_add(1);
+    cx.shared.writes.mark_group(&group.id);
     group.pending_sync.clear();
     if group.members.is_empty() {
         group.protocol_name = None;
@@ -176,7 +161,7 @@ fn answer_joins(group: &mut Group, cx: &mut Context<'_>) {
     for member_id in member_ids {
         if let Some(token) = group.take_join(&member_id) {
             let joined = current_generation(group, &member_id);
-            cx.reply(token, Response::Joined(joined));
+            cx.reply_logged(&group.id, token, Response::Joined(joined));
         }
         if let Some(member) = group.members.get_mut(&member_id) {
             member.is_new = false;
@@ -219,12 +204,13 @@ pub(super) fn assign(group: &mut Group, assignments: &[(Arc<str>, Bytes)], cx: &
         group.set_assignment(member_id, Bytes::copy_from_slice(assignment));
     }
     group.assigned_generation = group.generation;
+    cx.shared.writes.mark_group(&group.id);
     transition(group, State::Stable, cx);
     cx.shared.changed.insert(Arc::clone(&group.id));
     for member_id in member_ids {
         let Some(token) = group.members.get_mut(&member_id).and_then(|member| member.syncing.take()) else { continue };
         let synced = current_assignment(group, &member_id);
-        cx.reply(token, Response::Synced(synced));
+        cx.reply_logged(&group.id, token, Response::Synced(synced));
         cx.restart_session(group, &member_id);
     }
 }
@@ -281,6 +267,7 @@ pub(super) fn remove_member(group: &mut Group, member_id: &Arc<str>, cx: &mut Co
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)));
     let Some((member, joining)) = group.remove(member_id) else { return };
     cx.shared.clients.went(&group.id, &member.client(), member_id);
+    cx.shared.writes.mark_group(&group.id);
     for token in joining.into_iter().chain(member.syncing) {
         cx.refuse(token, Refusal::UnknownMemberId);
     }
@@ -311,9 +298,8 @@ pub(super) fn session_is_up(group: &mut Group, member_id: &Arc<str>, cx: &mut Co
     members_left(group, cx);
 }
 
-/// The session of a member whose first join is parked: as long as the others may be waited for, if they had another leader.
+/// Starts the session of a member whose first join is parked.
 pub(super) fn start_first_session(group: &Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     let timer = Timer::Session(Arc::clone(&group.id), Arc::clone(member_id));
-    let wait_ms = if group.resumes { group.rebalance_timeout_ms() + 5_000 } else { 0 };
-    cx.shared.timers.set(timer, cx.now.mono_ms + limits::GROUP_NEW_MEMBER_JOIN_MS.max(wait_ms));
+    cx.shared.timers.set(timer, cx.now.mono_ms + limits::GROUP_NEW_MEMBER_JOIN_MS);
 }

@@ -90,8 +90,6 @@ impl Leader {
         if let Err(refusal) = self.open_stage(turn, id, asked) {
             return turn.reply(token, Response::Refused(refusal));
         }
-        // Also where the transaction is lost anyway: then one abort does for both.
-        self.groups.doubt(turn, &request.member, &request.offsets, true);
         let partitions = request.offsets.iter().map(|write| write.of);
         if let Err(refusal) = self.groups.check_txn_offset_commit(&request.member, partitions) {
             return self.answer_opened(turn, id, token, Response::Refused(refusal));

@@ -34,6 +34,7 @@ fn the_scripts_play_as_written() {
         "outbox",
         "dedupe",
         "group_admin",
+        "membership",
     ] {
         golden::run(&format!("src/leader/scripts/{topic}"), || {
             let mut player = player::Player::new();

@@ -132,7 +132,10 @@ impl Machine {
             Command::Expire(expire) => done(self.apply_expire(expire)),
             Command::TrimPartitions(trims) => self.apply_trim(trims, effects),
             Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
-            Command::DeleteOffsets(gone) => done(self.group_offsets.apply_delete(gone)),
+            Command::DeleteOffsets(gone) => {
+                self.groups.apply_delete(gone);
+                done(self.group_offsets.apply_delete(gone))
+            }
             Command::Compact(list) => done(self.apply_compact(list, effects)),
             Command::FusedArm(arm) => Outcome::Fused(self.outbox.apply_arm(at, arm)),
             Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, at.index, fused, effects)),
@@ -169,6 +172,7 @@ impl Machine {
             assert!(index > last_index && term >= last_term, "entries are applied in log order, each once");
             if term > last_term {
                 self.transactions.begin_term();
+                self.groups.begin_term();
             }
         }
         self.applied = Some((index, term));
@@ -202,6 +206,11 @@ impl Machine {
     /// Committed offsets, to read.
     pub fn group_offsets(&self) -> &group_offsets::GroupOffsetsTable {
         &self.group_offsets
+    }
+
+    /// Returns the members of all groups.
+    pub(crate) fn groups(&self) -> &groups::GroupsTable {
+        &self.groups
     }
 
     /// Outbox workers, to read.

@@ -158,7 +158,7 @@ fn members_are_told_when_their_epoch_is_not_the_one() {
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let named = (&topic, broker.topic_id(&topic));
     let stranger = Member::new(&group, named.1);
-    // Java's consumer takes Kafka's GROUP_ID_NOT_FOUND for fatal. Here members are unknown at each new leader, and go on.
+    // Java's consumer takes Kafka's GROUP_ID_NOT_FOUND for fatal. After UNKNOWN_MEMBER_ID it rejoins.
     let no_group = if broker.is_kafka() { 69 } else { 25 };
     assert_eq!(stranger.code(&mut client, 3), no_group);
     assert_eq!(stranger.commit(&mut client, &topic, 0, 3), no_group);

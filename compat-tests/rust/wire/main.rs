@@ -27,6 +27,7 @@ mod frames;
 mod full_disk;
 mod group_admin;
 mod group_offsets;
+mod group_restarts;
 mod group_states;
 mod groups;
 mod inspecting;

@@ -26,13 +26,7 @@ impl Groups {
             return beat;
         }
         let group = self.table.get(&member.group).ok_or(Refusal::UnknownMemberId)?;
-        match group.validate_generation(member) {
-            // One that joins again after a change of leader, and says so of the generation that it still has.
-            Err(Refusal::IllegalGeneration) if group.generation == 0 && group.generation_min > 1 => {
-                return Err(Refusal::RebalanceInProgress);
-            }
-            valid => valid?,
-        };
+        group.validate_generation(member)?;
         let state = group.state;
         self.sign_of_life(now, member);
         match state {
@@ -91,8 +85,8 @@ impl Groups {
 
     /// Whether a member of a consumer group asks for offsets under its epoch.
     ///
-    /// One that is not known is answered: after a change of leader that is everyone, and clients pass Kafka's 25 on to the application.
-    /// Its next heartbeat tells it to begin anew.
+    /// An unknown member is answered too, because clients pass Kafka's UNKNOWN_MEMBER_ID on to the application. Its next
+    /// heartbeat makes it rejoin.
     ///
     /// # Errors
     /// 113.

@@ -159,10 +159,6 @@ pub(in crate::leader) struct Group {
     pub(in crate::leader) join_wait: JoinWait,
     /// A member came during the initial delay: it is extended once more.
     pub(in crate::leader) new_member_added: bool,
-    /// It had members under another leader until just now, and they all come back within their interval of heartbeats.
-    pub(in crate::leader) resumes: bool,
-    /// The least generation that it makes.
-    pub(in crate::leader) generation_min: i32,
     /// When it became empty, the key of its place in the order in which empty groups are forgotten.
     pub(in crate::leader) empty_since_ms: Option<u64>,
     /// What it takes in memory: metadata, assignments and names of all members, and its own.
@@ -190,8 +186,6 @@ impl Group {
             pending_sync: BTreeSet::new(),
             join_wait: JoinWait::Members,
             new_member_added: false,
-            resumes: false,
-            generation_min: 1,
             empty_since_ms: None,
             supported: BTreeMap::new(),
             awaiting_join: 0,

@@ -86,20 +86,15 @@ fn join_unknown(group: &mut Group, caller: &Caller, token: Token, request: JoinG
 /// KIP-394: a new member first learns its id, so that a retry does not make a second member of it.
 fn hand_out_id(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Context<'_>) {
     let fresh = Arc::clone(&request.fresh_member_id);
-    give_out(group, &fresh, request, cx);
-    cx.reply(token, Response::MemberIdRequired(fresh));
-}
-
-/// Lets a member join with that id, for as long as a session lasts.
-pub(super) fn give_out(group: &mut Group, id: &Arc<str>, request: &JoinGroup, cx: &mut Context<'_>) {
     if group.pending.len() >= limits::GROUP_PENDING_MEMBERS_MAX
         && let Some(oldest) = group.pending.front().cloned()
     {
         drop_pending(group, &oldest, cx);
     }
-    group.give_out(Arc::clone(id));
-    let timer = Timer::Session(Arc::clone(&group.id), Arc::clone(id));
+    group.give_out(Arc::clone(&fresh));
+    let timer = Timer::Session(Arc::clone(&group.id), Arc::clone(&fresh));
     cx.shared.timers.set(timer, cx.now.mono_ms + timeout_ms(request.session_timeout_ms));
+    cx.reply(token, Response::MemberIdRequired(fresh));
 }
 
 /// A new member: parks its join and starts or goes on with a rebalance.
@@ -138,7 +133,7 @@ fn join_known(group: &mut Group, token: Token, request: JoinGroup, cx: &mut Cont
 }
 
 fn answer_current(group: &Group, token: Token, member_id: &Arc<str>, cx: &mut Context<'_>) {
-    cx.reply(token, Response::Joined(rebalance::current_generation(group, member_id)));
+    cx.reply_logged(&group.id, token, Response::Joined(rebalance::current_generation(group, member_id)));
     cx.restart_session(group, member_id);
 }
 
@@ -183,6 +178,7 @@ fn replace_static(
         cx.refuse(fenced, Refusal::FencedInstanceId);
     }
     cx.note_expelled(&group.id, old_id);
+    cx.shared.writes.mark_group(&group.id);
     cx.shared.changed.insert(Arc::clone(&group.id));
     update(group, &new_id, token, &request, cx);
     cx.restart_session(group, &new_id);
@@ -213,7 +209,7 @@ fn answer_replaced(
         joined.leader = old_leader.unwrap_or_default();
         joined.members.clear();
     }
-    cx.reply(token, Response::Joined(joined));
+    cx.reply_logged(&group.id, token, Response::Joined(joined));
 }
 
 /// SyncGroup to a group that exists.
@@ -241,7 +237,7 @@ pub(super) fn sync(group: &mut Group, token: Token, request: SyncGroup, cx: &mut
         }
         State::Stable => {
             rebalance::synced(group, &member_id, cx);
-            cx.reply(token, Response::Synced(rebalance::current_assignment(group, &member_id)));
+            cx.reply_logged(&group.id, token, Response::Synced(rebalance::current_assignment(group, &member_id)));
         }
     }
 }

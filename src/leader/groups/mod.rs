@@ -1,8 +1,8 @@
 //! Group members: the classic group protocol (Kafka's `GroupCoordinator`, KIP-62, KIP-345, KIP-394) here, the consumer protocol
 //! (KIP-848) in `consumer`. A group is of one or the other.
 //!
-//! Soft: a new leader knows no members, so they come back (`returning`) or join anew. Committed offsets are
-//! replicated state and live in `state/group_offsets`.
+//! Membership is replicated: `writes` logs each change before a response reveals it, and `stored` loads the groups when
+//! a term begins. Committed offsets live in `state/group_offsets`.
 //!
 //! This file finds the group and holds what groups share: timers, holds, the bounds. `join` decides single requests,
 //! `leader/rebalance` moves a group between generations, `group` is the data, `checks` answers who may commit,
@@ -17,9 +17,10 @@ mod clients;
 pub mod consumer;
 pub(in crate::leader) mod group;
 mod join;
-mod returning;
+mod stored;
 pub(in crate::leader) mod timers;
 pub mod view;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,13 +30,14 @@ use super::request::{Caller, JoinGroup, LeaveGroup, Response, SyncGroup, Token};
 use super::{Action, LeaderSettings};
 use crate::config::limits;
 use crate::state::Machine;
-use crate::types::{LogIndex, Now, Refusal, Term};
+use crate::types::{Now, Refusal};
 use clients::Clients;
 pub(in crate::leader) use clients::{Assigned, ClientKey, Synced};
 use consumer::{ConsumerGroup, classic};
 use group::{Group, State, protocols_bytes};
 use timers::{Timer, Timers};
 use view::GroupView;
+use writes::Writes;
 
 /// All groups with members, or a generation to remember. None is in both tables.
 #[derive(Debug)]
@@ -66,14 +68,8 @@ pub(super) struct Shared {
     bytes: usize,
     /// How often topics were made, grew or went in this term.
     topic_changes: u64,
-    /// When this term began, and with which entry.
-    led_since: Option<(u64, LogIndex, Term)>,
-    /// Groups that were asked about while the term was young, and whether members that they had before it count. Of groups with offsets.
-    of_before: BTreeMap<Arc<str>, bool>,
-    /// Members of those that were asked to say everything, once each.
-    asked: BTreeSet<Arc<str>>,
-    /// Members of classic groups, by group, that were told to join again and have not yet; until when they count as alive (monotonic ms).
-    returning: BTreeMap<(Arc<str>, Arc<str>), u64>,
+    /// Changes that are not in the replicated state yet, and the responses that wait for them.
+    pub(super) writes: Writes,
 }
 
 impl Shared {
@@ -92,13 +88,6 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Whether members that had another leader are alive and have not joined again.
-    pub(in crate::leader) fn awaits_members(&self, group: &Group) -> bool {
-        let first = (Arc::clone(&group.id), Arc::from(""));
-        let of_group = self.shared.returning.range(first..).take_while(|((id, _), _)| *id == group.id);
-        of_group.into_iter().any(|(_, until_ms)| self.now.mono_ms < *until_ms)
-    }
-
     /// Records that a member is removed without having asked to leave.
     pub(super) fn note_expelled(&mut self, group: &Arc<str>, member_id: &Arc<str>) {
         self.shared.expelled.push((Arc::clone(group), Arc::clone(member_id)));
@@ -107,6 +96,11 @@ impl Context<'_> {
     /// Answers a request.
     pub(super) fn reply(&mut self, token: Token, response: Response) {
         self.out.push(Action::Reply(token, response));
+    }
+
+    /// Answers a request once the changes made to its group so far are applied.
+    pub(super) fn reply_logged(&mut self, group: &Arc<str>, token: Token, response: Response) {
+        self.shared.writes.reply(group, token, response, self.out);
     }
 
     /// Refuses a request.
@@ -156,7 +150,7 @@ impl Groups {
 
     /// Forgets everything (a term ended) and tells who was waiting for an answer.
     pub fn clear(&mut self) -> Vec<Token> {
-        let waiting = self.table.values().flat_map(Group::waiting).collect();
+        let waiting = self.table.values().flat_map(Group::waiting).chain(self.shared.writes.waiting()).collect();
         self.table.clear();
         self.consumers.clear();
         self.shared = Shared::default();
@@ -180,11 +174,7 @@ impl Groups {
         if self.has_consumers(&id) {
             return self.join_consumers(machine, now, caller, token, request, out);
         }
-        let resumes = self.awaits_return(machine, now, &id, limits::GROUP_MEMBERS_RETURN_MS);
-        let joined = self.with(now, &id, out, |group, cx| {
-            group.resumes |= group.generation == 0 && (resumes || cx.awaits_members(group));
-            join::join(group, caller, token, request, cx);
-        });
+        let joined = self.with(now, &id, out, |group, cx| join::join(group, caller, token, request, cx));
         if joined.is_none() {
             out.push(Action::Reply(token, Response::Refused(Refusal::UnknownMemberId)));
         }
@@ -248,11 +238,13 @@ impl Groups {
     /// Drops a group without members, with the ids it gave out.
     fn forget(&mut self, id: &str) {
         if let Some(group) = self.consumers.remove(id) {
+            self.shared.writes.mark_group(&group.id);
             let listed = group.empty_since_ms.map(|since_ms| (since_ms, group.id));
             listed.map(|listed| self.shared.empty.remove(&listed));
             self.shared.bytes -= group.bytes;
         }
         let Some(group) = self.table.remove(id) else { return };
+        self.shared.writes.mark_group(&group.id);
         if let Some(since_ms) = group.empty_since_ms {
             self.shared.empty.remove(&(since_ms, Arc::clone(&group.id)));
         }
@@ -298,17 +290,18 @@ impl Groups {
         Some(outcome)
     }
 
-    /// SyncGroup; followers are answered when the leader's assignment arrives.
+    /// SyncGroup; answered when the group leader's assignment is applied.
     pub fn sync(&mut self, machine: &Machine, now: Now, token: Token, request: SyncGroup, out: &mut Vec<Action>) {
         let id = Arc::clone(&request.member.group);
         let part = self.with_consumers(now, &id, out, |group, cx| classic::sync(group, machine, &request, cx));
         if let Some(part) = part {
-            return out.push(Action::Reply(token, part.map_or_else(Response::Refused, Response::Synced)));
+            return self.reply_logged(&id, token, part.map_or_else(Response::Refused, Response::Synced), out);
         }
-        let bytes: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
+        let sizes = request.assignments.iter().map(|(_, assignment)| assignment.len());
+        let (bytes, largest) = (sizes.clone().sum::<usize>(), sizes.max().unwrap_or(0));
         let refusal = if id.is_empty() {
             Refusal::InvalidGroupId
-        } else if bytes > limits::GROUP_ASSIGNMENT_BYTES_MAX {
+        } else if bytes > limits::GROUP_ASSIGNMENT_BYTES_MAX || largest > limits::GROUP_MEMBER_ASSIGNMENT_BYTES_MAX {
             Refusal::InvalidRequest
         } else if self.shared.bytes + bytes > limits::GROUPS_BYTES_MAX {
             Refusal::Overloaded
@@ -329,9 +322,6 @@ impl Groups {
         out: &mut Vec<Action>,
     ) -> Vec<Result<(), Refusal>> {
         let leave = |group: &mut ConsumerGroup, cx: &mut Context<'_>| classic::leave(group, &request.members, cx);
-        for (member_id, _) in &request.members {
-            self.shared.returning.remove(&(Arc::clone(&request.group), Arc::clone(member_id)));
-        }
         if let Some(left) = self.with_consumers(now, &request.group, out, leave) {
             self.follow_protocol(machine, now, &request.group, out);
             return left;
@@ -372,6 +362,10 @@ impl Groups {
                     self.with(now, &id, out, |group, cx| rebalance::session_is_up(group, &member_id, cx))
                 }
                 Timer::Rebalance(..) => None,
+                Timer::Write(id) => {
+                    self.shared.writes.enqueue(&id);
+                    None
+                }
             };
         }
         while let Some((since_ms, id)) = self.shared.empty.first().cloned() {

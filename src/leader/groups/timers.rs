@@ -1,6 +1,6 @@
 //! Deadlines of groups and members: one per key, ordered by time. Setting one replaces it, so that retries add up to nothing.
 //!
-//! Bounded by what it times: two keys per group and per member, one per pending member id.
+//! Bounded by what it times: three keys per group, two per member, one per pending member id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +17,8 @@ pub(in crate::leader) enum Timer {
     /// What a member of a consumer group has to do within its rebalance timeout: give up partitions or, if it speaks the classic
     /// protocol, join again and ask for its part.
     Rebalance(Arc<str>, Arc<str>),
+    /// The next attempt to write a group whose entry was discarded.
+    Write(Arc<str>),
 }
 
 /// All deadlines, monotonic milliseconds.

@@ -29,7 +29,7 @@
 //! middle on while its beginning is still to come. Ordered means: as for any client, acknowledged when it is in the log.
 //!
 //! All entries of one arming are numbered, and apply takes them in that order or not at all (`state/outbox`). Everything
-//! else here is soft: a new leader has the armings alone, and takes all of them for tainted.
+//! else here is soft: a new leader has the armings alone, takes all of them for tainted, and expels their members.
 //!
 //! `arming`: who is bound, and what ends it. `staging`: Produce, flushes. `committing`: OffsetCommit, the 25, what entries came to.
 //! `notes`: what operators are told.
@@ -309,11 +309,6 @@ fn worker_id(key: &ClientKey) -> WorkerId {
 }
 
 impl Outbox {
-    /// Whether a client is a worker, or was one under another leader.
-    pub(super) fn knows(&self, caller: &Caller) -> bool {
-        self.workers.contains_key(&key(caller))
-    }
-
     fn insert(&mut self, key: ClientKey, worker: Worker) {
         self.list(&key, &worker.group);
         self.workers.insert(key, worker);
@@ -381,6 +376,16 @@ impl Leader {
             worker.note_loss(now_ms);
             self.outbox.insert((id.principal.as_str().into(), id.client_id.as_str().into()), worker);
         }
+    }
+
+    /// Expels the loaded members of the workers that [`Leader::taint_all`] found. They rejoin at their next heartbeat
+    /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch twice.
+    pub(super) fn expel_tainted(&mut self, turn: &mut Turn<'_>) {
+        let members: Vec<_> = self.outbox.workers.keys().flat_map(|key| self.groups.live(key)).cloned().collect();
+        for (group, member) in members {
+            self.groups.evict(turn.machine, turn.now, &group, &[member], &mut turn.out);
+        }
+        self.follow_groups(turn);
     }
 
     /// The term ended: stages are gone. Who waits: (token, whether something of theirs is of unknown fate).

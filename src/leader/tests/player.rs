@@ -21,6 +21,7 @@
 //!   the one before, who knows nothing of it; `on A COMMAND`: asked of another node; `learns A`: it hears that it was deposed.
 //!   `cut` and `heal`: nobody hears this leader meanwhile, and nobody is elected.
 //!   A planned transfer: `drain`, `drained`, `undrain`, `handover`.
+//! `group_entries`: entries of group membership are proposals like any other from here on; by default they are hidden.
 //! Many: `flood N COMMAND`: the request N times over, all of which wait.
 //! `staging auto|memory|replicated`: how nodes stage from their next term on; `prefix P`: ids that are always logged.
 //! `busy ID [v=3] [client=C] [as=A]`: three short transactions of an eligible client.
@@ -30,6 +31,7 @@
 //!   `epoch_max N`.
 //! To see: `outbox`, `log a-0` (records), `keys` (how many are remembered), `show ID`, `offsets GROUP`, `stats`, `deadline`.
 
+mod groups;
 mod nodes;
 mod requests;
 mod shown;
@@ -104,6 +106,7 @@ pub struct Player {
     here: String,
     away: BTreeMap<String, Node>,
     cut_off: bool,
+    shows_group_entries: bool,
     held: Vec<(Token, Response)>,
 }
 
@@ -128,6 +131,7 @@ impl Player {
             here: "A".to_owned(),
             away: BTreeMap::new(),
             cut_off: false,
+            shows_group_entries: false,
             held: Vec::new(),
         };
         player.start_term();
@@ -242,6 +246,7 @@ impl Player {
             }
             "elect" => return self.elect(words[0], words.get(2).map_or(0, |_| line.number(2))),
             "learns" => return self.learns(words[0]),
+            "group_entries" => self.shows_group_entries = true,
             "cut" => self.cut_off = true,
             "heal" => return self.heal(),
             "drain" => {
@@ -322,7 +327,8 @@ impl Player {
             other => panic!("no setting {other}"),
         }
         self.leader = self.new_leader();
-        self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(0));
+        let actions = self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(0));
+        self.apply_hidden(actions);
     }
 
     fn new_leader(&self) -> Leader {
@@ -413,6 +419,7 @@ impl Player {
             host: line.option("host").unwrap_or("/127.0.0.1").into(),
         };
         let (token, actions) = self.submit(&caller, request);
+        let actions = self.apply_hidden(actions);
         let answered = actions.iter().any(|action| match action {
             Action::Reply(to, _) | Action::ReplyApplied(to, _) | Action::ReplyConfirmed(to, _, _) => *to == token,
             Action::Propose(..) | Action::Note(_) => false,
@@ -426,7 +433,7 @@ impl Player {
 
     fn carry_out(&mut self, actions: Vec<Action>) -> String {
         let mut out = String::new();
-        for action in actions {
+        for action in self.apply_hidden(actions) {
             if let Some(held) = self.without_a_lease(&action) {
                 out += &held;
                 continue;
@@ -515,10 +522,7 @@ impl Player {
     pub fn check_replay(&self) {
         let mut replica = new_machine();
         for committed in &self.log {
-            match &committed.entry {
-                Some(entry) => drop(replica.apply(committed.index, committed.term, entry)),
-                None => replica.apply_blank(committed.index, committed.term),
-            }
+            committed.apply_to(&mut replica);
         }
         assert_eq!(replica, self.machine);
     }

@@ -8,13 +8,12 @@ impl Sequencer {
     /// Whether there may be no space left when the request is carried out. Waiting for some may take for ever, so its client is
     /// told; what is read or frees space goes on.
     pub(super) fn lacks_space(&self, request: &Request) -> bool {
+        let segments = self.replica.segments();
+        if uses_reserve(request) {
+            return !segments.has_reserve();
+        }
         if !takes_space(request) {
             return false;
-        }
-        let segments = self.replica.segments();
-        if matches!(request, Request::OffsetCommit(_)) {
-            // Who reads on while the disk is full saves its place: that takes little, and there is a reserve.
-            return !segments.has_reserve();
         }
         let asked = match request {
             Request::Produce(produce) => {
@@ -36,6 +35,17 @@ impl Sequencer {
             _ => None,
         };
         transactional_id.is_some_and(|id| self.replica.read().has_spilled_stage(id))
+    }
+}
+
+/// Returns whether a request writes a small entry that consumers need in order to keep reading on a full disk.
+///
+/// Members can still send heartbeats and leave when the reserve is used up. What that writes is bounded by the members.
+fn uses_reserve(request: &Request) -> bool {
+    match request {
+        Request::OffsetCommit(_) | Request::JoinGroup(_) | Request::SyncGroup(_) => true,
+        Request::ConsumerGroupHeartbeat(heartbeat) => heartbeat.member_epoch == 0,
+        _ => false,
     }
 }
 

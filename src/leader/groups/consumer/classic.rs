@@ -74,6 +74,7 @@ impl Groups {
         }
         let Some(consumers) = self.consumers.remove(id) else { return };
         self.shared.bytes -= consumers.bytes;
+        self.shared.writes.mark_group(&consumers.id);
         let mut group = Group::new(Arc::clone(&consumers.id), now.wall_ms);
         group.state = State::Stable;
         // So that those who have followed so far are told to join again, and not that their generation is another.
@@ -126,7 +127,7 @@ impl Groups {
                 Err(Refusal::MemberIdRequired) => Response::MemberIdRequired(Arc::clone(&request.fresh_member_id)),
                 Err(refusal) => Response::Refused(refusal),
             };
-            cx.reply(token, response);
+            cx.reply_logged(&group.id, token, response);
         });
     }
 }
@@ -302,9 +303,7 @@ pub(in crate::leader::groups) fn sync(
     if differs(&request.protocol_type, PROTOCOL_TYPE) || differs(&request.protocol_name, &name) {
         return Err(Refusal::InconsistentGroupProtocol);
     }
-    // While nothing is shared out there is no newer assignment to join for.
-    let is_old = member.epoch < group.epoch && !group.holds(cx.now);
-    if is_old && member.state != MemberState::UnrevokedPartitions {
+    if member.epoch < group.epoch && member.state != MemberState::UnrevokedPartitions {
         await_rejoin(group, member, cx);
         return Err(Refusal::RebalanceInProgress);
     }

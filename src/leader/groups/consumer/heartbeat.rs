@@ -11,6 +11,7 @@ use super::ConsumerGroup;
 use super::assignor::Assignor;
 use super::member::{AWAY, Member, MemberState};
 use super::subscriptions::TopicPattern;
+use crate::config::limits;
 use crate::leader::Action;
 use crate::leader::groups::timers::Timer;
 use crate::leader::groups::{Context, Groups};
@@ -50,7 +51,7 @@ pub struct ConsumerGroupHeartbeat {
 
 impl ConsumerGroupHeartbeat {
     /// Whether it says everything, as clients do when they are not sure of the last answer.
-    pub(super) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.pattern.is_some();
         self.rebalance_timeout_ms.is_some() && subscribes && self.owned.is_some()
     }
@@ -78,9 +79,10 @@ pub struct ConsumerGroupStanding {
 }
 
 impl Groups {
-    /// ConsumerGroupHeartbeat.
+    /// ConsumerGroupHeartbeat. The caller must hold the response back until the group's changes are applied.
     ///
     /// # Errors
+    /// INVALID_REQUEST for a subscription over [`limits::GROUP_METADATA_BYTES_MAX`].
     /// 25, 110, 111, 82, 81 as Kafka, but 25 where the group is not known; 69 if it is one that cannot change its protocol.
     pub fn consumer_heartbeat(
         &mut self,
@@ -96,13 +98,15 @@ impl Groups {
             self.follow_protocol(machine, now, &id, out);
             return left.unwrap_or(Err(Refusal::UnknownMemberId));
         }
+        if request.bytes() > limits::GROUP_METADATA_BYTES_MAX {
+            return Err(Refusal::InvalidRequest);
+        }
         if request.bytes() > 0 {
             self.make_room_for(request.bytes(), &id)?;
         }
         if request.member_epoch == JOINS {
             self.open_consumer_group(machine, now, &id, out)?;
         }
-        self.resume(machine, now, caller, &request, out)?;
         let told = self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, cx));
         // A classic group that was made into this one for a member that is refused goes back.
         self.follow_protocol(machine, now, &id, out);
@@ -110,7 +114,7 @@ impl Groups {
     }
 
     /// Makes the group, or makes one of the other protocol into it.
-    pub(super) fn open_consumer_group(
+    fn open_consumer_group(
         &mut self,
         machine: &Machine,
         now: Now,
@@ -120,8 +124,7 @@ impl Groups {
         if self.consumers.contains_key(id) {
             return Ok(());
         }
-        let holds_until_ms = self.holds_until(machine, now, id);
-        let mut group = match self.table.get(id) {
+        let group = match self.table.get(id) {
             Some(classic) if !classic.members.is_empty() => self.upgrade(machine, now, id, out)?,
             Some(_) => {
                 self.forget(id);
@@ -132,9 +135,6 @@ impl Groups {
                 ConsumerGroup::new(Arc::clone(id))
             }
         };
-        if group.members.is_empty() {
-            group.holds_until_ms = holds_until_ms;
-        }
         self.shared.bytes += group.bytes;
         self.consumers.insert(Arc::clone(id), group);
         Ok(())
@@ -191,12 +191,9 @@ fn heartbeat(
     let session_ms = u64::try_from(cx.settings.group_consumer_session_timeout_ms).unwrap_or(1);
     cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + session_ms);
     let member = group.members.get(&member_id).ok_or(Refusal::UnknownMemberId)?;
-    // It is to come back as soon as there is something for it.
-    let hold_ms = group.holds_until_ms.map_or(u64::MAX, |until_ms| until_ms.saturating_sub(cx.now.mono_ms).max(500));
-    let interval_ms = cx.settings.group_consumer_heartbeat_interval_ms;
     Ok(ConsumerGroupStanding {
         member_epoch: member.epoch,
-        heartbeat_interval_ms: i32::try_from(hold_ms).map_or(interval_ms, |hold_ms| hold_ms.min(interval_ms)),
+        heartbeat_interval_ms: cx.settings.group_consumer_heartbeat_interval_ms,
         assignment: (told_all || reassigned).then(|| member.assigned.keys().copied().collect()),
         member_id,
     })
@@ -272,6 +269,7 @@ pub(super) fn replace_static(
         cx.shared.clients.came(&group.id, old.client(), new_id);
     }
     group.replace(machine, old_id, new_id);
+    cx.shared.writes.mark_member(&group.id, old_id);
     cx.shared.changed.insert(Arc::clone(&group.id));
 }
 
@@ -302,16 +300,12 @@ pub(super) fn advance(
     if changed || topics_differ {
         group.epoch += 1;
     }
-    let holds = group.holds(cx.now);
-    if !holds && group.holds_until_ms.take().is_some() {
-        // What nobody came back for is anybody's.
-        group.epoch += 1;
-    }
-    let assigns = !holds && group.assignment_epoch < group.epoch;
+    let assigns = group.assignment_epoch < group.epoch;
     if assigns {
         group.assign(machine);
     }
     let step = group.follow(member_id, owned);
+    cx.shared.writes.mark_member(&group.id, member_id);
     if !step.released.is_empty() {
         cx.shared.changed.insert(Arc::clone(&group.id));
     }
@@ -337,6 +331,7 @@ fn leave(
 ) -> Result<ConsumerGroupStanding, Refusal> {
     let member_id = Arc::clone(&group.validate(&request.member_id, request.instance_id.as_ref())?.id);
     if request.member_epoch == AWAY {
+        cx.shared.writes.mark_member(&group.id, &member_id);
         if group.leave_for_now(&member_id) {
             cx.shared.changed.insert(Arc::clone(&group.id));
         }
@@ -370,6 +365,7 @@ pub(in crate::leader) fn put_out(group: &mut ConsumerGroup, member_ids: &[Arc<st
         cancel_timers(group, member_id, cx);
         if let Some(member) = group.remove(member_id) {
             cx.shared.clients.went(&group.id, &member.client(), member_id);
+            cx.shared.writes.mark_member(&group.id, member_id);
             gone = true;
         }
     }

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use super::assignor::Assignor;
 use super::subscriptions::TopicPattern;
 use crate::leader::groups::ClientKey;
+pub(in crate::leader) use crate::state::groups::MemberState;
 use crate::types::TopicPartition;
 
 /// Epoch of a static member that has left and will be back (KIP-848).
@@ -33,17 +34,6 @@ const PARTITION_BYTES: usize = 48;
 
 /// Partitions, each with the group epoch in which the member got it: what it commits under an older one is of another time.
 pub(in crate::leader) type Held = BTreeMap<TopicPartition, i32>;
-
-/// How far a member is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::leader) enum MemberState {
-    /// It has its target.
-    Stable,
-    /// It has partitions to give up first.
-    UnrevokedPartitions,
-    /// It waits for partitions that others have not given up.
-    UnreleasedPartitions,
-}
 
 /// What a member said of itself in the classic protocol, while the group moves from one to the other.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,14 +6,10 @@
 //! each member follows its target in steps of its own (`member`), which ends in the *member epoch* reaching the assignment epoch.
 //!
 //! This file is one group, its data and the questions asked of it; `heartbeat` answers members, `classic` those that speak the classic
-//! protocol while a group moves from one to the other, `resuming` takes over members of another leader, `subscriptions` knows the topics, `assignor` shares them out.
+//! protocol while a group moves from one to the other, `stored` is its replicated form, `subscriptions` knows the topics, `assignor` shares them out.
 //!
 //! Invariants: `owners` has exactly what members are `assigned` and `revoking`, so a partition is with one member at the most, which
 //! is what the protocol is for; `static_members` maps each instance id to a member that exists.
-//!
-//! Soft, like all members. At the next leader each goes on with what it says that it reads (`resuming`). One that does not say it is unknown
-//! (25), gives up its partitions and joins again, and starts from the offsets that are committed; it keeps its member id. A commit under an epoch
-//! of before the change that equals one of after it would pass; it is of the same process, and of records that this has read.
 //!
 //! Where we differ from Kafka: an assignment follows at once and not after `group.consumer.assignment.interval.ms`; a heartbeat to a
 //! group that is not known is told 25, since clients take Kafka's 69 for fatal; and a static member that joins again under the same
@@ -24,7 +20,7 @@ pub(super) mod classic;
 pub mod describe;
 pub mod heartbeat;
 pub(in crate::leader) mod member;
-mod resuming;
+pub(super) mod stored;
 pub mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,8 +54,6 @@ pub(in crate::leader) struct ConsumerGroup {
     pub(in crate::leader) bytes: usize,
     /// Who may be reading a partition.
     pub(super) owners: BTreeMap<TopicPartition, Arc<str>>,
-    /// Until then (monotonic ms) nothing is shared out: members that had another leader may be on their way.
-    pub(super) holds_until_ms: Option<u64>,
 }
 
 impl ConsumerGroup {
@@ -75,13 +69,12 @@ impl ConsumerGroup {
             subscriptions: Subscriptions::default(),
             empty_since_ms: None,
             owners: BTreeMap::new(),
-            holds_until_ms: None,
         }
     }
 
     /// Whether it says nothing that a group not in the table would not say.
     pub(super) fn is_blank(&self) -> bool {
-        self.members.is_empty() && self.epoch == FIRST_EPOCH && self.holds_until_ms.is_none()
+        self.members.is_empty() && self.epoch == FIRST_EPOCH
     }
 
     /// Kafka's name of its state.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 
 use super::member::Member;
 use crate::leader::groups::Groups;
@@ -33,6 +33,15 @@ pub struct TopicPattern {
     pub regex: Regex,
     /// The most that it may take in memory.
     pub bytes: usize,
+}
+
+impl TopicPattern {
+    /// Compiles a replicated pattern again, within the size limit that `api` accepted it with.
+    pub(super) fn compile(text: &Arc<str>, bytes: usize) -> Option<Self> {
+        let regex =
+            RegexBuilder::new(&format!(r"\A(?:{text})\z")).size_limit(bytes).dfa_size_limit(bytes).build().ok()?;
+        Some(Self { text: Arc::clone(text), regex, bytes })
+    }
 }
 
 impl PartialEq for TopicPattern {

@@ -165,6 +165,10 @@ fn too_large_an_assignment_is_refused_and_the_leader_may_send_another() {
     let mut out = Vec::new();
     groups.sync(&Machine::default(), at(2), Token(2), sync.clone(), &mut out);
     assert_eq!(responses(out), [Response::Refused(Refusal::InvalidRequest)]);
+    sync.assignments[0].1.truncate(limits::GROUP_MEMBER_ASSIGNMENT_BYTES_MAX + 1);
+    let mut out = Vec::new();
+    groups.sync(&Machine::default(), at(2), Token(2), sync.clone(), &mut out);
+    assert_eq!(responses(out), [Response::Refused(Refusal::InvalidRequest)], "too large for one member");
     sync.assignments = vec![("m".into(), Bytes::from_static(b"all"))];
     let mut out = Vec::new();
     groups.sync(&Machine::default(), at(3), Token(3), sync, &mut out);

@@ -1,5 +1,5 @@
-//! Random histories of consumer groups: members of both protocols come, go, die, restart and lose answers. At no time do two members
-//! read one partition, and in the end each is read by one.
+//! Random histories of consumer groups: members of both protocols come, go, die, restart and lose answers, and leaders
+//! change with and without their last write. At no time do two members read one partition, and in the end each is read by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,9 +12,10 @@ use crate::leader::Action;
 use crate::leader::consumer_protocol::{self, sample};
 use crate::leader::groups::Groups;
 use crate::leader::groups::consumer::member::AWAY;
+use crate::leader::groups::writes::Marked;
 use crate::leader::request::*;
 use crate::state::Machine;
-use crate::state::command::{Command, Entry, NewPartitions, NewTopic};
+use crate::state::command::{Command, Entry, FeatureLevel, GroupChange, NewPartitions, NewTopic};
 use crate::types::{LogIndex, Refusal, Term, TopicId, TopicPartition};
 
 /// Clients 0 to 2 speak the consumer protocol, 3 to 5 the classic one; 0, 1 and 3 are static members, and 1 and 3 of one instance id.
@@ -52,6 +53,8 @@ enum Step {
         ms: u64,
     },
     Grow,
+    /// The leader changes. It takes the inner step first, and what that would write is lost.
+    Failover(Box<Step>),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -61,7 +64,9 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(client, settles, lost)| Step::Act { client, settles, lost }),
         1 => client.clone().prop_map(|client| Step::Leave { client }),
         1 => client.clone().prop_map(|client| Step::Away { client }),
-        1 => client.prop_map(|client| Step::Restart { client }),
+        1 => client.clone().prop_map(|client| Step::Restart { client }),
+        1 => client.prop_map(|client| Step::Failover(Box::new(Step::Act { client, settles: true, lost: true }))),
+        1 => (1_u64..50_000).prop_map(|ms| Step::Failover(Box::new(Step::Wait { ms }))),
         2 => (1_u64..20_000).prop_map(|ms| Step::Wait { ms }),
         1 => Just(Step::Grow),
     ]
@@ -116,13 +121,14 @@ impl World {
     fn new() -> Self {
         let mut world = Self {
             groups: Groups::new(settings()),
-            machine: Machine::default(),
+            machine: Machine { feature_level: FeatureLevel::LATEST, ..Machine::default() },
             clients: vec![Client::default(); CLIENTS],
             now_ms: 0,
             last: 0,
             open: BTreeMap::new(),
             partitions: 4,
         };
+        world.groups.begin(&world.machine, at(0));
         let topic = NewTopic { id: TOPIC, name: "t".into(), partitions: 4, configs: Vec::new() };
         world.apply(Command::CreateTopics(vec![topic]));
         (0..CLIENTS).for_each(|client| world.restart(client));
@@ -144,27 +150,40 @@ impl World {
 
     fn take(&mut self, step: Step) {
         let mut out = Vec::new();
+        self.decide(step, &mut out);
+        while let Some(change) = self.groups.next_write(&self.machine, &mut out) {
+            self.machine.groups.apply(&change);
+            assert_eq!(self.groups.write_applied(&change.group, &mut out), None);
+        }
+        self.receive(out);
+        self.check();
+    }
+
+    fn decide(&mut self, step: Step, out: &mut Vec<Action>) {
         match step {
             Step::Act { client, .. } if self.clients[client].gone => {}
-            Step::Act { client, settles, lost } if is_classic(client) => {
-                self.act_classic(client, settles, lost, &mut out)
-            }
-            Step::Act { client, settles, lost } => self.beat(client, settles, lost, &mut out),
-            Step::Leave { client } => self.leave(client, -1, &mut out),
-            Step::Away { client } => self.leave(client, AWAY, &mut out),
+            Step::Act { client, settles, lost } if is_classic(client) => self.act_classic(client, settles, lost, out),
+            Step::Act { client, settles, lost } => self.beat(client, settles, lost, out),
+            Step::Leave { client } => self.leave(client, -1, out),
+            Step::Away { client } => self.leave(client, AWAY, out),
             Step::Restart { client } => self.restart(client),
             Step::Wait { ms } => {
                 self.now_ms += ms;
-                self.groups.handle_timeout(&self.machine, at(self.now_ms), &mut out);
+                self.groups.handle_timeout(&self.machine, at(self.now_ms), out);
             }
             Step::Grow if self.partitions < 9 => {
                 self.partitions += 1;
                 self.apply(Command::CreatePartitions(vec![NewPartitions { topic: TOPIC, count: self.partitions }]));
             }
             Step::Grow => {}
+            Step::Failover(last) => {
+                self.decide(*last, out);
+                let refused = |token| Action::Reply(token, Response::Refused(Refusal::NotLeader));
+                out.extend(self.groups.clear().into_iter().map(refused));
+                self.machine = Machine::from_bytes(&self.machine.to_bytes().into()).unwrap();
+                self.groups.begin(&self.machine, at(self.now_ms));
+            }
         }
-        self.receive(out);
-        self.check();
     }
 
     fn beat(&mut self, at_client: usize, settles: bool, lost: bool, out: &mut Vec<Action>) {
@@ -300,7 +319,7 @@ impl World {
                     client.reads = named.into_iter().map(of).collect();
                     client.next = Next::Beat;
                 }
-                Response::Refused(Refusal::RebalanceInProgress) => client.begin_anew(),
+                Response::Refused(Refusal::RebalanceInProgress | Refusal::NotLeader) => client.begin_anew(),
                 Response::Refused(Refusal::FencedInstanceId) => {
                     client.begin_anew();
                     client.gone = true;
@@ -331,6 +350,12 @@ impl World {
 
     fn check(&self) {
         assert!(!(self.groups.consumers.contains_key("g") && self.groups.table.contains_key("g")));
+        // Every change was marked. Only the join phase, and an epoch raised by the load, are written later.
+        let joining = self.groups.get("g").is_some_and(|group| group.state() == "PreparingRebalance");
+        let assigning = self.groups.consumer("g").is_some_and(|group| group.state() == "Assigning");
+        let unwritten = self.groups.difference(&self.machine, &"g".into(), &Marked::All);
+        let is_written_later = |change: &GroupChange| joining || assigning && change.members.is_empty();
+        assert!(unwritten.iter().all(is_written_later), "{unwritten:?}");
         let members = self.member_ids();
         let mut readers = BTreeMap::new();
         // Who was put out and does not know it yet is fenced by its epoch.
@@ -379,6 +404,7 @@ proptest! {
         world.take(Step::Wait { ms: 100_000 });
         world.take(Step::Wait { ms: 700_000_000 });
         prop_assert!(world.groups.next_deadline_ms().is_none() && world.groups.shared.bytes == 0);
+        prop_assert!(world.machine.groups().get("g").is_none());
         prop_assert!(world.groups.live(&("User:ANONYMOUS".into(), "c".into())).next().is_none());
     }
 }

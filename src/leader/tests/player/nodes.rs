@@ -127,12 +127,7 @@ impl Player {
 
     fn catch_up(&mut self) {
         for committed in &self.log[self.applied..] {
-            match &committed.entry {
-                Some(entry) => {
-                    self.machine.apply(committed.index, committed.term, entry);
-                }
-                None => self.machine.apply_blank(committed.index, committed.term),
-            }
+            committed.apply_to(&mut self.machine);
         }
         self.applied = self.log.len();
     }
