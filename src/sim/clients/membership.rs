@@ -85,8 +85,10 @@ impl Membership {
         self.must_rejoin = true;
     }
 
-    /// Positions are to be fetched again.
-    pub fn rewind(&mut self) {
+    /// Positions are to be fetched again. An OffsetFetch in flight may be older than this member's last commit, so its answer
+    /// is ignored.
+    pub fn rewind(&mut self, session: &mut Session) {
+        session.forget(|tag| matches!(tag, Tag::Fetch(_)));
         self.owned.values_mut().for_each(|position| *position = None);
     }
 

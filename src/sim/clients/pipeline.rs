@@ -114,7 +114,7 @@ impl Client for Pipeline {
             self.membership.must_rejoin = true;
         }
         if finished == Some(Finished::Aborted) {
-            self.membership.rewind();
+            self.membership.rewind(session);
         }
     }
 
