@@ -88,12 +88,14 @@ impl Writer {
 
     /// Finishes the copies of the selected partitions. Returns false if the disk has no space for them.
     pub(super) fn try_finish_copies(&mut self, selects: impl Fn(TopicPartition) -> bool) -> Result<bool, Stop> {
-        let selected: Vec<_> = self.copies.backlogs.keys().copied().filter(|id| selects(*id)).collect();
-        for id in selected {
-            while self.copies.backlogs.contains_key(&id) {
-                if self.copy_slice(id)?.is_none() {
-                    return Ok(false);
-                }
+        let mut selected: VecDeque<_> = self.copies.backlogs.keys().copied().filter(|id| selects(*id)).collect();
+        // In turns, so that the hidden partition is read from the disk once and not once for each partition.
+        while let Some(id) = selected.pop_front() {
+            if self.copy_slice(id)?.is_none() {
+                return Ok(false);
+            }
+            if self.copies.backlogs.contains_key(&id) {
+                selected.push_back(id);
             }
         }
         Ok(true)
