@@ -1,0 +1,313 @@
+"""A very large transaction across a leader kill, with small ones beside it. See scripts/large_transaction.sh."""
+
+import argparse
+import contextlib
+import itertools
+import os
+import random
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+
+LARGE_TOPIC, SMALL_TOPIC = "large", "small"
+PARTITIONS = 4
+RECORD_BYTES = 4000
+MIB = 1 << 20
+# How long any single wait may take, in seconds.
+PATIENCE = 300
+NOISE = random.Random(1).randbytes(MIB)
+STARTED = time.monotonic()
+
+
+class CheckError(Exception):
+    """The broker did not do what the script expects."""
+
+
+def say(text: str) -> None:
+    print(f"{time.monotonic() - STARTED:6.1f} s  {text}", flush=True)
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        with contextlib.suppress(KafkaException, subprocess.CalledProcessError):
+            if condition():
+                return
+        if time.monotonic() > deadline:
+            raise CheckError(f"waited {PATIENCE} s in vain until {what}")
+        time.sleep(0.2)
+
+
+def large_value(number: int) -> bytes:
+    start = number * 7919 % (MIB - RECORD_BYTES)
+    return b"%012d" % number + NOISE[start : start + RECORD_BYTES - 12]
+
+
+class Cluster:
+    """Drives the nodes through scripts/cluster.sh, and tracks their peak resident memory across restarts."""
+
+    def __init__(self, script: str, folder: Path, nodes: int) -> None:
+        self.script, self.folder = script, folder
+        self.peak_mib = dict.fromkeys(range(1, nodes + 1), 0)
+        self.bootstrap = self.run("bootstrap")
+        self.admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
+
+    def run(self, *words: str) -> str:
+        command = [self.script, "--dir", str(self.folder), *words]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+    def pid(self, node: int) -> int:
+        return int((self.folder / f"node-{node}" / "pid").read_text())
+
+    def sample_memory(self) -> None:
+        for node, peak in self.peak_mib.items():
+            with contextlib.suppress(OSError, ValueError):
+                pid = self.pid(node)
+                if found := re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text()):
+                    self.peak_mib[node] = max(peak, int(found[1]) >> 10)
+
+    def watch_memory(self, over: threading.Event) -> None:
+        while not over.wait(0.2):
+            self.sample_memory()
+
+    def memory(self) -> str:
+        return "/".join(map(str, self.peak_mib.values()))
+
+    def create_topics(self) -> None:
+        self.leader()
+        for created in self.admin.create_topics([NewTopic(LARGE_TOPIC, PARTITIONS), NewTopic(SMALL_TOPIC, 1)]).values():
+            created.result(PATIENCE)
+        wait_until("all nodes are in sync", self.is_in_sync)
+
+    def is_in_sync(self) -> bool:
+        partitions = self.admin.list_topics(LARGE_TOPIC, timeout=10).topics[LARGE_TOPIC].partitions
+        return bool(partitions) and len(partitions[0].isrs) == len(self.peak_mib)
+
+    def leader(self) -> int:
+        wait_until("there is a leader", lambda: bool(self.run("leader")))
+        return int(self.run("leader"))
+
+    def kill(self, node: int) -> None:
+        """Sends SIGKILL directly, because cluster.sh is too slow to hit a chosen moment."""
+        self.sample_memory()
+        os.kill(self.pid(node), signal.SIGKILL)
+        say(f"killed the leader, node {node}")
+
+    def restart(self, node: int) -> None:
+        time.sleep(3)
+        self.run("restart", str(node))
+        say(f"started node {node}")
+
+    def nodes_with_a_stage_on_disk(self) -> int:
+        return sum(any(self.folder.glob(f"node-{node}/data/katomic/topics/@stage-*")) for node in self.peak_mib)
+
+
+def retry(call: Callable[[float], object]) -> None:
+    """Repeats a transactional call for as long as librdkafka says that it may be repeated."""
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        try:
+            call(30)
+        except KafkaException as error:
+            if not error.args[0].retriable() or time.monotonic() > deadline:
+                raise
+        else:
+            return
+
+
+class SmallWriter:
+    """Commits one record after another to partition 0 of a topic, each in its own transaction."""
+
+    def __init__(self, bootstrap: str, topic: str) -> None:
+        self.topic = topic
+        config = {"bootstrap.servers": bootstrap, "transactional.id": f"small-{topic}", "linger.ms": 0, "log_level": 0}
+        self.producer = Producer({**config, "reconnect.backoff.max.ms": 500})
+        self.committed: list[bytes] = []
+        self.commit_times: list[float] = []
+        self.aborted = 0
+        retry(self.producer.init_transactions)
+
+    def run(self, over: threading.Event) -> None:
+        self.commit_times.append(time.monotonic())
+        for number in itertools.count():
+            value = b"small %d" % number
+            try:
+                self.producer.begin_transaction()
+                self.producer.produce(self.topic, value, partition=0)
+                retry(self.producer.commit_transaction)
+            except KafkaException as error:
+                if not error.args[0].txn_requires_abort():
+                    raise
+                retry(self.producer.abort_transaction)
+                self.aborted += 1
+                continue
+            self.committed.append(value)
+            self.commit_times.append(time.monotonic())
+            if over.wait(0.02):
+                return
+
+    def worst_gap(self) -> tuple[float, float]:
+        """Returns the longest time between two commits, and when it began."""
+        return max((after - before, before - STARTED) for before, after in itertools.pairwise(self.commit_times))
+
+
+def write_large(cluster: Cluster, pool: ThreadPoolExecutor, records: int, options: argparse.Namespace) -> None:
+    """Sends the records in one transaction, kills the leader halfway, and commits."""
+    producer = Producer(
+        {
+            "bootstrap.servers": cluster.bootstrap,
+            "transactional.id": "large",
+            "transaction.timeout.ms": 900_000,
+            "batch.size": options.batch_kib << 10,
+            "linger.ms": 20,
+            "queue.buffering.max.kbytes": 32 << 10,
+            "reconnect.backoff.max.ms": 500,
+            "log_level": 0,
+        }
+    )
+    retry(producer.init_transactions)
+    producer.begin_transaction()
+    leader, restarts = 0, []
+    for number in range(records):
+        while True:
+            try:
+                producer.produce(LARGE_TOPIC, large_value(number), partition=number % PARTITIONS)
+                break
+            except BufferError:
+                producer.poll(0.01)
+        if number == records * 2 // 5:
+            leader = cluster.leader()
+        if number == records // 2:
+            cluster.kill(leader)
+            restarts.append(pool.submit(cluster.restart, leader))
+        if (number + 1) % max(1, records // 10) == 0:
+            say(f"sent {(number + 1) * RECORD_BYTES // MIB} MiB; peak resident {cluster.memory()} MiB")
+    for restart in restarts:
+        restart.result()
+    producer.flush(PATIENCE)
+    say(f"all is acknowledged; {cluster.nodes_with_a_stage_on_disk()} nodes have the transaction on disk")
+    if any(True for _ in read_all(cluster.bootstrap, LARGE_TOPIC, range(1, PARTITIONS))):
+        raise CheckError("records of the open transaction are visible")
+    leader = cluster.leader()
+    began = time.monotonic()
+    retry(producer.commit_transaction)
+    say(f"committed in {time.monotonic() - began:.2f} s")
+    if options.kill_in_copy:
+        cluster.kill(leader)
+        cluster.restart(leader)
+
+
+def read_all(bootstrap: str, topic: str, partitions: range) -> Iterator[Message]:
+    """Yields the records of the partitions up to the end that each has when the consumer first gets there."""
+    config = {"bootstrap.servers": bootstrap, "group.id": "check", "enable.auto.commit": False, "log_level": 0}
+    consumer = Consumer({**config, "enable.partition.eof": True, "check.crcs": True, "fetch.queue.backoff.ms": 10})
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in partitions])
+    unfinished: set[int | None] = set(partitions)
+    progressed = time.monotonic()
+    with contextlib.closing(consumer):
+        while unfinished:
+            if time.monotonic() - progressed > PATIENCE:
+                raise CheckError(f"partitions {unfinished} of {topic} cannot be read to their end")
+            for message in consumer.consume(1000, 0.1):
+                error = message.error()
+                if error is None:
+                    progressed = time.monotonic()
+                    yield message
+                elif error.code() == KafkaError._PARTITION_EOF:
+                    unfinished.discard(message.partition())
+                elif error.code() == KafkaError._BAD_MSG:
+                    raise KafkaException(error)
+
+
+def check_large(bootstrap: str, records: int) -> None:
+    """Checks that every large record is there once, in order and in one piece."""
+    expected = list(range(PARTITIONS))
+    first_offsets: dict[int, int] = {}
+    count = 0
+    for message in read_all(bootstrap, LARGE_TOPIC, range(PARTITIONS)):
+        value, partition, offset = message.value() or b"", message.partition() or 0, message.offset() or 0
+        if value.startswith(b"small"):
+            continue
+        number = expected[partition]
+        if value != large_value(number) or offset != first_offsets.setdefault(partition, offset) + number // PARTITIONS:
+            raise CheckError(f"offset {offset} of partition {partition} is not record {number} in its place")
+        expected[partition] += PARTITIONS
+        count += 1
+        if count % max(1, records // 4) == 0:
+            say(f"read and checked {count * RECORD_BYTES // MIB} MiB")
+    if count != records:
+        raise CheckError(f"{count} of {records} records are there")
+
+
+def check_small(bootstrap: str, writer: SmallWriter, kills: int) -> None:
+    values = (message.value() or b"" for message in read_all(bootstrap, writer.topic, range(1)))
+    stored = [value for value in values if value.startswith(b"small")]
+    gap, at = writer.worst_gap()
+    say(
+        f"small transactions to {writer.topic}/0: {len(writer.committed)} committed, {writer.aborted} aborted, "
+        f"worst gap {gap:.2f} s (from {at:.1f} s on)"
+    )
+    if stored != writer.committed:
+        raise CheckError(f"{writer.topic}/0 has {len(stored)} small records that differ from the committed ones")
+    # A crash may abort the one transaction that a busy producer has in the leader's memory.
+    if writer.aborted > kills:
+        raise CheckError(f"{writer.aborted} small transactions to {writer.topic} were aborted by {kills} kills")
+
+
+def run(options: argparse.Namespace) -> str:
+    cluster = Cluster(options.script, options.dir, options.nodes)
+    cluster.create_topics()
+    records = int(options.gib * 1024 * MIB) // RECORD_BYTES + 1
+    writers = [SmallWriter(cluster.bootstrap, topic) for topic in (LARGE_TOPIC, SMALL_TOPIC)]
+    over = threading.Event()
+    with ThreadPoolExecutor(max_workers=4) as pool:
+        tasks = [pool.submit(cluster.watch_memory, over), *(pool.submit(writer.run, over) for writer in writers)]
+        try:
+            write_large(cluster, pool, records, options)
+            # At once, so that reading overlaps the copy.
+            check_large(cluster.bootstrap, records)
+            wait_until("all nodes are in sync", cluster.is_in_sync)
+            wait_until("all nodes have copied the transaction", lambda: cluster.nodes_with_a_stage_on_disk() == 0)
+            say("all nodes are in sync and have copied the transaction")
+        finally:
+            over.set()
+        for task in tasks:
+            task.result()
+    for writer in writers:
+        check_small(cluster.bootstrap, writer, 1 + options.kill_in_copy)
+    cluster.sample_memory()
+    if not all(0 < peak < options.resident_mib for peak in cluster.peak_mib.values()):
+        raise CheckError(f"peak resident memory is {cluster.memory()} MiB, and the limit is {options.resident_mib}")
+    small, gap = sum(len(writer.committed) for writer in writers), max(writer.worst_gap()[0] for writer in writers)
+    return f"gib={options.gib:g} resident_mib={cluster.memory()} small={small} worst_gap_s={gap:.2f}"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--script", required=True)
+    parser.add_argument("--dir", type=Path, required=True)
+    parser.add_argument("--nodes", type=int, required=True)
+    parser.add_argument("--gib", type=float, default=4)
+    parser.add_argument("--batch-kib", type=int, default=512)
+    parser.add_argument("--resident-mib", type=int, default=1024)
+    parser.add_argument("--kill-in-copy", action="store_true")
+    try:
+        print(f"large_transaction: PASS {run(parser.parse_args())}")
+    except (CheckError, KafkaException, subprocess.CalledProcessError) as error:
+        print(f"large_transaction: FAIL {error}")
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
