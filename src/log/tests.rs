@@ -29,6 +29,7 @@ mod lossy;
 mod maintenance;
 mod members;
 mod moving;
+mod samples;
 mod suite;
 
 use gate::GateDisk;

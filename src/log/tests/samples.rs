@@ -1,0 +1,270 @@
+//! Opens data directories and peer frames that released builds wrote. `samples/README.md` lists them.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::leader::request::EndTxn;
+use crate::log::entry::Stored;
+use crate::log::identity::Role;
+use crate::log::membership::Change;
+use crate::log::peers::frame::{self, Frame, FrameReader};
+use crate::log::peers::handshake::Capabilities;
+use crate::log::peers::message::{self, Answer, Ask, Class, Hello};
+use crate::state::command::{Command, FeatureLevel};
+use crate::types::{RecordBatch, records};
+
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples/11dadd3");
+/// The keys of topic `events` in every sample.
+const HISTORY: [&str; 5] = ["plain-0", "plain-1", "large-0", "large-1", "large-2"];
+
+fn write_file(disk: &Arc<dyn Disk>, path: &Path, bytes: &[u8]) {
+    let file = disk.open(path, true).unwrap();
+    file.write_all_at(&[bytes], 0).unwrap();
+    file.sync_data().unwrap();
+}
+
+fn copy(from: &Path, disk: &Arc<dyn Disk>, to: &Path) {
+    disk.create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let to = if entry.file_name() == "topics" { segment_options().dir } else { to.join(entry.file_name()) };
+        if entry.path().is_dir() {
+            copy(&entry.path(), disk, &to);
+        } else {
+            write_file(disk, &to, &std::fs::read(entry.path()).unwrap());
+        }
+    }
+    disk.sync_dir(to).unwrap();
+}
+
+fn disk_with(sample: &str) -> Arc<dyn Disk> {
+    let disk = disk(&FaultyDisk::new(400));
+    copy(&Path::new(SAMPLES).join(sample), &disk, Path::new(DIR));
+    disk
+}
+
+/// Starts the sample's node under the addresses that its membership names. Nothing expires, however old the sample is.
+async fn start_sample(disk: &Arc<dyn Disk>, feature_level_max: FeatureLevel) -> TestNode {
+    const NEVER: i64 = i64::MAX / 4;
+    let (host, rpc) = ("127.0.0.1".to_owned(), "127.0.0.1:25111".to_owned());
+    let me = Member { node_id: 1, host, port: 25110, rpc, ..Member::default() };
+    let leader = LeaderSettings {
+        producer_id_expiration_ms: NEVER,
+        transactional_id_expiration_ms: NEVER,
+        offsets_retention_ms: NEVER,
+        ..settings()
+    };
+    let node = start_with(disk, LogOptions { feature_level_max, ..LogOptions::new(DIR.into(), me, leader) }).await;
+    assert_eq!(node.log.read(Machine::feature_level), feature_level_max);
+    node
+}
+
+/// Returns the formats of the manifest and of the state in it.
+fn checkpoint_formats(disk: &Arc<dyn Disk>) -> (u8, u8) {
+    let file = disk.open(&segment_options().dir.join("manifest"), false).unwrap();
+    let mut bytes = vec![0; file.len().unwrap() as usize];
+    assert_eq!(file.read_at(&mut bytes, 0).unwrap(), bytes.len());
+    let length = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap()) as usize;
+    (bytes[8], bytes[40 + length(16) + 4 + length(24) + 4])
+}
+
+impl TestNode {
+    fn partition_of(&self, topic: &str) -> TopicPartition {
+        TopicPartition { topic: self.log.read(|machine| machine.topics().named(topic).unwrap().id), partition: 0 }
+    }
+
+    /// Returns the offset and key of every record that a consumer reads.
+    fn keys(&self, topic: &str) -> Vec<(i64, String)> {
+        let (partition, visible) = (self.partition_of(topic), self.segments.visible().unwrap());
+        let end = self.log.read(|machine| machine.topics().partition(partition).unwrap().next_offset.0);
+        let (mut keys, mut next) = (Vec::new(), 0);
+        while next < end {
+            let read = self.segments.read(partition, visible, Offset(next), usize::MAX, true).unwrap();
+            let mut rest = Bytes::from(read.concat().unwrap().to_vec());
+            assert!(!rest.is_empty(), "no batch at offset {next}");
+            while !rest.is_empty() {
+                let length = 12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
+                let batch = RecordBatch::check(rest.split_to(length)).unwrap();
+                let found = |record: records::Keyed<'_>| {
+                    let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
+                    keys.push((batch.base_offset() + record.offset_delta, key));
+                };
+                records::each_key(&batch, 1 << 20, found).unwrap();
+                next = batch.base_offset() + i64::from(batch.offset_count());
+            }
+        }
+        keys
+    }
+
+    fn committed_offset(&self, group: &str) -> Option<i64> {
+        let events = self.partition_of("events");
+        self.log.read(|machine| machine.group_offsets().get(group, events).map(|committed| committed.offset.0))
+    }
+
+    /// Checks the common history, followed by the records `behind`.
+    fn assert_history(&self, behind: &[&str]) {
+        let expected: Vec<_> = (0..).zip(HISTORY.iter().chain(behind).map(|key| (*key).to_owned())).collect();
+        assert_eq!(self.keys("events"), expected);
+        assert_eq!(["plain", "large", "aborted"].map(|group| self.committed_offset(group)), [Some(1), Some(2), None]);
+    }
+
+    /// Sends EndTxn(commit) as the sample's producer would, and returns whether it committed.
+    async fn commits(&self, transactional_id: &str) -> bool {
+        let producer = self.log.read(|machine| machine.transactions().get(transactional_id).unwrap().producer);
+        let end = EndTxn { version: 3, transactional_id: transactional_id.into(), producer, commit: true };
+        match self.ask(Request::EndTxn(end)).await {
+            Some(Response::Ended(_)) => true,
+            Some(Response::Refused(_)) => false,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn stop(self) {
+        self.log.shutdown().await;
+        self.segments.close();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
+    let disk = disk_with("log-only");
+    let node = start_sample(&disk, FeatureLevel::LATEST).await;
+    assert!(matches!(&node.log.node.identity.role, Role::Founder(members) if members.keys().eq(&[1, 2])));
+    assert_eq!(node.log.status().members.len(), 1);
+    let entries = node.log.node.store.read_blocking(0, 25, usize::MAX).unwrap();
+    let count = |is: fn(&Command) -> bool| {
+        let matches =
+            |entry: &&RaftEntry| matches!(&entry.payload, EntryPayload::Normal(of) if is(&of.entry().command));
+        entries.iter().filter(matches).count()
+    };
+    assert_eq!(count(|command| matches!(command, Command::TxnChunk(_))), 4);
+    assert_eq!(count(|command| matches!(command, Command::HandOver(_))), 2);
+    for entry in &entries {
+        let stored = entry::concat(&raft_types::encode(entry));
+        if let Stored::Command(command) = entry::decode_stored(stored.clone()).unwrap() {
+            assert_eq!(entry::concat(&entry::encode(&command)), stored, "this build writes the same bytes");
+        }
+    }
+    assert!(!node.commits("lost").await, "its last record was in the old leader's memory");
+    node.assert_history(&[]);
+    node.stop().await;
+    let node = start_sample(&disk, FeatureLevel::LATEST).await;
+    node.assert_history(&[]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_checkpoint_with_the_chunks_of_an_open_transaction_is_opened() {
+    let disk = disk_with("checkpoint");
+    assert_eq!(checkpoint_formats(&disk), (3, 4));
+    let node = start_sample(&disk, FeatureLevel::LATEST).await;
+    assert!(!node.commits("lost").await, "its last record was in the old leader's memory");
+    node.assert_history(&[]);
+    node.stop().await;
+    assert_eq!(checkpoint_formats(&disk).1, 6);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_replicated_transactions_commit_at_either_level_and_after_another_restart() {
+    for (level, restarts) in [(FeatureLevel::INITIAL, 1), (FeatureLevel::LATEST, 0), (FeatureLevel::LATEST, 1)] {
+        let disk = disk_with("replicated");
+        assert_eq!(checkpoint_formats(&disk), (4, 5));
+        for _ in 0..restarts {
+            start_sample(&disk, level).await.stop().await;
+        }
+        if level == FeatureLevel::INITIAL {
+            assert_eq!(checkpoint_formats(&disk), (4, 5), "11dadd3 can still open it");
+        }
+        let node = start_sample(&disk, level).await;
+        assert_eq!(node.keys("table"), [(1, "b".to_owned()), (2, "a".to_owned()), (3, "c".to_owned())]);
+        node.assert_history(&[]);
+        assert_eq!(["checkpointed", "logged"].map(|group| node.committed_offset(group)), [None, None]);
+        assert!(node.commits("logged").await && node.commits("checkpointed").await);
+        node.assert_history(&["logged-0", "checkpointed-0", "checkpointed-1"]);
+        assert_eq!(["checkpointed", "logged"].map(|group| node.committed_offset(group)), [Some(3), Some(4)]);
+        node.stop().await;
+    }
+}
+
+#[test]
+fn node_json_of_version_1_is_read_and_gets_a_directory_id() {
+    let disk = disk(&FaultyDisk::new(401));
+    disk.create_dir_all(Path::new(DIR)).unwrap();
+    write_file(&disk, &Path::new(DIR).join("node.json"), include_bytes!("samples/node-version-1.json"));
+    let identity = Identity::read(&disk, Path::new(DIR), 7, None).unwrap().unwrap();
+    assert_eq!((identity.cluster_id, identity.node_id, &identity.role), ([0x11; 16], 7, &Role::Alone));
+    assert_ne!(identity.directory, [0; 16]);
+    assert_eq!(Identity::read(&disk, Path::new(DIR), 7, None).unwrap(), Some(identity));
+}
+
+/// What the recorded frames hold.
+#[derive(Default)]
+struct Decoded {
+    hellos: Vec<Hello>,
+    requests: Vec<Ask>,
+    answers: Vec<Answer>,
+    entries: Vec<RaftEntry>,
+}
+
+impl Decoded {
+    /// Decodes a frame, and returns its body as this build encodes it.
+    fn add(&mut self, frame: &Frame) -> Vec<Bytes> {
+        fn small<M: serde::Serialize + serde::de::DeserializeOwned>(body: Bytes, all: &mut Vec<M>) -> Vec<Bytes> {
+            let (decoded, attached) = message::decode::<M>(body).unwrap();
+            assert!(attached.is_empty());
+            all.push(decoded);
+            message::encode(&all[all.len() - 1], None)
+        }
+        let body = frame.body.clone();
+        match frame.kind {
+            message::HELLO => small(body, &mut self.hellos),
+            message::ASK => small(body, &mut self.requests),
+            message::ANSWER => small(body, &mut self.answers),
+            message::WELCOME => {
+                assert_eq!(Capabilities::decode(&body).unwrap(), Capabilities::VERSION_2);
+                Vec::new()
+            }
+            message::APPEND => {
+                let (request, in_sync) = message::decode_append(body).unwrap();
+                self.entries.extend(request.entries.iter().cloned());
+                message::encode_append(&request, &in_sync)
+            }
+            message::APPENDED => vec![message::encode_appended(&message::decode_appended(body).unwrap())],
+            kind => panic!("a frame of kind {kind}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
+    let recorded = std::fs::read(Path::new(SAMPLES).join("peer-frames.bin")).unwrap();
+    let (mut reader, mut decoded, mut written) = (FrameReader::new(&recorded[..]), Decoded::default(), Vec::new());
+    while let Some(frame) = reader.next().await.unwrap() {
+        frame::write(&mut written, frame.kind, frame.id, &decoded.add(&frame)).await.unwrap();
+    }
+    assert_eq!(written, recorded);
+    let Decoded { hellos, requests, answers, entries } = decoded;
+    let classes: Vec<_> = hellos.iter().map(|hello| hello.class).collect();
+    assert_eq!(classes, [Class::Append, Class::Heartbeat, Class::Control, Class::Control]);
+    for hello in &hellos {
+        assert_eq!(Capabilities::WITHOUT_LOG.accept(hello, Capabilities::VERSION_2).unwrap().version, 2);
+    }
+    assert!(matches!(
+        &requests[..],
+        [
+            Ask::Vote(_),
+            Ask::PreVote(_),
+            Ask::TransferLeader { .. },
+            Ask::Discover,
+            Ask::Found(founding),
+            Ask::Change(Change::Move { id: 1, .. }),
+            Ask::Overview,
+            Ask::Removed,
+        ] if founding.members.keys().eq(&[1, 2])
+    ));
+    assert!(answers.contains(&Answer::TakingOver) && answers.contains(&Answer::Founded), "{answers:?}");
+    let produced = entries.iter().filter_map(|entry| match &entry.payload {
+        EntryPayload::Normal(proposal) => proposal.entry().command.batches().first(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    });
+    assert_eq!(produced.map(|batch| batch.view().record_count()).collect::<Vec<_>>(), [1]);
+}
