@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# Gives three nodes another build, one after the other, while clients write: a plain producer and one of transactions.
+# Upgrades three nodes one by one under load: a plain producer, a transactional one, and a group member that copies
+# their records in transactions.
 #
-#   scripts/upgrade.sh --from OLD [--to NEW] [--keep]
+#   scripts/upgrade.sh [--from OLD] [--to NEW] [--keep]
 #
-#   --from   the build that runs first: a program, or a commit that is built
-#   --to     the build that takes over (default: this tree)
+#   --from   the build that runs first: a program, or a commit that is built (default: 11dadd3, the last release)
+#   --to     the program that takes over (default: KATOMIC_BIN, or a release build of this tree)
 #
-# The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`: no write may fail, every one that was acknowledged is there, and no
-# node may need a minute to follow again.
+# With two programs nothing is built. The feature level must stay as it is while a node is old, down, or holds it with
+# katomic.feature.level.max, whichever build leads. Until then a rollback must work; afterwards the old build must
+# refuse the data directory. No write of the two producers may fail, and no record may be lost or doubled.
+# The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
-from= to=${KATOMIC_BIN:-} keep= dir=
+from=11dadd3 to=${KATOMIC_BIN:-} keep='' dir=''
 while [ $# -gt 0 ]; do
   case $1 in
     --from) from=${2:?}; shift ;;
@@ -21,7 +24,6 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
-[ -n "$from" ] || die "--from needs a program or a commit"
 python=$(python_venv)
 to=$(KATOMIC_BIN=$to katomic_bin)
 if [ ! -x "$from" ]; then
@@ -36,6 +38,7 @@ if [ ! -x "$from" ]; then
   fi
   from=$built/katomic
 fi
+from=$(KATOMIC_BIN=$from katomic_bin)
 own_cluster upgrade "the nodes' data and output"
 "$cluster" --dir "$dir" up --binary "$from" --no-namespaces --no-disks --no-clock >/dev/null
-"$python" -B "$COMPAT/python/failover/upgrade.py" "$cluster" "$dir" "$to"
+"$python" -B "$COMPAT/python/failover/rolling_upgrade.py" "$cluster" "$dir" "$from" "$to"

@@ -1,12 +1,11 @@
-"""Every node gets another build while clients write. See scripts/upgrade.sh."""
+"""Restarts nodes while clients write, and compares the records. Used by day.py and rolling_upgrade.py."""
 
 import sys
 import time
 
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import AdminClient
 
-from measure import TOPIC, at_work, cluster
+from measure import TOPIC, cluster
 
 FOLLOWS_WITHIN = 60
 # The leader calls a node in step for 2 s after it heard from it last.
@@ -61,25 +60,3 @@ def compared(bootstrap, writers):
     found, written = stored(bootstrap), sum(len(w.times) for w in writers)
     expected = sorted(b"%d" % n for w in writers for n in range(len(w.times)))
     return None if sorted(found) == expected else f"{len(found)} records are there, {written} were acknowledged"
-
-
-def main():
-    program, bootstrap = sys.argv[3], cluster("bootstrap")
-    writers = at_work(bootstrap)
-    cluster("use", program)
-    bad = []
-    for wrong, line in one_by_one(AdminClient({"bootstrap.servers": bootstrap}), writers):
-        bad += [wrong] if wrong else []
-        print(f"the new build: {line}", flush=True)
-    wrong = compared(bootstrap, writers)
-    bad += [wrong] if wrong else []
-    failed = [text for w in writers for text in w.failed + w.aborted]
-    if failed:
-        bad.append(f"{len(failed)} writes failed: {failed[0]}")
-    written = sum(len(w.times) for w in writers)
-    print(f"upgrade: {'FAIL ' + ', '.join(bad) if bad else 'PASS'} written={written} failed={len(failed)}")
-    sys.exit(bool(bad))
-
-
-if __name__ == "__main__":
-    main()

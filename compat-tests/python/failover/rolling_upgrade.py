@@ -1,0 +1,272 @@
+"""Upgrades three nodes one by one under load, and checks the feature level at each step. See scripts/upgrade.sh."""
+
+import json
+import shutil
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NoReturn
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+from measure import TOPIC, at_work, cluster
+from upgrade import compared
+
+COPIES = "copies"
+NODES = ("1", "2", "3")
+COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError._TRANSPORT)
+WITHIN_SECONDS = 120
+# Many checks by the leader, and longer than it counts a silent node as in sync.
+OBSERVE_SECONDS = 3
+
+
+def fail(reason: str) -> NoReturn:
+    print(f"upgrade: FAIL {reason}", flush=True)
+    sys.exit(1)
+
+
+def wait_for(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + WITHIN_SECONDS
+    while time.monotonic() < deadline:
+        with suppress(OSError, subprocess.CalledProcessError):
+            if condition():
+                return
+        time.sleep(0.2)
+    fail(f"timed out waiting until {what}")
+
+
+class Copier(threading.Thread):
+    """A group member that copies every record exactly once, with its offsets in the transaction."""
+
+    def __init__(self, bootstrap: str) -> None:
+        super().__init__(daemon=True)
+        common = {"bootstrap.servers": bootstrap, "metadata.recovery.strategy": "none", "log_level": 2}
+        group = {"group.id": "copier", "enable.auto.commit": False, "auto.offset.reset": "earliest"}
+        self.consumer = Consumer(common | group)
+        self.producer = Producer(common | {"transactional.id": "copier"})
+        self.copied, self.aborted = 0, 0
+        self.error: str | None = None
+
+    def run(self) -> None:
+        try:
+            self.producer.init_transactions(60)
+            self.consumer.subscribe([TOPIC])
+            while True:
+                self.copy_some()
+        except KafkaException as error:
+            self.error = str(error)
+
+    def copy_some(self) -> None:
+        records = [record for record in self.consumer.consume(200, 0.1) if not record.error()]
+        # After a rebalance the consumer reads from the committed offset again, which must be the next one to copy.
+        if [record.offset() for record in records] != list(range(self.copied, self.copied + len(records))):
+            self.rewind()
+        elif records:
+            self.producer.begin_transaction()
+            for record in records:
+                self.producer.produce(COPIES, record.value())
+            offsets = [TopicPartition(TOPIC, 0, self.copied + len(records))]
+            member = self.consumer.consumer_group_metadata()
+            try:
+                retry(lambda: self.producer.send_offsets_to_transaction(offsets, member, 60))
+                retry(lambda: self.producer.commit_transaction(60))
+                self.copied += len(records)
+            except KafkaException as error:
+                if not error.args[0].txn_requires_abort():
+                    raise
+                self.aborted += 1
+                retry(lambda: self.producer.abort_transaction(60))
+                self.rewind()
+
+    def rewind(self) -> None:
+        """Returns to the group's committed offset, and checks that it is that of the last commit."""
+        while True:
+            try:
+                committed = self.consumer.committed([TopicPartition(TOPIC, 0)], 60)[0].offset
+                break
+            except KafkaException as error:
+                # librdkafka does not repeat this request when the coordinator has moved.
+                if error.args[0].code() not in COORDINATOR_MOVED:
+                    raise
+                time.sleep(0.1)
+        if max(committed, 0) != self.copied:
+            self.error = f"the group's offset is {committed} after {self.copied} copies"
+        # Fails while the partition is not assigned. The next assignment starts at the committed offset.
+        with suppress(KafkaException):
+            self.consumer.seek(TopicPartition(TOPIC, 0, self.copied))
+
+
+def retry(call: Callable[[], object]) -> None:
+    for attempts_left in reversed(range(5)):
+        try:
+            call()
+            return
+        except KafkaException as error:
+            if not attempts_left or not error.args[0].retriable() or error.args[0].txn_requires_abort():
+                raise
+
+
+def read(bootstrap: str, topic: str) -> list[bytes | None]:
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.partition.eof": True})
+    consumer.assign([TopicPartition(topic, 0, 0)])
+    values: list[bytes | None] = []
+    while (record := consumer.poll(WITHIN_SECONDS)) is not None:
+        error = record.error()
+        if error is None:
+            values.append(record.value())
+        elif error.code() == KafkaError._PARTITION_EOF:
+            consumer.close()
+            return values
+    fail(f"{topic} cannot be read to its end")
+
+
+class Upgrade:
+    """The steps of the upgrade. Each waits until all clients have made progress again."""
+
+    def __init__(self, progress: Callable[[], list[int]]) -> None:
+        self.dir, self.old, self.new = Path(sys.argv[2]), sys.argv[3], sys.argv[4]
+        self.progress = progress
+        self.running = set(NODES)
+        self.initial_level = self.level("1")
+
+    def get(self, node: str, path: str) -> Any:
+        ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
+        with urllib.request.urlopen(f"http://{ports['HOST']}:{ports['ADMIN']}{path}", timeout=10) as response:
+            return json.load(response)
+
+    def level(self, node: str, which: str = "current") -> int:
+        """Returns 0 for a build without feature levels."""
+        return int(self.get(node, "/v1/cluster/status").get("feature_level", {}).get(which, 0))
+
+    def output(self, node: str) -> str:
+        """Returns what the node has logged since its last start."""
+        return (self.dir / f"node-{node}/out.log").read_text().rsplit("=== start", 1)[-1]
+
+    def stop(self, node: str) -> None:
+        cluster("stop", node)
+        self.running.discard(node)
+
+    def launch(self, node: str, program: str, setting: str = "") -> None:
+        (self.dir / "settings").write_text(f"{setting}\n")
+        cluster("use", program)
+        cluster("start", node)
+
+    def restart(self, node: str, program: str, setting: str = "") -> None:
+        self.stop(node)
+        self.launch(node, program, setting)
+        wait_for(f"node {node} is ready", lambda: self.get(node, "/v1/status/ready"))
+        wait_for(f"node {node} follows", lambda: self.get(node, "/v1/cluster/health_overview")["is_healthy"])
+        self.running.add(node)
+
+    def lead(self, node: str) -> None:
+        wait_for(f"node {node} leads", lambda: cluster("leader") == node or not cluster("transfer", node))
+
+    def expect(self, level: int, step: str) -> None:
+        before = self.progress()
+        time.sleep(OBSERVE_SECONDS)
+        wait_for(
+            f"all clients go on ({step})", lambda: all(a < b for a, b in zip(before, self.progress(), strict=True))
+        )
+        levels = {node: self.level(node) for node in sorted(self.running)}
+        if set(levels.values()) != {level}:
+            fail(f"{step}: the feature levels are {levels}, not {level}")
+        print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
+
+    def run(self) -> int:
+        """Returns the feature level at the end."""
+        last = cluster("leader")
+        first, second = (node for node in NODES if node != last)
+        held = self.initial_level
+        self.restart(first, self.new)
+        self.expect(held, "an old leader has a new follower")
+        self.lead(first)
+        self.expect(held, "a new leader has two old followers")
+        self.restart(second, self.new)
+        self.expect(held, "one old follower is left")
+        self.stop(last)
+        self.expect(held, "the last old node is down")
+        self.restart(last, self.new, f"katomic.feature.level.max={held}")
+        self.expect(held, "all nodes are new, and a follower's setting holds the level")
+        self.lead(last)
+        self.expect(held, "that node leads")
+        self.restart(last, self.old)
+        self.lead(last)
+        self.expect(held, "it is rolled back, and leads two new followers")
+        self.stop(last)
+        shutil.copytree(self.dir / f"node-{last}/data/katomic", self.dir / "before-the-raise")
+        self.restart(last, self.new)
+        latest = self.level(last, "supported")
+        wait_for("the level is raised", lambda: all(self.level(node) == latest for node in NODES))
+        self.expect(latest, "the last node is upgraded")
+        if latest > held:
+            self.late_rollback(last)
+            self.stale_member(last, latest)
+            self.restart(last, self.new)
+            self.expect(latest, "the new build runs again on the directory that the old one refused")
+        self.restart(cluster("leader"), self.new)
+        self.expect(latest, "the leader is restarted")
+        return latest
+
+    def late_rollback(self, node: str) -> None:
+        self.stop(node)
+        self.launch(node, self.old)
+        wait_for("the old build has ended", lambda: " down " in cluster("status").splitlines()[int(node) - 1])
+        output = self.output(node)
+        if "serving" in output or not any(word in output for word in ("format", "version", "feature level")):
+            fail(f"the old build did not refuse the directory clearly: {output}")
+        print(f"the old build says: {output.splitlines()[-1]}", flush=True)
+
+    def stale_member(self, node: str, level: int) -> None:
+        """Runs the old build on a directory that lacks the raise, like a member that was rolled back just before it."""
+        data = self.dir / f"node-{node}/data/katomic"
+        aside = data.rename(self.dir / "after-the-raise")
+        (self.dir / "before-the-raise").rename(data)
+        self.launch(node, self.old)
+        reasons = "speaks version", "feature level"
+        wait_for("the old build logs why it is left out", lambda: any(why in self.output(node) for why in reasons))
+        self.expect(level, "an old member is back, and is refused")
+        with suppress(OSError):
+            self.get(node, "/v1/status/ready")
+            fail("the old member calls itself ready")
+        self.stop(node)
+        shutil.rmtree(data)
+        aside.rename(data)
+
+
+def main() -> None:
+    bootstrap = cluster("bootstrap")
+    writers = at_work(bootstrap)
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 2})
+    admin.create_topics([NewTopic(COPIES, 1, 3)])[COPIES].result(30)
+    copier = Copier(bootstrap)
+    copier.start()
+
+    def progress() -> list[int]:
+        if copier.error:
+            fail(f"the group member failed: {copier.error}")
+        return [len(writer.times) for writer in writers] + [copier.copied]
+
+    wait_for("all clients work", lambda: all(progress()))
+    level = Upgrade(progress).run()
+    if wrong := compared(bootstrap, writers):
+        fail(wrong)
+    if errors := [text for writer in writers for text in writer.failed + writer.aborted]:
+        fail(f"{len(errors)} writes failed: {errors[0]}")
+    written = read(bootstrap, TOPIC)
+    wait_for("every record is copied", lambda: progress()[-1] >= len(written))
+    copies = read(bootstrap, COPIES)
+    if copies != written:
+        lost, doubled = Counter(written) - Counter(copies), Counter(copies) - Counter(written)
+        fail(f"the copies differ: {lost.total()} lost, {doubled.total()} doubled")
+    print(f"upgrade: PASS level={level} written={len(written)} copied={len(copies)} group_aborts={copier.aborted}")
+
+
+if __name__ == "__main__":
+    main()
