@@ -187,8 +187,11 @@ async fn an_end_without_an_entry_waits_for_a_quorum_of_its_own() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_quorum_nobody_is_kept_waiting_or_served() {
-    let (node, gate, written, ..) = with_a_proposal_in_flight(28).await;
+    let gate = GateDisk::new(FaultyDisk::new(28));
+    let node = settled(Arc::new(gate.clone())).await;
     assert!(matches!(node.ask(join("one")).await, Some(Response::Joined(_))));
+    gate.close();
+    let written = node.log.submit(caller(), produce(b"held"));
     let term = node.sequencer().serving().expect("it serves");
     node.sequencer().lease.set_voters(vec![[1, 2, 3].into()]);
     let known = node.log.submit(caller(), fetch());
