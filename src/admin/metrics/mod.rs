@@ -202,15 +202,19 @@ fn describe() {
     describe_gauge!("katomic_raft_applied_index", "Last applied log index");
     describe_histogram!("katomic_raft_append_latency_seconds", Unit::Seconds, "Append queued to durable");
     describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "One fdatasync of the log");
+    describe_checkpoints();
+    describe_catch_up();
+    describe_features();
+    describe_traces();
+}
+
+fn describe_checkpoints() {
     describe_gauge!(
         "katomic_raft_snapshot_last_success_timestamp_seconds",
         Unit::Seconds,
         "When this node made its last checkpoint; before its first, when it was started"
     );
     describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State bytes of that checkpoint");
-    describe_catch_up();
-    describe_features();
-    describe_traces();
 }
 
 fn describe_features() {
