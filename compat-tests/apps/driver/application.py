@@ -16,6 +16,8 @@ class Application(abc.ABC):
     outputs: tuple[str, ...] = ("out",)
     # Input records a second.
     rate = 100
+    # The input waits when it is so many records ahead of the output, so that a slow machine can catch up.
+    max_backlog = 1000
     # Whether the application appends the count of each key, from a state store.
     counted = False
     # Whether the brokers advertise other ports than they listen on, for a relay.
@@ -77,7 +79,7 @@ class Application(abc.ABC):
         self.process = self.start()
         case.checks += [self.process.check_running, self.check]
         self.reader = Reader(case, self.cluster.bootstrap, self.outputs)
-        self.feed = Feed(case, self.rate, self.open_input())
+        self.feed = Feed(case, self.rate, self.open_input(), lambda: len(self.reader.values) + self.max_backlog)
         # Twice: the first wait covers the application's start, the second shows that it has caught up.
         self.wait_for_progress()
         self.wait_for_progress()

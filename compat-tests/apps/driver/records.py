@@ -28,10 +28,13 @@ def client_config(bootstrap: str) -> dict[str, Any]:
 
 
 class Feed:
-    """A thread that passes 0, 1, 2, ... to `write`, `rate` numbers a second. `count` is the next number."""
+    """A thread that passes 0, 1, 2, ... to `write`, `rate` numbers a second, while they are below `limit()`.
 
-    def __init__(self, case: Case, rate: int, write: Callable[[range], None]) -> None:
-        self.rate, self.write = rate, write
+    `count` is the next number.
+    """
+
+    def __init__(self, case: Case, rate: int, write: Callable[[range], None], limit: Callable[[], int]) -> None:
+        self.rate, self.write, self.limit = rate, write, limit
         self.count = 0
         self.paused = False
         self.error: Exception | None = None
@@ -45,7 +48,7 @@ class Feed:
         size = max(1, round(self.rate * FEED_INTERVAL))
         try:
             while not self.stopping.wait(size / self.rate):
-                if not self.paused:
+                if not self.paused and self.count < self.limit():
                     # Counted first, so that no number from `count` on has been written yet.
                     self.count += size
                     self.write(range(self.count - size, self.count))

@@ -12,6 +12,7 @@ POISON = "poison"
 
 class Spring(Application):
     rate = 10
+    max_backlog = 30
 
     def start(self) -> Process:
         self.cluster.create_topics(DEAD_LETTERS)
