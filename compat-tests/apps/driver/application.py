@@ -91,6 +91,7 @@ class Application(abc.ABC):
             self.restarts_begun = number
             self.restart_broker(number)
             back = time.monotonic()
+            self.reader.reconnect()
             self.wait_for_progress()
             times = f"broker back in {back - began:.1f} s, new output {time.monotonic() - back:.1f} s later"
             case.say(f"restart {number} of {case.options.restarts}: {times}")

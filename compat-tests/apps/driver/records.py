@@ -23,6 +23,8 @@ def client_config(bootstrap: str) -> dict[str, Any]:
         "bootstrap.servers": bootstrap,
         "reconnect.backoff.max.ms": 300,
         "retry.backoff.max.ms": 300,
+        "topic.metadata.refresh.interval.ms": 1000,
+        "metadata.max.age.ms": 900_000,
         "log_level": 0,
     }
 
@@ -91,9 +93,20 @@ class Reader:
     def __init__(self, case: Case, bootstrap: str, topics: Sequence[str]) -> None:
         self.values: list[str] = []
         self.unfinished = {(topic, partition) for topic in topics for partition in range(PARTITIONS)}
-        self.consumer = Consumer(
+        self.bootstrap = bootstrap
+        self.positions = dict.fromkeys(self.unfinished, OFFSET_BEGINNING)
+        self.consumer = self.connect()
+        case.cleanup.callback(lambda: self.consumer.close())
+
+    def reconnect(self) -> None:
+        """Continues with a new consumer, so that the case does not depend on how the old one recovers."""
+        self.consumer.close()
+        self.consumer = self.connect()
+
+    def connect(self) -> Consumer:
+        consumer = Consumer(
             {
-                **client_config(bootstrap),
+                **client_config(self.bootstrap),
                 "group.id": "checker",
                 "enable.auto.commit": False,
                 "enable.partition.eof": True,
@@ -102,8 +115,8 @@ class Reader:
                 "fetch.wait.max.ms": 100,
             }
         )
-        case.cleanup.callback(self.consumer.close)
-        self.consumer.assign([TopicPartition(*partition, OFFSET_BEGINNING) for partition in self.unfinished])
+        consumer.assign([TopicPartition(*partition, offset) for partition, offset in self.positions.items()])
+        return consumer
 
     def poll(self) -> list[str]:
         """All values so far."""
@@ -112,6 +125,7 @@ class Reader:
                 error = record.error()
                 if error is None:
                     self.values.append((record.value() or b"").decode())
+                    self.positions[str(record.topic()), record.partition() or 0] = (record.offset() or 0) + 1
                 elif error.code() == KafkaError._PARTITION_EOF:
                     self.unfinished -= {(record.topic(), record.partition())}
                 elif error.code() == KafkaError._AUTO_OFFSET_RESET:
