@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::At;
-use super::command::HandOver;
+use super::command::{FeatureLevel, HandOver};
 use super::snapshot::ordered;
 use super::transactions::{TransactionalId, Transactions};
 use crate::types::Term;
@@ -40,10 +40,14 @@ impl Transactions {
             && handed.open.get(transactional_id).is_none_or(|open_in| state.clean_term > *open_in)
     }
 
-    pub(super) fn apply_hand_over(&mut self, at: At, list: &HandOver) {
+    pub(super) fn apply_hand_over(&mut self, at: At, list: &HandOver, level: FeatureLevel) {
         let last = std::mem::take(&mut self.handed);
+        // The terms before this one whose leaders declared `auto` or `replicated` continue the chain.
+        let declared_since = self.stages.declared_since().filter(|_| level >= FeatureLevel::RESTARTS);
+        let continues = last.to == at.term || declared_since.is_some_and(|since| since <= last.to);
         let (clean_since, open) =
-            if last.to == at.term { (last.clean_since, last.open) } else { (at.term, imbl::OrdMap::new()) };
+            if continues { (last.clean_since, last.open) } else { (at.term, imbl::OrdMap::new()) };
+        let clean_since = clean_since.min(declared_since.unwrap_or(at.term));
         // Whoever ended it since has become clean; what is forgotten cannot be asked for.
         let lost = |(id, open_in): &(String, Term)| self.get(id).is_some_and(|state| state.clean_term <= *open_in);
         let mut open: imbl::OrdMap<String, Term> = open.into_iter().filter(lost).collect();

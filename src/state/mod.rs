@@ -116,7 +116,7 @@ impl Machine {
             Command::TxnStaging { replicated } => done(self.transactions.apply_staging(at, *replicated)),
             Command::RevokeGrants(ids) => done(self.transactions.apply_revoke_grants(at, ids)),
             Command::DropStages(stages) => done(self.transactions.apply_drop_stages(stages)),
-            Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list)),
+            Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list, self.feature_level)),
             Command::CreateTopics(topics) => {
                 let results = self.topics.apply_create(topics, effects);
                 self.follow_partitions(effects);

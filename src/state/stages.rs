@@ -160,6 +160,11 @@ impl Stages {
         self.by_id.is_empty() && self.run.is_none()
     }
 
+    /// Returns the first term of the run, if there is one.
+    pub(super) fn declared_since(&self) -> Option<Term> {
+        self.run.map(|run| run.since)
+    }
+
     /// Whether nothing can have been lost since that term.
     pub(super) fn kept_since(&self, term: Term) -> bool {
         self.run.is_some_and(|run| run.since <= term)
