@@ -1,4 +1,5 @@
-//! The leader's soft state, PURE: dies with leadership. Open transactions, admission of producers, group members.
+//! The leader's decisions and memory, PURE: open transactions, admission of producers, group members. The memory ends with
+//! the term; the next leader loads logged transactions and group members from the replicated state.
 //!
 //! Events in, actions out (openraft's engine is the model): the sequencer calls [`Leader::handle`] for a request,
 //! [`Leader::applied`] / [`Leader::discarded`] / [`Leader::fate_unknown`] for a proposal it made,

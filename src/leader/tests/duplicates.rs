@@ -191,7 +191,7 @@ impl World {
         while let Some(actions) = self.player.apply_next() {
             self.carry_out(actions);
         }
-        let mut stored: BTreeMap<String, i64> = BTreeMap::new();
+        let mut stored: BTreeMap<String, Vec<i64>> = BTreeMap::new();
         let mut twice = 0;
         for appended in self.player.appended() {
             for (delta, id) in sample::ids(&appended.records) {
@@ -200,7 +200,7 @@ impl World {
                     assert!(appended.records.is_transactional(), "{id} is stored twice");
                     twice += 1;
                 }
-                stored.entry(id).or_insert(offset);
+                stored.entry(id).or_default().push(offset);
             }
         }
         let stats = self.player.leader.staging_stats();
@@ -212,8 +212,12 @@ impl World {
             }
             // Of a batch that was stored in part the offsets are where it was put; of a duplicate, where the first is.
             let Some(base) = base else { continue };
-            let own = ids.iter().any(|(delta, id)| stored[id] == base + delta);
-            assert!(own, "{ids:?} at {base}, stored at {:?}", ids.iter().map(|(_, id)| stored[id]).collect::<Vec<_>>());
+            let own = ids.iter().any(|(delta, id)| stored[id].contains(&(base + delta)));
+            assert!(
+                own,
+                "{ids:?} at {base}, stored at {:?}",
+                ids.iter().map(|(_, id)| &stored[id]).collect::<Vec<_>>()
+            );
         }
         self.player.check_replay();
         let again = Machine::from_bytes(&self.player.machine.to_bytes().into()).expect("own bytes are read");
