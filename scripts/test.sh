@@ -106,6 +106,7 @@ stage "Quix Streams, 10 restarts" compat-tests/apps/run.sh quix --restarts 10
 stage "fan-out worker, 10 restarts" compat-tests/apps/run.sh fanout --restarts 10
 with_kafka "applications on Kafka" compat-tests/apps/run.sh all --target kafka --restarts 2
 stage "full disk"                scripts/full_disk.sh
+stage "a transaction of 4 GiB"   scripts/large_transaction.sh
 stage "little memory"            scripts/low_memory.sh
 stage "mutants"                  scripts/mutants.sh
 stage "dashboards and alerts"    grafana/test.sh
