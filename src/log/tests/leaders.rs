@@ -26,8 +26,12 @@ fn init(id: &str) -> Request {
 }
 
 fn stage(id: &str, producer: ProducerIdAndEpoch, body: &[u8]) -> Request {
+    stage_at(id, producer, 0, body)
+}
+
+fn stage_at(id: &str, producer: ProducerIdAndEpoch, sequence: i32, body: &[u8]) -> Request {
     let pair = (producer.producer_id, producer.epoch);
-    let batches = vec![(PARTITION, sample::batch(pair, 0, 1, true, body))];
+    let batches = vec![(PARTITION, sample::batch(pair, sequence, 1, true, body))];
     Request::Produce(Produce {
         version: 12,
         transactional_id: Some(id.into()),
@@ -140,35 +144,40 @@ async fn a_planned_transfer_takes_no_time_and_dooms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_open_may_end_before_leadership_moves_and_what_would_open_waits() {
+async fn a_transfer_logs_an_open_transaction_and_the_next_leader_commits_it() {
     let cluster = Cluster::new(32).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
     node.create_topic().await;
-    let (open, other) = (producer(node, 1, "open").await, producer(node, 1, "other").await);
-    assert!(is_staged(&ask(node, 1, stage("open", open, b"open")).await));
-    let log = node.log.clone();
-    let transfer = tokio::spawn(async move { log.transfer_leadership(None).await });
-    // Until the drain has begun it would be staged; that it waits is what shows it.
-    let mut waiting = node.log.submit(on(1), stage("other", other, b"other"));
-    while waiting.try_recv().is_ok() {
-        waiting = node.log.submit(on(1), stage("other", other, b"other"));
-        assert!(matches!(ask(node, 1, end("other", other, false)).await, Response::Ended(_) | Response::Refused(_)));
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    assert_eq!(node.log.transfer_leadership(None).await, Err(TransferError::Busy));
-    assert!(matches!(ask(node, 1, end("open", open, true)).await, Response::Ended(_)));
-    let led = transfer.await.unwrap().expect("nothing is open any more");
-    let told = tokio::time::timeout(LONG, waiting).await.expect("an answer in time");
-    assert_eq!(told, Ok(Response::Refused(Refusal::NotLeader)));
+    let open = producer(node, 1, "open").await;
+    assert!(is_staged(&ask(node, 1, stage("open", open, b"before")).await));
+    let led = node.log.transfer_leadership(None).await.expect("another node leads");
+    assert_eq!(ask(node, 1, end("open", open, true)).await, Response::Refused(Refusal::NotLeader));
     let next = cluster.leader().await;
     assert_eq!(led, next as u64 + 1);
-    assert_eq!(cluster.node(next).records(), [b"open".to_vec()]);
+    let node = cluster.node(next);
+    assert!(is_staged(&ask(node, 2, stage_at("open", open, 1, b"after")).await));
+    assert!(matches!(ask(node, 2, end("open", open, true)).await, Response::Ended(_)));
+    assert_eq!(node.records(), [b"before".to_vec(), b"after".to_vec()]);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_stays_open_is_lost_as_a_whole() {
+async fn a_draining_leader_serves_clients_and_refuses_a_second_transfer() {
+    let cluster = Cluster::new(48).await;
+    let node = cluster.node(cluster.leader().await);
+    node.create_topic().await;
+    let pair = producer(node, 1, "t").await;
+    node.sequencer().begin_drain(node.sequencer().leased().unwrap()).expect("no drain is under way");
+    assert_eq!(node.log.transfer_leadership(None).await, Err(TransferError::Busy));
+    assert!(is_staged(&ask(node, 1, stage("t", pair, b"whole")).await));
+    assert!(matches!(ask(node, 1, end("t", pair, true)).await, Response::Ended(_)));
+    assert_eq!(node.records(), [b"whole".to_vec()]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_is_not_logged_by_the_hand_over_is_aborted_as_a_whole() {
     let cluster = Cluster::new(33).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
@@ -176,11 +185,14 @@ async fn what_stays_open_is_lost_as_a_whole() {
     let (open, idle) = (producer(node, 1, "open").await, producer(node, 1, "idle").await);
     assert!(is_staged(&ask(node, 1, stage("open", open, b"half")).await));
     let (raft, sequencer) = (node.log.node.raft.clone(), node.sequencer().clone());
+    // A leader promotes nothing after its hand-over, so this stands for a drain that ran out of time.
+    assert!(sequencer.hand_over(sequencer.leased().unwrap()));
+    sequencer.end_transfer();
     let transfer = Transfer { me: leader as u64 + 1, raft, sequencer, drain: Duration::from_millis(20) };
     transfer.run(None).await.expect("it goes all the same");
     let next = cluster.leader().await;
     let node = cluster.node(next);
-    assert!(is_staged(&ask(node, 2, stage("open", open, b"other half")).await), "acknowledged, and lost");
+    assert!(is_staged(&ask(node, 2, stage_at("open", open, 1, b"other half")).await), "acknowledged, and lost");
     assert!(is_staged(&ask(node, 2, stage("idle", idle, b"whole")).await));
     assert_eq!(ask(node, 2, end("open", open, true)).await, Response::Refused(Refusal::TransactionLost));
     assert!(matches!(ask(node, 2, end("idle", idle, true)).await, Response::Ended(_)));
