@@ -79,6 +79,8 @@ fn o6_a_crash_between_write_and_commit_repeats_and_never_skips() {
     stage.world.crash(0);
     stage.elect(1);
     let new = stage.open(1);
+    // The old owner is still a member, until its session times out.
+    stage.world.run_ms(6_500);
     stage.join(new, "g", "m2");
     assert_eq!(fetched(stage.ask(new, fetch("g", input, true))), Some(Ok(None)), "the next owner starts where it was");
     let late = stage.ask(new, commit(member, input, 1));

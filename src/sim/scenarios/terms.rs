@@ -1,6 +1,6 @@
 //! Schedules in which leadership moves: T1, T5, T9 (large transactions, and nodes that stage otherwise), T10, T14, T16, and what only terms tell apart.
 
-use katomic::types::{Refusal, Term};
+use katomic::types::Refusal;
 
 use super::super::faults::Fault;
 use super::*;
@@ -154,13 +154,14 @@ fn t10(mutant: Mutant) {
     let aborted = stage.init(conn, "aborted", None);
     stage.stage(conn, "aborted", aborted, at, (0, 1), true);
     stage.stage(conn, "aborted", aborted, at, (0, 2), true);
+    let applied = |world: &World| {
+        let node = world.places[0].node.as_ref().expect("it runs");
+        node.machine.applied().expect("it serves").0.0
+    };
+    let before = applied(&stage.world);
     stage.fault(Fault::Transfer(0));
-    // The list is out; then nobody hears that the leader lets go.
-    let listed = stage.world.run_until(WITHIN_MS, |world| {
-        let machine = &world.places[0].node.as_ref().expect("it runs").machine;
-        let next = Term(machine.applied().expect("it serves").1.0 + 1);
-        machine.transactions().is_clean("clean", machine.transactions().get("clean").expect("it is known"), next)
-    });
+    // The step of the open transaction and the list are applied. Then nobody hears that the leader lets go.
+    let listed = stage.world.run_until(WITHIN_MS, |world| applied(world) == before + 2);
     assert!(listed);
     stage.fault(Fault::OneWay(0, false, true));
     let (request, _) = stage.batch("clean", clean, at, (0, 1), true);
