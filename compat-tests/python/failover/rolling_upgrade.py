@@ -130,9 +130,9 @@ def read(bootstrap: str, topic: str) -> list[bytes | None]:
 class Upgrade:
     """The steps of the upgrade. Each waits until all clients have made progress again."""
 
-    def __init__(self, progress: Callable[[], list[int]]) -> None:
+    def __init__(self, progress: Callable[[], list[int]], group_aborts: Callable[[], int]) -> None:
         self.dir, self.old, self.new = Path(sys.argv[2]), sys.argv[3], sys.argv[4]
-        self.progress = progress
+        self.progress, self.group_aborts = progress, group_aborts
         self.running = set(NODES)
         self.initial_level = self.level("1")
 
@@ -210,8 +210,11 @@ class Upgrade:
             self.stale_member(last, latest)
             self.restart(last, self.new)
             self.expect(latest, "the new build runs again on the directory that the old one refused")
+        aborts = self.group_aborts()
         self.restart(cluster("leader"), self.new)
         self.expect(latest, "the leader is restarted")
+        if latest > 0 and self.group_aborts() > aborts:
+            fail("a planned restart of the upgraded cluster aborted a transaction of the group member")
         return latest
 
     def late_rollback(self, node: str) -> None:
@@ -254,7 +257,7 @@ def main() -> None:
         return [len(writer.times) for writer in writers] + [copier.copied]
 
     wait_for("all clients work", lambda: all(progress()))
-    level = Upgrade(progress).run()
+    level = Upgrade(progress, lambda: copier.aborted).run()
     if wrong := compared(bootstrap, writers):
         fail(wrong)
     if errors := [text for writer in writers for text in writer.failed + writer.aborted]:
