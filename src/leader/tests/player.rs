@@ -34,6 +34,7 @@
 mod groups;
 mod nodes;
 mod requests;
+mod setup;
 mod shown;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -42,8 +43,8 @@ use std::fmt::Write as _;
 use super::super::request::*;
 use super::super::{Action, Leader, LeaderSettings, StagingSettings, StagingStats, Ticket};
 use crate::state::Machine;
-use crate::state::command::{Appended, Command, ConfigChange, ConfigResource, Entry, FeatureLevel, NewTopic, Outcome};
-use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId, TopicPartition};
+use crate::state::command::{Appended, Entry, FeatureLevel, Outcome};
+use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};
 use nodes::{Committed, Node};
 use requests::Line;
 pub(super) use requests::assignment;
@@ -285,110 +286,6 @@ impl Player {
         self.pending.clear();
         let actions = self.leader.end_term();
         self.carry_out(actions)
-    }
-
-    fn make_topic(&mut self, name: &str, partitions: i32) {
-        let topic = self.new_topic(name, partitions);
-        let entry = Entry { now_ms: self.now.wall_ms, command: Command::CreateTopics(vec![topic]) };
-        self.apply_entry(&entry);
-    }
-
-    fn alter(&mut self, name: &str, words: &[&str]) {
-        let resource = ConfigResource::Topic(self.topics[name]);
-        let change = |word: &&str| {
-            let (name, value) =
-                word.split_once('=').map_or((*word, None), |(name, value)| (name, Some(value.to_owned())));
-            ConfigChange { resource: resource.clone(), name: name.to_owned(), value }
-        };
-        let command = Command::AlterConfigs(words.iter().map(change).collect());
-        if !words.is_empty() {
-            self.apply_entry(&Entry { now_ms: self.now.wall_ms, command });
-        }
-    }
-
-    fn new_topic(&mut self, name: &str, partitions: i32) -> NewTopic {
-        let mut id = [0; 16];
-        id[14] = self.topics.len() as u8 + 1;
-        id[15] = self.next_index as u8;
-        self.topics.insert(name.to_owned(), TopicId(id));
-        NewTopic { id: TopicId(id), name: name.to_owned(), partitions, configs: Vec::new() }
-    }
-
-    fn set(&mut self, name: &str, value: &str) {
-        let value: usize = value.parse().expect("a number");
-        match name {
-            "entry_bytes_max" => self.settings.entry_bytes_max = value,
-            "staged_bytes_max" => self.settings.staged_bytes_max = value,
-            "txn_bytes_max" => self.staging.txn_bytes_max = value,
-            "fused" => self.settings.outbox.fused = value == 1,
-            "flush_ms" => self.settings.outbox.flush_ms = value as u64,
-            "offsets_retention_ms" => self.settings.offsets_retention_ms = value as i64,
-            "rebalance_delay_ms" => self.settings.group_initial_rebalance_delay_ms = value as i32,
-            other => panic!("no setting {other}"),
-        }
-        self.leader = self.new_leader();
-        let actions = self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(0));
-        self.apply_hidden(actions);
-    }
-
-    fn new_leader(&self) -> Leader {
-        let mut leader = Leader::new(self.settings.clone());
-        leader.change_staging(self.staging.clone());
-        leader
-    }
-
-    /// `auto`, `memory` or `replicated`, from the next term on.
-    pub fn stage_as(&mut self, mode: &str) {
-        self.staging.auto = mode == "auto";
-        self.leader.change_staging(self.staging.clone());
-        self.stage_replicated(mode == "replicated");
-    }
-
-    /// What a node's setting says counts from its next term on.
-    pub fn stage_replicated(&mut self, replicated: bool) {
-        self.settings.replicated_staging = replicated;
-        self.leader.change_settings(self.settings.clone());
-    }
-
-    /// So many idempotent producers from an id on, each with one batch written, a millisecond apart.
-    fn make_producers(&mut self, count: i64, first: i64) {
-        for pid in first..first + count {
-            self.now.wall_ms += 1;
-            self.play("init -");
-            self.play(&format!("produce - {pid}/0 a-0:0+1"));
-            self.play("apply all");
-        }
-    }
-
-    /// Three short transactions of an id, each with one record for `warm-0`. `v=3` makes them TV1.
-    fn make_busy(&mut self, id: &str, options: &[&str]) {
-        if !self.topics.contains_key("warm") {
-            self.make_topic("warm", 1);
-        }
-        let tv1 = options.contains(&"v=3");
-        let client = if options.iter().any(|option| option.starts_with("client=")) { "" } else { "client=kgo" };
-        for _ in 0..3 {
-            let pair = self.machine.transactions().get(id).expect("the id has a producer").producer;
-            let at = TopicPartition { topic: self.topics["warm"], partition: 0 };
-            let written = self.machine.producers().at(pair.producer_id, at);
-            let sequence = written.and_then(|written| written.expected(pair.epoch)).unwrap_or(0);
-            let (pair, options) = (format!("{}/{}", pair.producer_id, pair.epoch), options.join(" "));
-            if tv1 {
-                self.play(&format!("add {id} {pair} warm-0"));
-            }
-            self.play(&format!("produce {id} {pair} warm-0:{sequence}+1 {options}"));
-            self.play(&format!("end {id} {pair} commit {client} {options}"));
-            self.play("apply all");
-        }
-    }
-
-    /// So many open TV2 transactions.
-    fn make_stages(&mut self, count: i64) {
-        for pid in 0..count {
-            self.play(&format!("init t{pid}"));
-            self.play("apply");
-            self.play(&format!("produce t{pid} {pid}/0 a-0:0+1"));
-        }
     }
 
     fn wait(&mut self, by: &str) -> String {

@@ -160,7 +160,7 @@ fn t10(mutant: Mutant) {
     };
     let before = applied(&stage.world);
     stage.fault(Fault::Transfer(0));
-    // The step of the open transaction and the list are applied. Then nobody hears that the leader lets go.
+    // The step of the open transaction and the list are applied. Then the leader's messages are lost.
     let listed = stage.world.run_until(WITHIN_MS, |world| applied(world) == before + 2);
     assert!(listed);
     stage.fault(Fault::OneWay(0, false, true));
