@@ -23,6 +23,8 @@ use crate::types::{BatchKeys, Key, Offset, RecordBatch, SentKeys, TopicPartition
 #[derive(Debug, Default)]
 struct InFlight {
     keys: KeySet,
+    /// How many further proposals have a key. Only the commit of a logged transaction can repeat one.
+    repeated: BTreeMap<Key, usize>,
     /// Proposals that have some of them.
     proposals: usize,
 }
@@ -181,7 +183,12 @@ impl Dedupe {
         }
         let of = self.in_flight.entry(at).or_default();
         of.proposals += 1;
-        of.keys.extend(&keys);
+        of.keys.reserve(keys.len());
+        for key in &keys {
+            if !of.keys.insert(*key) {
+                *of.repeated.entry(*key).or_default() += 1;
+            }
+        }
         self.by_ticket.entry(ticket).or_default().push((at, keys));
     }
 
@@ -195,7 +202,11 @@ impl Dedupe {
                 continue;
             }
             for key in &keys {
-                of.keys.remove(key);
+                match of.repeated.get_mut(key) {
+                    None => _ = of.keys.remove(key),
+                    Some(1) => _ = of.repeated.remove(key),
+                    Some(others) => *others -= 1,
+                }
             }
         }
     }
@@ -244,9 +255,9 @@ impl Leader {
         for (at, keys) in &stage.logged_keys {
             let Some(topic) = deduplicated(turn.machine, *at) else { continue };
             let known = self.dedupe.known(turn.machine, turn.now.wall_ms, *at, topic);
-            let fresh: Vec<Key> = keys.iter().filter(|key| !known.contains(key)).copied().collect();
-            self.staging_stats.stored_duplicates += (keys.len() - fresh.len()) as u64;
-            stored.push((*at, fresh));
+            self.staging_stats.stored_duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
+            // Also the keys that another proposal has in flight: that one may be discarded.
+            stored.push((*at, keys.iter().copied().collect()));
         }
         stored
     }

@@ -192,19 +192,23 @@ impl World {
             self.carry_out(actions);
         }
         let mut stored: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-        let mut twice = 0;
+        let (mut twice, mut plain_twice) = (0, 0);
         for appended in self.player.appended() {
             for (delta, id) in sample::ids(&appended.records) {
                 let offset = appended.base_offset.0 + delta;
                 if stored.contains_key(&id) {
-                    assert!(appended.records.is_transactional(), "{id} is stored twice");
+                    plain_twice += u64::from(!appended.records.is_transactional());
                     twice += 1;
                 }
                 stored.entry(id).or_default().push(offset);
             }
         }
         let stats = self.player.leader.staging_stats();
-        assert!(twice <= stats.stored_duplicates, "{twice} ids are stored twice: {stats:?}");
+        // Under test a partition remembers 40 keys, and there are 38 ids: only stored duplicates can push a key out.
+        let forgotten = self.player.machine.dedupe().forgotten_early();
+        assert!(forgotten == 0 || stats.stored_duplicates > 2, "{forgotten} keys were forgotten: {stats:?}");
+        assert!(plain_twice <= forgotten, "{plain_twice} ids are stored twice outside transactions");
+        assert!(twice <= stats.stored_duplicates + forgotten, "{twice} ids are stored twice: {stats:?}");
         for (batch, base) in &self.acknowledged {
             let ids = sample::ids(batch);
             for (_, id) in &ids {
@@ -259,6 +263,24 @@ fn the_replays_meet_everything_that_can_go_wrong() {
     }
     assert!(duplicates > 1_000 && acknowledged > 1_000, "{duplicates} duplicates in {acknowledged} batches");
     assert!(refused > 10, "{refused} were refused because their original was lost");
+}
+
+#[test]
+fn the_key_of_a_logged_commit_stays_in_flight_when_another_proposal_with_it_is_discarded() {
+    let mut player = World::new(true).player;
+    for command in [
+        "produce t 1/0 a-0:0+@k",
+        "apply all",
+        "produce - - a-0:-1+@k",
+        "end t 1/0 commit",
+        "discard",
+        "produce - - a-0:-1+@k",
+        "apply all",
+    ] {
+        player.play(command);
+    }
+    let stored: Vec<_> = player.appended().iter().flat_map(|appended| sample::ids(&appended.records)).collect();
+    assert_eq!(stored, [(0, "k".to_owned())]);
 }
 
 #[test]
