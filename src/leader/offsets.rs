@@ -89,6 +89,9 @@ impl Leader {
         if let Err(refusal) = self.groups.check_offset_commit(turn.now, &request.member, partitions) {
             return turn.reply(token, Response::Refused(refusal));
         }
+        if !self.groups.note_commit_connection(&request.member, caller.connection) {
+            return turn.reply(token, Response::Close);
+        }
         let Some(Judged { group, offsets, refused, .. }) = self.judge_offsets(turn, token, request) else { return };
         let command = Command::OffsetCommit(GroupOffsets { group: group.to_string(), offsets });
         let ticket = self.proposals.propose(turn, command, Purpose::OffsetCommit(token, group.clone(), refused));

@@ -176,3 +176,14 @@ fn outlive_the_leader(end: fn(&mut Cluster, usize)) {
     end(&mut cluster, leader);
     cluster.while_led(|next| groups.assert_unaffected(&mut cluster.connect(next).expect("it serves"), &topic));
 }
+
+/// Kafka applies such a commit, and the group then reads the records between the two offsets again.
+#[test]
+fn a_commit_that_arrives_late_on_an_abandoned_connection_is_not_applied() {
+    let broker = Broker::start();
+    let (topic, mut abandoned) = (broker.topic(1), broker.connect());
+    let member = Member::classic(&mut abandoned, &topic, None);
+    assert_eq!(member.commit(&mut broker.connect(), &topic), 0);
+    let late = commit_of(&member.group, &topic, 3).with_member_id(member.id).with_generation_id_or_member_epoch(1);
+    assert_eq!(abandoned.ask(&late, 9).is_some(), broker.is_kafka());
+}

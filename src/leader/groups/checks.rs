@@ -10,7 +10,7 @@ use super::{Context, Groups};
 use crate::leader::consumer_protocol;
 use crate::leader::request::{MemberRef, OffsetFetch};
 use crate::state::Machine;
-use crate::types::{Now, Refusal, TopicPartition};
+use crate::types::{ConnectionId, Now, Refusal, TopicPartition};
 
 impl Groups {
     /// Heartbeat.
@@ -63,6 +63,23 @@ impl Groups {
             self.sign_of_life(now, member);
         }
         Ok(())
+    }
+
+    /// Records the connection of a valid OffsetCommit. Returns false if the member has already committed on a newer one.
+    ///
+    /// A client that times out retries on a new connection, but TCP may still deliver the first request seconds later.
+    /// Applying it then would move the offsets back behind later commits.
+    pub(in crate::leader) fn note_commit_connection(&mut self, member: &MemberRef, connection: ConnectionId) -> bool {
+        let (group, id) = (&member.group, &member.member_id);
+        let newest = match (self.consumers.get_mut(group), self.table.get_mut(group)) {
+            (Some(group), _) => group.members.get_mut(id).map(|member| &mut member.commit_connection),
+            (None, Some(group)) => group.members.get_mut(id).map(|member| &mut member.commit_connection),
+            (None, None) => None,
+        };
+        newest.is_none_or(|newest| {
+            *newest = connection.max(*newest);
+            *newest == connection
+        })
     }
 
     /// Whether this member may stage offsets in a transaction (transactions.md §6): empty member and generation −1: no check.

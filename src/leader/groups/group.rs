@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::ClientKey;
 use crate::leader::request::{Caller, MemberRef, Token};
-use crate::types::Refusal;
+use crate::types::{ConnectionId, Refusal};
 
 /// State of a group. Kafka's fifth, Dead, is a group that is not in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +77,8 @@ pub(in crate::leader) struct Member {
     joining: Option<Token>,
     /// A parked SyncGroup.
     pub(in crate::leader) syncing: Option<Token>,
+    /// The newest connection on which it sent an OffsetCommit in this term.
+    pub(in crate::leader) commit_connection: ConnectionId,
 }
 
 impl Member {
@@ -100,6 +102,7 @@ impl Member {
             is_new: true,
             joining: None,
             syncing: None,
+            commit_connection: ConnectionId::default(),
         }
     }
 

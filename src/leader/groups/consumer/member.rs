@@ -22,7 +22,7 @@ use super::assignor::Assignor;
 use super::subscriptions::TopicPattern;
 use crate::leader::groups::ClientKey;
 pub(in crate::leader) use crate::state::groups::MemberState;
-use crate::types::TopicPartition;
+use crate::types::{ConnectionId, TopicPartition};
 
 /// Epoch of a static member that has left and will be back (KIP-848).
 pub(in crate::leader) const AWAY: i32 = -2;
@@ -73,6 +73,8 @@ pub(in crate::leader) struct Member {
     pub(in crate::leader) revoking: Held,
     /// What it will read in the end.
     pub(in crate::leader) target: BTreeSet<TopicPartition>,
+    /// The newest connection on which it sent an OffsetCommit in this term.
+    pub(in crate::leader) commit_connection: ConnectionId,
 }
 
 /// What a step towards the target changed.
@@ -121,6 +123,7 @@ impl Member {
             assigned: Held::new(),
             revoking: Held::new(),
             target: BTreeSet::new(),
+            commit_connection: ConnectionId::default(),
         }
     }
 

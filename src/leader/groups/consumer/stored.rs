@@ -16,7 +16,7 @@ use crate::leader::groups::stored::{loaded_protocols, stored_protocols};
 use crate::leader::groups::timers::Timer;
 use crate::state::Machine;
 use crate::state::groups::{ClassicMember, ConsumerMember, GroupHeader, GroupMember, Opaque, StoredGroup};
-use crate::types::{Now, TopicPartition};
+use crate::types::{ConnectionId, Now, TopicPartition};
 
 /// The patterns compiled during one load, by text. `None` if this build cannot compile it.
 pub(in crate::leader::groups) type Patterns = BTreeMap<Arc<str>, Option<TopicPattern>>;
@@ -123,6 +123,7 @@ impl Member {
             protocols: loaded_protocols(classic),
         });
         Some(Self {
+            commit_connection: ConnectionId::default(),
             id: Arc::clone(id),
             instance_id: stored.instance_id.clone(),
             rack_id: consumer.rack_id.clone(),
