@@ -120,6 +120,15 @@ pub struct Settings {
     /// `katomic.feature.level.max`: the highest feature level that this node lets its cluster reach. 0 keeps a rollback
     /// to a release without feature levels possible. The level never goes down.
     pub feature_level_max: i32,
+    /// `katomic.produce.validation`: which produced batches have every record checked: `all`, or only `uncompressed` ones.
+    pub produce_validation: &'static str,
+    /// `katomic.scrub.bytes.per.second`: how fast this node reads its segments in the background to find damage. 0 turns that off.
+    pub scrub_bytes_per_second: i64,
+    /// `katomic.raft.heartbeat.interval.ms`: time between the leader's heartbeats, at most a quarter of the election timeout.
+    pub raft_heartbeat_interval_ms: i64,
+    /// `katomic.raft.election.timeout.ms`: a follower votes for no other node for this long after it heard the leader, and starts an
+    /// election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes may differ in it.
+    pub raft_election_timeout_ms: i64,
 }
 
 /// Values of `replica.selector.class`, by Kafka's names; the first is what Kafka does when none is given.
@@ -128,6 +137,9 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 
 /// Values of `katomic.txn.staging`.
 const TXN_STAGINGS: &[&str] = &["auto", "memory", "replicated"];
+
+/// Values of `katomic.produce.validation`.
+const PRODUCE_VALIDATIONS: &[&str] = &["all", "uncompressed"];
 
 const MIB: i64 = 1 << 20;
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -190,6 +202,10 @@ impl Settings {
             proxy: false,
             fetch_lockstep: true,
             feature_level_max: 1,
+            produce_validation: PRODUCE_VALIDATIONS[0],
+            scrub_bytes_per_second: 8 * MIB,
+            raft_heartbeat_interval_ms: 80,
+            raft_election_timeout_ms: 800,
         }
     }
 
@@ -215,6 +231,11 @@ impl Settings {
             // Its members would be out before they can be heard.
             let expected = format!("less than group.consumer.session.timeout.ms, which is {session}");
             return Err(ConfigError::bad("group.consumer.heartbeat.interval.ms", &interval.to_string(), &expected));
+        }
+        let (interval, timeout) = (self.raft_heartbeat_interval_ms, self.raft_election_timeout_ms);
+        if interval > timeout / 4 {
+            let expected = format!("at most a quarter of katomic.raft.election.timeout.ms, which is {timeout}");
+            return Err(ConfigError::bad("katomic.raft.heartbeat.interval.ms", &interval.to_string(), &expected));
         }
         Ok(())
     }
@@ -392,6 +413,10 @@ const TABLE: &[Row] = &[
     ("katomic.proxy", |s| Flag(&mut s.proxy)),
     ("katomic.fetch.lockstep", |s| Flag(&mut s.fetch_lockstep)),
     ("katomic.feature.level.max", |s| Int(&mut s.feature_level_max, 0..=u16::MAX as i64)),
+    ("katomic.produce.validation", |s| OneOf(&mut s.produce_validation, PRODUCE_VALIDATIONS)),
+    ("katomic.scrub.bytes.per.second", |s| Long(&mut s.scrub_bytes_per_second, 0..=1 << 40)),
+    ("katomic.raft.heartbeat.interval.ms", |s| Long(&mut s.raft_heartbeat_interval_ms, 10..=250)),
+    ("katomic.raft.election.timeout.ms", |s| Long(&mut s.raft_election_timeout_ms, 800..=60_000)),
 ];
 
 fn integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, ConfigError> {

@@ -122,6 +122,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "Log kept behind a checkpoint for nodes that are behind.",
     ),
+    setting("katomic.produce.validation", String, Some("all"), Any, "Which batches have every record checked."),
     setting(
         "katomic.proposal.timeout.ms",
         Long,
@@ -136,6 +137,8 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "Whether this node passes on to the leader what only the leader answers, and names itself alone to clients.",
     ),
+    setting("katomic.raft.election.timeout.ms", Long, Some("800"), Any, "How long a follower waits for its leader."),
+    setting("katomic.raft.heartbeat.interval.ms", Long, Some("80"), Any, "Time between the leader's heartbeats."),
     setting(
         "katomic.recovery.bytes.per.second",
         Long,
@@ -143,6 +146,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "The most that this node pulls from another, and gives to all others together.",
     ),
+    setting("katomic.scrub.bytes.per.second", Long, Some("8388608"), Any, "How fast segments are checked for damage."),
     setting("katomic.segment.open.files.max", Long, Some("1024"), Any, "Segment files that stay open."),
     setting(
         "katomic.segment.tail.bytes",
