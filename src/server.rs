@@ -312,6 +312,10 @@ fn open_rooms(
         runs_first: settings.threads_realtime,
         feature_level_max: settings.feature_level_max().into(),
         staging: staging_settings(settings),
+        raft_timing: crate::log::RaftTiming {
+            heartbeat_interval: Duration::from_millis(settings.raft_heartbeat_interval_ms.unsigned_abs()),
+            election_timeout: Duration::from_millis(settings.raft_election_timeout_ms.unsigned_abs()),
+        },
         ..LogOptions::new(data_dir, me, leader_settings(settings))
     };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));

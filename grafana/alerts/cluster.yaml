@@ -58,6 +58,34 @@ groups:
             Each election stops all clients for about a second. The leader is paused, overloaded or badly connected: the nodes'
             logs say who stood for election and why. Move the leadership to a healthy node (`katomic cluster transfer --to ID`),
             then look at CPU, fsync time and network of the one that had it.
+      - alert: KatomicReplicaLostEntries
+        # The loss is found right after a start, before the first scrape, so increase() would not see it.
+        expr: katomic_raft_log_losses_total > 0 unless katomic_raft_log_losses_total == katomic_raft_log_losses_total offset 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} lost entries that it had acknowledged"
+          description: >-
+            Its directory is an older copy, or its disk lost synced writes. The leader repairs it, and
+            katomic_raft_replicas_recovering is 0 once that is done. Find the cause: the same on a majority loses records.
+      - alert: KatomicReplicasDiffer
+        expr: max by (job) (katomic_raft_replicas_different) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Replicas of {{ $labels.job }} have different committed logs"
+          description: >-
+            A node that differs from the majority stops and logs why. Keep its directory: it may hold the only copy of
+            acknowledged records. See src/docs/replica_checks.md.
+      - alert: KatomicClockSkew
+        expr: abs(katomic_clock_skew_seconds) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value }} s off"
+          description: >-
+            The node decides by the other voters' time meanwhile. Set its clock right before a second one goes wrong.
       - alert: KatomicFsyncDisabled
         expr: katomic_fsync_disabled{job!~".*(dev|test).*"} == 1
         for: 1m

@@ -307,6 +307,20 @@ tests:
       - expr: *jobs
         eval_time: 10m
         exp_samples: [{labels: '{alertname="KatomicOutboxCommitsLate",job="katomic"}', value: 1}]
+  - name: one node lost entries, one differs, one has a wrong clock
+    interval: 1m
+    input_series:
+      - {series: 'katomic_raft_log_losses_total{job="katomic",instance="a"}', values: '1x90'}
+      - {series: 'katomic_raft_replicas_different{job="katomic",instance="b"}', values: '1x20 0x70'}
+      - {series: 'katomic_clock_skew_seconds{job="katomic",instance="c"}', values: '-600x20 0x70'}
+    promql_expr_test:
+      - expr: *jobs
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="KatomicReplicaLostEntries",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicReplicasDiffer",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicClockSkew",job="katomic"}', value: 1}
+      - {expr: *jobs, eval_time: 70m, exp_samples: []}
   - name: no commit comes in time at all; and a cluster without such workers
     interval: 1m
     input_series:

@@ -42,7 +42,12 @@ pub async fn live() -> Json<Value> {
 /// `/v1/cluster/health_overview`
 pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     let partitions = state.rooms.get().map_or_else(Partitions::default, |rooms| rooms.log.read(Partitions::of));
-    Json(health(&status(&state).unwrap_or_default(), partitions))
+    let mut health = health(&status(&state).unwrap_or_default(), partitions);
+    for reason in state.rooms.get().map(|rooms| rooms.log.replica_problems()).unwrap_or_default() {
+        health["is_healthy"] = json!(false);
+        health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));
+    }
+    Json(health)
 }
 
 /// All partitions have one leader and the same followers, so what is the matter with one is with all.

@@ -13,16 +13,17 @@ use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotMetaOf;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::fatal::Fatal;
+use super::log_hash::LogHash;
 use super::raft_types::{LogId, RaftEntry, StoredMembership, TypeConfig, index_and_term, log_id};
 use super::sequencer::Sequencer;
 use super::snapshot::{Builder, Checkpoints, Cut};
 use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
 use crate::segments::{Installed, Segments};
 use crate::state::Machine;
-use crate::state::command::Outcome;
+use crate::state::command::{FeatureLevel, Outcome};
 use crate::traces::Moment;
 use crate::types::{TopicId, TopicPartition};
 
@@ -38,6 +39,8 @@ pub struct Replica {
     segments: Segments,
     /// Changed inside the machine's write lock only, so it always belongs to the machine's applied index.
     membership: Mutex<StoredMembership>,
+    /// Extended inside the machine's write lock, like the membership.
+    log_hash: Mutex<LogHash>,
 }
 
 impl Replica {
@@ -47,7 +50,7 @@ impl Replica {
         if let Some((index, _)) = machine.applied() {
             segments.publish(index);
         }
-        Self { machine: RwLock::new(machine), segments, membership: Mutex::new(membership) }
+        Self { machine: RwLock::new(machine), segments, membership: Mutex::new(membership), log_hash: Mutex::default() }
     }
 
     /// The state, to read. Apply waits meanwhile; never take it twice in one thread.
@@ -64,6 +67,11 @@ impl Replica {
     pub fn membership(&self, machine: &Machine) -> StoredMembership {
         let _ = machine;
         self.membership.lock().clone()
+    }
+
+    /// Locks the running hash. Take no other lock meanwhile.
+    pub(crate) fn log_hash(&self) -> MutexGuard<'_, LogHash> {
+        self.log_hash.lock()
     }
 
     /// The last entry applied and the members as of it.
@@ -117,6 +125,7 @@ impl Replica {
         let mut last = None;
         for (entry, responder) in items.take(APPLY_ENTRIES_MAX) {
             let (index, term) = index_and_term(&entry.log_id);
+            let level = machine.feature_level();
             let outcome = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     let (effects, outcome) = machine.apply(index, term, proposal.entry());
@@ -141,6 +150,10 @@ impl Replica {
                     Outcome::Done
                 }
             };
+            if level == FeatureLevel::INITIAL && machine.feature_level() > level {
+                self.log_hash().restart(index.0);
+            }
+            self.log_hash().add(&entry);
             last = Some(index);
             if let Some(responder) = responder {
                 responder.send(outcome);

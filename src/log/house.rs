@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 
-use super::clock;
 use super::fatal::Fatal;
 use super::log_store::LogStore;
 use super::peers::Peers;
@@ -123,7 +122,7 @@ impl Keeper {
 
     /// Appends an entry that changes nothing, if this node leads.
     fn write_nothing(&self) {
-        let nothing = Entry { now_ms: clock::now().wall_ms, command: Command::Produce(Vec::new()) };
+        let nothing = Entry { now_ms: self.peers.cross_check().now().wall_ms, command: Command::Produce(Vec::new()) };
         let write = self.raft.write(Proposal::new(nothing, None)).responder(Completer::new(Box::new(|_| ())));
         drop(tokio::task::unconstrained(write.into_future()).now_or_never());
     }

@@ -1,5 +1,5 @@
 //! Who this data directory belongs to: `node.json` with the cluster's id, the node's, the directory's own, and how the node
-//! came to the cluster, written once.
+//! came to the cluster. It also records that the node has had a log.
 //!
 //! A directory of another cluster or node is refused: two nodes with one id, or a node with another's log, break Raft. The
 //! directory's id is part of the membership, as Kafka's is (KIP-853): a node whose id was given to another one since must not
@@ -102,6 +102,9 @@ struct Stored {
     directory_id: Option<String>,
     #[serde(default)]
     role: Role,
+    /// The log's first file is on disk. Earlier releases ignore this field.
+    #[serde(default)]
+    log_started: bool,
 }
 
 impl Identity {
@@ -139,7 +142,7 @@ impl Identity {
                 let drawn = directory.unwrap_or_else(draw);
                 let identity = Self { cluster_id: found, node_id, directory: drawn, role: stored.role };
                 if directory.is_none() {
-                    identity.write(disk, data_dir).map_err(io)?;
+                    identity.write(disk, data_dir, false).map_err(io)?;
                 }
                 Ok(Some(identity))
             }
@@ -152,15 +155,20 @@ impl Identity {
     /// If it cannot be written.
     pub fn create(disk: &Arc<dyn Disk>, data_dir: &Path, identity: Self) -> Result<Self, IdentityError> {
         let io = |source| IdentityError::Io { path: data_dir.join(FILE), source };
-        identity.write(disk, data_dir).map_err(io)?;
+        identity.write(disk, data_dir, false).map_err(io)?;
         Ok(identity)
     }
 
-    fn write(&self, disk: &Arc<dyn Disk>, data_dir: &Path) -> std::io::Result<()> {
+    /// Records durably that this directory has a log.
+    pub(super) fn note_log_started(&self, disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(), IdentityError> {
+        self.write(disk, data_dir, true).map_err(|source| IdentityError::Io { path: data_dir.join(FILE), source })
+    }
+
+    fn write(&self, disk: &Arc<dyn Disk>, data_dir: &Path, log_started: bool) -> std::io::Result<()> {
         let cluster_id = uuid::Uuid::from_bytes(self.cluster_id).to_string();
         let (node_id, role) = (self.node_id, self.role.clone());
         let directory_id = Some(uuid::Uuid::from_bytes(self.directory).to_string());
-        let stored = Stored { version: VERSION, cluster_id, node_id, directory_id, role };
+        let stored = Stored { version: VERSION, cluster_id, node_id, directory_id, role, log_started };
         let text = serde_json::to_vec_pretty(&stored).map_err(std::io::Error::other)?;
         let next = data_dir.join("node.json.next");
         let file = disk.open(&next, true)?;
@@ -184,6 +192,26 @@ impl Identity {
         }
         out
     }
+}
+
+/// Returns whether `node.json` says that the node has had a log, and fails if that log's files are gone.
+pub(super) fn check_log(disk: &Arc<dyn Disk>, data_dir: &Path, log_dir: &Path) -> Result<bool, IdentityError> {
+    let stored = read(disk, &data_dir.join(FILE))?;
+    let io = |source| IdentityError::Io { path: log_dir.to_owned(), source };
+    let names = match disk.list(log_dir) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        names => names.map_err(io)?,
+    };
+    if stored.log_started && !names.iter().any(|name| name.extension().is_some_and(|it| it == "wal")) {
+        let what = format!(
+            "node {id} has had a log, and its files are missing. Without them it could elect a leader that lacks \
+             acknowledged writes. Put the files back, or replace the node: `katomic cluster remove {id}`, empty its \
+             directory, start it and add it. A node without a cluster starts anew once its directory is empty",
+            id = stored.node_id
+        );
+        return Err(IdentityError::Damaged { path: log_dir.to_owned(), what });
+    }
+    Ok(stored.log_started)
 }
 
 /// An id for a new cluster or directory.

@@ -183,8 +183,10 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
+    /// openraft calls this for heartbeats, votes and transfers, and allows them one heartbeat interval or election timeout.
+    /// A distant peer or a slow disk then never counts. The peer client has its own deadlines, so these are lengthened.
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        TokioRuntime::timeout(duration.max(super::elections::SYNC_WITHIN), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

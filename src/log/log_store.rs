@@ -13,7 +13,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -48,6 +48,8 @@ struct Shared {
     durable: watch::Sender<u64>,
     /// Bytes appended since the log was opened: what the checkpoint interval counts.
     appended_bytes: AtomicU64,
+    /// When the last vote was synced, and how long that took.
+    vote_sync: Mutex<Option<(Instant, Duration)>>,
     sole_member: SoleMember,
     fatal: Fatal,
     meters: Arc<Meters>,
@@ -96,6 +98,7 @@ impl LogStore {
             tail: Mutex::new(tail),
             durable,
             appended_bytes: AtomicU64::new(0),
+            vote_sync: Mutex::default(),
             sole_member,
             fatal,
             meters,
@@ -118,6 +121,16 @@ impl LogStore {
     pub fn has_followed(&self, me: u64) -> bool {
         let vote = self.shared.tail.lock().vote;
         vote.is_some_and(|vote| vote.committed && vote.leader_id.voted_for != me)
+    }
+
+    /// Returns the vote that is on disk.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.shared.tail.lock().vote
+    }
+
+    /// Returns when this process last synced a vote, and how long that took.
+    pub(crate) fn last_vote_sync(&self) -> Option<(Instant, Duration)> {
+        *self.shared.vote_sync.lock()
     }
 
     /// Follows the index behind the last durable entry.
@@ -317,8 +330,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let bytes = raft_types::encode_vote(vote);
+        let (bytes, began) = (raft_types::encode_vote(vote), Instant::now());
         self.durably(|wal, done| wal.save_vote(bytes, done)).await?;
+        *self.shared.vote_sync.lock() = Some((Instant::now(), began.elapsed()));
         self.shared.tail.lock().vote = Some(*vote);
         Ok(())
     }

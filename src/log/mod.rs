@@ -24,14 +24,17 @@ use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::state::Machine;
 use crate::state::snapshot::SnapshotError;
 use crate::types::{ConnectionId, LogIndex, Term};
-use crate::wal::{Wal, WalError, WalStats};
+use crate::wal::{WalError, WalStats};
 
 pub mod advertised;
 pub mod apply;
 pub mod bootstrap;
 pub mod catch_up;
 pub mod clock;
+mod cluster_clock;
 mod compaction;
+mod cross_check;
+mod elections;
 pub mod entry;
 pub mod fatal;
 mod features;
@@ -40,6 +43,7 @@ pub mod identity;
 pub mod in_flight;
 mod inline;
 pub mod lease;
+mod log_hash;
 pub mod log_store;
 pub mod maintenance;
 pub mod membership;
@@ -63,6 +67,7 @@ mod watch;
 use advertised::Listeners;
 use apply::{Replica, Wake};
 use catch_up::CatchUp;
+pub use elections::RaftTiming;
 use fatal::Fatal;
 use identity::{Identity, IdentityError};
 use lease::Lease;
@@ -280,17 +285,15 @@ impl Log {
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) = (Fatal::default(), Arc::new(Meters::default()), inline::SoleMember::default());
-        let (wal, recovered) = Wal::open(disk, options.of_wal(identity.cluster_id, sole.clone()))?;
-        if recovered.torn_bytes > 0 {
-            tracing::info!(bytes = recovered.torn_bytes, "a torn write was cut off the log; it was never acknowledged");
-        }
+        let (wal, recovered) = start::wal(disk, &options, &identity, &sole)?;
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
         let received = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.received);
         let written = snapshot::Written::before(checkpoint.as_ref());
+        let hash = log_hash::LogHash::of(checkpoint.as_ref());
         let checkpoint = recovery::load(checkpoint)?;
         let times = options.checkpoint_times();
         let catch_up = CatchUp::new(segments.clone(), options.catch_up_bytes_per_second);
-        let replica = recovery::replay(&store, segments, checkpoint.as_ref(), received, &options.progress)?;
+        let replica = recovery::resume(&store, segments, (checkpoint.as_ref(), hash), received, &options.progress)?;
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), store.durable(), checkpoint, written));
         let (mut leader, timeout) = (Leader::new(options.leader), options.proposal_timeout);
         leader.change_staging(options.staging);
@@ -298,6 +301,7 @@ impl Log {
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity.clone(), entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
+        peers.elections().set_timing(options.raft_timing);
         let parts = start::Parts {
             store: store.clone(),
             replica: replica.clone(),
@@ -433,6 +437,7 @@ impl Log {
         metrics::gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
         metrics::gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
         self.node.peers.catch_up().publish_metrics();
+        self.publish_cross_check_metrics();
     }
 
     /// Waits for the error after which this node must stop: a failed fsync, a failed segment writer, a failed Raft.

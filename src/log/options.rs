@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::house::CheckpointTimes;
 use super::inline::SoleMember;
 use super::recovery::ReplayProgress;
-use super::{Log, Member};
+use super::{Log, Member, RaftTiming};
 use crate::leader::{LeaderSettings, StagingSettings};
 use crate::state::command::FeatureLevel;
 use crate::wal::WalOptions;
@@ -55,6 +55,8 @@ pub struct LogOptions {
     pub runs_first: bool,
     /// The highest feature level that this node lets its cluster reach.
     pub feature_level_max: FeatureLevel,
+    /// The heartbeat interval and the election timeout.
+    pub raft_timing: RaftTiming,
     /// Shows how far the replay is, while [`Log::open`](super::Log::open) has not returned yet.
     pub progress: Arc<ReplayProgress>,
 }
@@ -83,6 +85,7 @@ impl LogOptions {
             catch_up_bytes_per_second: 100 << 20,
             runs_first: false,
             feature_level_max: FeatureLevel::LATEST,
+            raft_timing: RaftTiming::default(),
             progress: Arc::default(),
         }
     }

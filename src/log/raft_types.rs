@@ -265,6 +265,12 @@ pub fn decode_membership(bytes: &[u8]) -> Result<StoredMembership, EntryError> {
     Ok(StoredMembership::new(at, membership_of(members)?))
 }
 
+/// Returns what follows the membership in a checkpoint's Raft data.
+pub(super) fn behind_membership(bytes: &[u8]) -> &[u8] {
+    let [WITH_DIRECTORIES, stored @ ..] = bytes else { return &[] };
+    postcard::take_from_bytes::<(Option<(u64, u64)>, Members)>(stored).map_or(&[], |(_, rest)| rest)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::LogError;
 use super::apply::Replica;
+use super::log_hash::LogHash;
 use super::log_store::LogStore;
 use super::raft_types::{self, StoredMembership};
 use super::tail::next;
@@ -56,9 +57,21 @@ pub fn replay(
     received: bool,
     progress: &ReplayProgress,
 ) -> Result<Arc<Replica>, LogError> {
+    resume(store, segments, (checkpoint, LogHash::default()), received, progress)
+}
+
+/// Does what [`replay`] does, and continues the checkpoint's log hash.
+pub(super) fn resume(
+    store: &LogStore,
+    segments: Segments,
+    (checkpoint, hash): (Option<&(Machine, StoredMembership)>, LogHash),
+    received: bool,
+    progress: &ReplayProgress,
+) -> Result<Arc<Replica>, LogError> {
     let (machine, membership) = checkpoint.cloned().unwrap_or_default();
     let begin = machine.applied().map_or(0, |(index, _)| index.0 + 1);
     let replica = Arc::new(Replica::new(machine, segments, membership));
+    *replica.log_hash() = hash;
     let stored = store.stored();
     // A received checkpoint takes the place of entries that this node never had; openraft purges up to it.
     if next(stored.last.as_ref()) < begin && !received {

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Log;
 use super::apply::Replica;
 use super::sequencer::Sequencer;
-use super::{Log, clock};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::leader::windows::{self, Found, Only};
 use crate::state::Machine;
@@ -56,7 +56,7 @@ impl Log {
         if node.sequencer.serving().is_none() || node.sequencer.is_alone() {
             return None;
         }
-        let now_ms = clock::now().wall_ms;
+        let now_ms = self.now().wall_ms;
         let segments = node.replica.segments();
         let kept = node.sequencer.kept();
         windows::each((machine, kept), now_ms, only, &|of, offsets| segments.facts_at(of, offsets), look);

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::apply::{Replica, StateMachine};
-use super::clock;
+use super::cluster_clock::ClusterClock;
 use super::fatal::WholeOrDead;
 use super::in_flight::{Completion, Completions, Fate, InFlight};
 use super::lease::{Lease, Sent};
@@ -76,6 +76,7 @@ pub struct Sequencer {
     in_flight: Arc<InFlight>,
     running: OnceLock<Running>,
     lease: Arc<Lease>,
+    clock: ClusterClock,
     /// The term served, 0 if none (a leader's term is at least 1), or while no quorum answers. Written under the mutex, read without.
     serving: AtomicU64,
     /// No quorum has answered for long.
@@ -168,6 +169,7 @@ impl Sequencer {
             in_flight: Arc::default(),
             running: OnceLock::new(),
             lease,
+            clock: ClusterClock::default(),
             serving: AtomicU64::new(0),
             alone: AtomicBool::new(false),
             newest: AtomicU64::new(0),
@@ -231,7 +233,7 @@ impl Sequencer {
 
     /// By how much the wall clock is ahead of the time by which data is deleted, if it has leapt.
     pub fn look_at_clock(&self) -> Option<i64> {
-        self.state.lock().leader.look_at_clock(clock::now())
+        self.state.lock().leader.look_at_clock(self.clock.now())
     }
 
     /// Lets the leader, if this node is it, remove what retention no longer keeps of these partitions.
@@ -278,7 +280,7 @@ impl Sequencer {
     fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
         let _whole = WholeOrDead;
         let machine = self.replica.read();
-        let now = clock::now();
+        let now = self.clock.now();
         let handling = std::mem::take(&mut state.handling);
         self.tell_ends(state, &machine, now);
         self.start_term_if_due(state, &machine, now);

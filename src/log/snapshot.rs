@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::apply::Replica;
+use super::log_hash::LogHash;
 use super::raft_types::{LogId, StoredMembership, TypeConfig, encode_membership, log_id};
 use crate::segments::{Checkpoint, SegmentError, Staged};
 use crate::state::Machine;
@@ -153,9 +154,10 @@ impl Checkpoints {
                 Ok(state)
             }
         };
+        let raft = self.replica.log_hash().append_to(&encode_membership(&membership));
         self.replica.segments().checkpoint(
             Some((index, term)),
-            encode_membership(&membership),
+            raft,
             Box::new(state),
             Box::new(move |result| {
                 let _ = sender.send(result);
@@ -172,6 +174,7 @@ impl Checkpoints {
         // One that is being written would otherwise take its place.
         let _one = self.one_at_a_time.lock().await;
         let Cut { machine, staged } = cut;
+        let hash = LogHash::of(staged.as_ref().map(|staged| staged.checkpoint()));
         let installed = match staged {
             Some(staged) => {
                 let (sender, done) = oneshot::channel();
@@ -187,6 +190,7 @@ impl Checkpoints {
         };
         let cut = Cut::of(&machine);
         self.replica.install(machine, meta.last_membership.clone(), installed);
+        *self.replica.log_hash() = hash;
         *self.current.lock() = Some((meta.clone(), cut));
         Ok(())
     }

@@ -13,13 +13,14 @@ use tokio::net::TcpListener;
 
 use super::apply::{Replica, StateMachine, Wake};
 use super::bootstrap::{self, Seeker};
+use super::cross_check::{CrossCheck, Local};
 use super::entry::Node;
 use super::fatal::Fatal;
 use super::house::{CheckpointTimes, Keeper};
 use super::identity::{self, Identity, Role};
 use super::inline::SoleMember;
+use super::lease::Lease;
 use super::lease::witness::Witnessed;
-use super::lease::{Lease, PROMISE_MS};
 use super::log_store::LogStore;
 use super::maintenance;
 use super::membership::Membership;
@@ -28,10 +29,11 @@ use super::peers::{Peers, server};
 use super::sequencer::{Raft, Sequencer};
 use super::snapshot::Checkpoints;
 use super::transfer::Transfer;
-use super::{LogError, LogOptions, compaction, retention};
+use super::{LogError, LogOptions, RaftTiming, compaction, elections, retention};
 use crate::config::limits::{RAFT_CHANNEL, RAFT_PAYLOAD_ENTRIES_MAX};
 use crate::disk::{Disk, run_first};
 use crate::types::Term;
+use crate::wal::{Recovered, Wal};
 
 /// The rooms' parts that Raft runs over.
 pub struct Parts {
@@ -53,13 +55,16 @@ pub struct Parts {
     pub wake: Wake,
 }
 
-/// openraft's settings, each as storage.md «Choices» 1 says.
-fn config(cluster: &str) -> Config {
+/// Returns openraft's settings.
+fn config(cluster: &str, timing: RaftTiming) -> Config {
+    let election_timeout_ms = timing.election_timeout.as_millis() as u64;
     Config {
         cluster_name: cluster.to_owned(),
-        heartbeat_interval: 80,
-        election_timeout_min: 400,
-        election_timeout_max: PROMISE_MS,
+        heartbeat_interval: timing.heartbeat_interval.as_millis() as u64,
+        election_timeout_min: election_timeout_ms / 2,
+        election_timeout_max: election_timeout_ms,
+        // A follower that lost entries gets them again. `cross_check` keeps it out of elections meanwhile.
+        allow_log_reversion: Some(true),
         max_payload_entries: RAFT_PAYLOAD_ENTRIES_MAX,
         api_channel_size: Some(RAFT_CHANNEL),
         // We take checkpoints and purge ourselves; by default a snapshot purges at once.
@@ -149,6 +154,25 @@ pub fn identity(
     }
 }
 
+/// Opens the write-ahead log. Refuses to create one for a node that has had one: it would vote without its entries.
+pub(super) fn wal(
+    disk: Arc<dyn Disk>,
+    options: &LogOptions,
+    identity: &Identity,
+    sole_member: &SoleMember,
+) -> Result<(Wal, Recovered), LogError> {
+    let of_wal = options.of_wal(identity.cluster_id, sole_member.clone());
+    let has_had_log = identity::check_log(&disk, &options.data_dir, &of_wal.dir)?;
+    let (wal, recovered) = Wal::open(disk.clone(), of_wal)?;
+    if recovered.torn_bytes > 0 {
+        tracing::info!(bytes = recovered.torn_bytes, "a torn write was cut off the log; it was never acknowledged");
+    }
+    if !has_had_log {
+        identity.note_log_started(&disk, &options.data_dir)?;
+    }
+    Ok((wal, recovered))
+}
+
 /// Starts Raft. On a first start it forms the cluster that the node's role says: of itself, of the founding members once
 /// all of them know, or none.
 ///
@@ -157,7 +181,8 @@ pub fn identity(
 pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: CheckpointTimes) -> Result<Raft, LogError> {
     let identity = parts.peers.identity().clone();
     let id = identity.node_id;
-    let config = config(&identity.kafka_cluster_id()).validate().map_err(|error| LogError::Raft(error.to_string()))?;
+    let config = config(&identity.kafka_cluster_id(), parts.peers.elections().timing());
+    let config = config.validate().map_err(|error| LogError::Raft(error.to_string()))?;
     let machine = StateMachine {
         replica: parts.replica.clone(),
         sequencer: parts.sequencer.clone(),
@@ -174,6 +199,14 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     tokio::spawn(follow_leadership(raft.clone(), parts.sequencer.clone(), sole_member, parts.fatal.clone()));
     tokio::spawn(parts.sequencer.clone().run_timer());
     tokio::spawn(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
+    tokio::spawn(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
+    let local = Local {
+        raft: raft.clone(),
+        store: parts.store.clone(),
+        replica: parts.replica.clone(),
+        sequencer: parts.sequencer.clone(),
+        fatal: parts.fatal.clone(),
+    };
     let (segments, checkpoints) = (parts.replica.segments().clone(), parts.checkpoints);
     let (giver, store) = (parts.peers.catch_up().giver().clone(), parts.store.clone());
     let (raft_of_keeper, peers) = (raft.clone(), parts.peers.clone());
@@ -181,10 +214,13 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     tokio::spawn(keeper.run(parts.fatal));
     tokio::spawn(giver.run(parts.sequencer, store));
     parts.peers.start(raft.clone());
+    // A round trip through Raft's core, after which its metrics name the members.
+    let is_initialized = raft.is_initialized().await.map_err(|error| failed(&error))?;
+    CrossCheck::start(&parts.peers, local);
     if let Some(listener) = listener {
         tokio::spawn(server::serve(listener, parts.peers.clone()));
     }
-    if raft.is_initialized().await.map_err(|error| failed(&error))? {
+    if is_initialized {
         if raft.voter_ids().eq([id]) {
             // Nobody else could lead: no reason to wait for an election timeout.
             raft.trigger().elect(false).await.map_err(|error| failed(&error))?;

@@ -514,7 +514,9 @@ async fn a_log_that_lost_its_files_is_refused() {
     node.log.shutdown().await;
     node.segments.close();
     disk(&faulty).remove_dir_all(&Path::new(DIR).join("log")).unwrap();
+    // As an earlier release wrote it: without the note that there was a log.
     let disk = disk(&faulty);
+    Identity::create(&disk, Path::new(DIR), node.log.node.identity.clone()).unwrap();
     let error = tokio::task::spawn_blocking(move || open(&disk, options()).err()).await.unwrap();
     assert!(matches!(error, Some(LogError::EndsBeforeCheckpoint { log: 0, .. })), "{error:?}");
 }

@@ -228,6 +228,11 @@ fn describe_traces() {
 }
 
 fn describe_catch_up() {
+    describe_counter!("katomic_raft_log_losses_total", "Times this node found that it had lost acknowledged entries");
+    describe_gauge!("katomic_raft_replicas_recovering", "Members that lost entries and do not have them back yet");
+    describe_gauge!("katomic_raft_replicas_different", "Peers whose committed log differs from this node's");
+    describe_gauge!("katomic_raft_replicas_verified", "Peers whose log hash equalled this node's in the last round");
+    describe_gauge!("katomic_clock_skew_seconds", Unit::Seconds, "How far a system clock that is not used is ahead");
     describe_gauge!("katomic_raft_catch_up_active", "1 while this node pulls what it lacks from a peer");
     describe_gauge!("katomic_raft_catch_up_wanted_bytes", Unit::Bytes, "Bytes that the catch-up has to pull");
     describe_gauge!("katomic_raft_catch_up_done_bytes", Unit::Bytes, "Bytes of them that are here");

@@ -1,7 +1,7 @@
 //! Calls to a peer, and streams of appends, for openraft.
 //!
-//! A connection is opened when it is needed, in a task of its own: openraft gives a heartbeat 80 ms and then drops the
-//! call, which must not stop a connection from coming up. It goes to where the node is then ([`Peers::whereabouts`]): openraft
+//! A connection is opened when it is needed, in a task of its own, so that a dropped call does not stop it from coming up.
+//! It goes to where the node is then ([`Peers::whereabouts`]): openraft
 //! keeps a client as long as it leads.
 
 use std::collections::VecDeque;
@@ -27,9 +27,10 @@ use tokio::time::Instant;
 use super::frame::Frame;
 use super::link::{Link, expect, slow};
 use super::message::{self, Answer, Ask, Ballot, Class};
-use super::{ANSWER_WITHIN, Peers, seen_by_leader};
+use super::{ANSWER_WITHIN, Peers};
 use crate::config::limits::{PEER_APPENDS_MAX, PEER_UNACKNOWLEDGED_BYTES_MAX};
 use crate::log::catch_up;
+use crate::log::elections::SYNC_WITHIN;
 use crate::log::entry::Node;
 use crate::log::raft_types::{self, TypeConfig};
 use crate::log::snapshot::Cut;
@@ -66,12 +67,14 @@ pub struct Client {
     class: Class,
     link: Option<Link>,
     opening: Option<JoinHandle<io::Result<Link>>>,
+    /// How long a stream of appends may be owed an answer. Doubles when it passes, and is reset by a quick answer.
+    answer_within: Duration,
 }
 
 impl Client {
     /// A client of `target`, which was `node` when this was made; connects when it is used, to where it is then.
     pub fn new(peers: Arc<Peers>, target: u64, node: Node, class: Class) -> Self {
-        Self { peers, target, node, class, link: None, opening: None }
+        Self { peers, target, node, class, link: None, opening: None, answer_within: ANSWER_WITHIN }
     }
 
     /// The open connection; opens one if there is none. Dropping the future leaves the opening under way.
@@ -119,7 +122,20 @@ impl Client {
         }
     }
 
-    async fn ballot(&mut self, ask: Ask, within: Duration) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    /// Sends a vote or pre-vote request, unless this node must not stand for election now.
+    async fn ballot(&mut self, ask: Ask) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let (peers, is_pre_vote) = (self.peers.clone(), matches!(ask, Ask::PreVote(_)));
+        let (check, elections) = (&peers.cross_check, &peers.elections);
+        let waits =
+            check.passed().await.is_some_and(|local| is_pre_vote && elections.is_waiting_for_syncs(&local.store));
+        if waits || !check.may_stand().await {
+            return Err(RPCError::Network(NetworkError::from_string("this node does not stand for election now")));
+        }
+        let connected = self.link(Class::Control).await.map(drop);
+        self.judge(connected)?;
+        // A voter syncs its vote before it answers. A pre-vote writes nothing.
+        let (_open, within) =
+            if is_pre_vote { (None, ANSWER_WITHIN) } else { (Some(elections.open_ballot()), SYNC_WITHIN) };
         match self.ask(ask, within).await? {
             Answer::Voted { vote, granted, last } => {
                 let vote = raft_types::decode_vote(&vote).ok_or_else(|| odd("a vote that cannot be decoded"))?;
@@ -175,7 +191,7 @@ impl Client {
         }
         let input = stream::iter(first).chain(input);
         let Some(link) = self.link.take() else { return Err(odd("no connection")) };
-        let appends = Appends::new(link, input, self.target, self.what());
+        let appends = Appends::new(link, input, self.target, self.what(), &mut self.answer_within);
         Ok(Box::pin(stream::unfold(Some(appends), |appends| async move {
             let mut appends = appends?;
             let item = appends.next().await?;
@@ -195,7 +211,7 @@ fn appended(frame: Frame) -> io::Result<StreamAppendResult<TypeConfig>> {
 }
 
 /// A stream of appends over one connection. One task sends and receives: a hand-over less on the way of every entry.
-struct Appends<S> {
+struct Appends<'s, S> {
     link: Link,
     input: Option<S>,
     /// Bytes of each append that is not answered, in order.
@@ -204,6 +220,10 @@ struct Appends<S> {
     /// Rings when an answer may be overdue; looked at only then.
     alarm: Pin<Box<tokio::time::Sleep>>,
     heard: Instant,
+    /// Since when some append has been unanswered.
+    owed_since: Instant,
+    /// [`Client::answer_within`]
+    answer_within: &'s mut Duration,
     target: u64,
     what: String,
 }
@@ -214,11 +234,11 @@ enum Event {
     Alarm,
 }
 
-impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appends<S> {
-    fn new(link: Link, input: S, target: u64, what: String) -> Self {
+impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appends<'s, S> {
+    fn new(link: Link, input: S, target: u64, what: String, answer_within: &'s mut Duration) -> Self {
         let alarm = Box::pin(tokio::time::sleep(ANSWER_WITHIN));
-        let unanswered = VecDeque::new();
-        Self { link, input: Some(input), unanswered, bytes: 0, alarm, heard: Instant::now(), target, what }
+        let (unanswered, input, heard) = (VecDeque::new(), Some(input), Instant::now());
+        Self { link, input, unanswered, bytes: 0, alarm, heard, owed_since: heard, answer_within, target, what }
     }
 
     /// The next result; None once the input has ended and everything is answered.
@@ -234,12 +254,16 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appends<
                 Event::Frame(frame) => {
                     self.heard = Instant::now();
                     self.bytes -= self.unanswered.pop_front().unwrap_or(0);
+                    if frame.is_ok() && self.unanswered.is_empty() && self.heard < self.owed_since + ANSWER_WITHIN / 4 {
+                        *self.answer_within = ANSWER_WITHIN;
+                    }
                     let result = frame.and_then(appended).and_then(|result| self.within_the_log(result));
                     return Some(result.map_err(|error| self.lost(&error)));
                 }
                 Event::Alarm => {
-                    let overdue = self.heard + ANSWER_WITHIN;
+                    let overdue = self.heard + *self.answer_within;
                     if !self.unanswered.is_empty() && overdue <= Instant::now() {
+                        *self.answer_within = (*self.answer_within * 2).min(SYNC_WITHIN);
                         return Some(Err(self.lost(&slow("does not answer"))));
                     }
                     let next = if self.unanswered.is_empty() { Instant::now() + ANSWER_WITHIN } else { overdue };
@@ -285,6 +309,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appends<
         if is_first {
             // Before it had all of it, there was nothing to answer.
             self.heard = Instant::now();
+            self.owed_since = self.heard;
         }
         Ok(())
     }
@@ -313,7 +338,7 @@ impl Peers {
         let Some(raft) = self.raft.get() else { return Vec::new() };
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
-        if metrics.replication.is_some() { seen_by_leader(&metrics).in_sync } else { Vec::new() }
+        if metrics.replication.is_some() { self.progress(&metrics).in_sync } else { Vec::new() }
     }
 }
 
@@ -342,30 +367,30 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(Ask::Vote(ballot(&rpc)), option.hard_ttl()).await
+        self.ballot(Ask::Vote(ballot(&rpc))).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(Ask::PreVote(ballot(&rpc)), option.hard_ttl()).await
+        self.ballot(Ask::PreVote(ballot(&rpc))).await
     }
 
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let ask = Ask::TransferLeader {
             from: raft_types::encode_vote(req.from_leader()).to_vec(),
             to: *req.to_node_id(),
             last: req.last_log_id().map(message::id_of),
         };
-        match self.ask(ask, option.hard_ttl()).await? {
+        match self.ask(ask, ANSWER_WITHIN).await? {
             Answer::TakingOver => Ok(Ok(())),
             other => Err(odd(&format!("{other:?} to a transfer of leadership"))),
         }

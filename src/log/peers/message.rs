@@ -14,6 +14,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::super::catch_up::Offered;
+use super::super::cross_check::Report;
 use super::super::entry::{EntryError, Node};
 use super::super::membership::{Change, Changed, MembershipError};
 use super::super::overview::Overview;
@@ -122,6 +123,8 @@ pub enum Ask {
     Overview,
     /// You are not a member any more.
     Removed,
+    /// Asks for the peer's report in exchange for the caller's. From protocol version 3 on.
+    CrossCheck(Report),
 }
 
 /// What is answered.
@@ -159,6 +162,13 @@ pub enum Answer {
     Overview(Overview),
     /// To [`Ask::Removed`].
     Noted,
+    /// To [`Ask::CrossCheck`].
+    CrossChecked {
+        /// The peer's report.
+        report: Report,
+        /// Whether its log had the caller's hash at the caller's index, if it can tell.
+        matches: Option<bool>,
+    },
 }
 
 /// A new cluster, as its founder tells the others.

@@ -9,13 +9,15 @@
 //!
 //! - Appends are pipelined, bounded in bytes, on a connection of their own; heartbeats have another, so that they never
 //!   stand behind data; votes and transfers a third.
-//! - Every call has a deadline; a stream that is owed an answer for [`ANSWER_WITHIN`] is given up and opened anew.
+//! - Every call has a deadline; a stream that is owed an answer for [`ANSWER_WITHIN`] is given up and opened anew,
+//!   with a longer deadline in case the peer's disk is slow.
 //! - The leader tells its followers in each append who follows closely, so that every node can tell its clients.
 
 pub mod book;
 pub mod client;
 pub mod frame;
 pub(crate) mod handshake;
+mod heartbeat;
 pub mod link;
 pub mod message;
 pub mod server;
@@ -30,6 +32,8 @@ use openraft::async_runtime::{Instant as _, WatchReceiver};
 use parking_lot::Mutex;
 
 use super::catch_up::CatchUp;
+use super::cross_check::CrossCheck;
+use super::elections::Elections;
 use super::entry::Node;
 use super::features::Features;
 use super::identity::Identity;
@@ -77,6 +81,11 @@ pub struct Peers {
     /// Where nodes are that have moved.
     book: Book,
     features: Features,
+    cross_check: CrossCheck,
+    elections: Elections,
+    heartbeats: heartbeat::Heartbeats,
+    /// When a refused peer was last logged.
+    refusal_logged: Mutex<Option<Instant>>,
     meters: Meters,
 }
 
@@ -177,6 +186,10 @@ impl Peers {
             told: Mutex::default(),
             book: Book::default(),
             features: Features::default(),
+            cross_check: CrossCheck::default(),
+            elections: Elections::default(),
+            heartbeats: heartbeat::Heartbeats::default(),
+            refusal_logged: Mutex::default(),
             meters,
         })
     }
@@ -280,6 +293,16 @@ impl Peers {
         &self.features
     }
 
+    /// Returns what this node has learned by comparing itself with its peers.
+    pub(crate) fn cross_check(&self) -> &CrossCheck {
+        &self.cross_check
+    }
+
+    /// Returns this node's part in elections.
+    pub(crate) fn elections(&self) -> &Elections {
+        &self.elections
+    }
+
     /// The members as the newest entry about them names them, committed or not.
     pub fn named(&self) -> BTreeMap<u64, Node> {
         let Some(raft) = self.raft.get() else { return BTreeMap::new() };
@@ -344,7 +367,9 @@ impl Peers {
     /// Who follows closely: what this node sees if it leads, else what the leader said last.
     pub fn progress(&self, metrics: &RaftMetrics) -> Progress {
         if metrics.current_leader == Some(self.identity.node_id) && metrics.replication.is_some() {
-            return seen_by_leader(metrics);
+            let mut progress = seen_by_leader(metrics);
+            progress.in_sync.retain(|node| !self.cross_check.is_suspect(*node));
+            return progress;
         }
         Progress { in_sync: self.told.lock().in_sync(self.identity.node_id), ..Progress::default() }
     }

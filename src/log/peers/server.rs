@@ -19,6 +19,7 @@ use super::message::{self, Answer, Ask, Ballot, Class, Hello, Standing};
 use super::{CONNECT_WITHIN, Counted, Peers};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
 use crate::log::catch_up;
+use crate::log::cross_check::Local;
 use crate::log::membership::{Change, Membership};
 use crate::log::raft_types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
@@ -27,6 +28,7 @@ use crate::types::Term;
 /// How long one append may wait for the segments: less than the leader's deadline for its answer.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const BEHIND_POLL: Duration = Duration::from_millis(2);
+const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(5);
 /// Appends of this size and less are taken whatever the disk has left: what frees space is an entry, too.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
 
@@ -67,18 +69,30 @@ async fn connection(stream: TcpStream, peers: &Arc<Peers>) -> io::Result<()> {
     let agreement = match admit(&hello, caller, mine, peers) {
         Ok(agreement) => agreement,
         Err(why) => {
-            tracing::warn!(from = hello.from, why, "a peer is refused");
+            log_refusal(peers, hello.from, &why);
             frame::write(&mut writer, message::REFUSED, 0, &[Bytes::from(why)]).await?;
             return Ok(());
         }
     };
     tracing::trace!(from = hello.from, class = ?hello.class, version = agreement.version, "a peer is connected");
     frame::write(&mut writer, message::WELCOME, 0, &[mine.encode()]).await?;
+    if matches!(hello.class, Class::Append | Class::Heartbeat) && !peers.cross_check.may_follow(hello.from).await {
+        return Ok(());
+    }
     match (hello.class, peers.raft.get()) {
         (Class::Append, Some(raft)) => appends(reader, writer, raft, peers).await,
         (Class::Append, None) => Ok(()),
         (Class::Heartbeat, _) => heartbeats(reader, writer, peers).await,
         (Class::Control | Class::Bulk, _) => calls(reader, writer, peers, &mut None).await,
+    }
+}
+
+/// Logs a refused peer, at most once in [`REFUSAL_LOGGED_EVERY`]: it calls again several times a second.
+fn log_refusal(peers: &Peers, from: u64, why: &str) {
+    let mut logged = peers.refusal_logged.lock();
+    if logged.is_none_or(|at| at.elapsed() >= REFUSAL_LOGGED_EVERY) {
+        *logged = Some(Instant::now());
+        tracing::warn!(from, why, "a peer is refused");
     }
 }
 
@@ -233,10 +247,10 @@ async fn calls(
         peers.meters.received.increment(frame.body.len() as u64);
         let (kind, pieces) = match frame.kind {
             message::APPEND => {
-                let Some(raft) = peers.raft.get() else { return Ok(()) };
+                let Some(local) = peers.cross_check.passed().await else { return Ok(()) };
                 let request = append_of(frame, peers, true)?;
                 *led = Some(Term(request.vote.leader_id.term));
-                let result = append_once(raft, request).await?;
+                let result = append_once(peers, local, request).await?;
                 (message::APPENDED, vec![result])
             }
             message::ASK => {
@@ -253,10 +267,10 @@ async fn calls(
     Ok(())
 }
 
-async fn append_once(raft: &Raft, request: AppendEntriesRequest<TypeConfig>) -> io::Result<Bytes> {
+async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest<TypeConfig>) -> io::Result<Bytes> {
     let prev = request.prev_log_id;
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-    let response = raft.append_entries(request).await.map_err(io::Error::other)?;
+    let response = peers.heartbeats.answer(local, request).await?;
     if matches!(response, AppendEntriesResponse::Conflict) && prev.is_none() {
         return Err(io::Error::other("a conflict with nothing"));
     }
@@ -285,8 +299,9 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
         Ask::Vote(ballot) | Ask::PreVote(ballot) if !ballot.transfer && !peers.lease.may_vote() => {
             Answer::No("this node has just been started, and may have promised not to vote".to_owned())
         }
-        Ask::Vote(ballot) => vote(raft, ballot, false).await,
-        Ask::PreVote(ballot) => vote(raft, ballot, true).await,
+        Ask::Vote(ballot) => vote(peers, raft, ballot, false).await,
+        Ask::PreVote(ballot) => vote(peers, raft, ballot, true).await,
+        Ask::CrossCheck(report) => peers.cross_check.answer(peers, report),
         Ask::TransferLeader { from, to, last } => match raft_types::decode_vote(&from) {
             Some(from) => take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await,
             None => Answer::No("a vote that cannot be decoded".to_owned()),
@@ -332,7 +347,10 @@ fn invited(peers: &Peers, cluster: &[u8; 16]) -> Answer {
     }
 }
 
-async fn vote(raft: &Raft, ballot: Ballot, pre: bool) -> Answer {
+async fn vote(peers: &Peers, raft: &Raft, ballot: Ballot, pre: bool) -> Answer {
+    if !peers.cross_check.may_vote_for(peers.identity.node_id, ballot.last).await {
+        return Answer::No("this node does not vote: it has lost entries, or its log differs".to_owned());
+    }
     let Some(vote) = raft_types::decode_vote(&ballot.vote) else {
         return Answer::No("a vote that cannot be decoded".to_owned());
     };

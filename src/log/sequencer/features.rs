@@ -10,7 +10,6 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
-use super::super::clock;
 use super::super::raft_types::{Completer, Proposal};
 use super::{Sequencer, State};
 use crate::state::Machine;
@@ -74,7 +73,7 @@ impl Sequencer {
         let completer = Completer::new(Box::new(move |_| {
             let _ = sender.send(());
         }));
-        let entry = Entry { now_ms: clock::now().wall_ms, command: Command::RaiseFeatureLevel(level) };
+        let entry = Entry { now_ms: self.clock.now().wall_ms, command: Command::RaiseFeatureLevel(level) };
         let write = self.running.get()?.raft.write(Proposal::new(entry, None)).with_leader(term.0).responder(completer);
         // If Raft does not take it at once, the dropped completer ends the wait, and the next check tries again.
         let _ = tokio::task::unconstrained(write.into_future()).now_or_never();

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::super::clock;
+use super::super::cluster_clock::ClusterClock;
 use super::super::lease::Sent;
 use super::{Sequencer, State};
 use crate::leader::Ticket;
@@ -17,6 +18,11 @@ const TIMER_MS_MAX: u64 = 500;
 const STOOD_STILL_MS: u64 = 2 * TIMER_MS_MAX;
 
 impl Sequencer {
+    /// Returns the clock that the leader decides by.
+    pub(crate) fn clock(&self) -> &ClusterClock {
+        &self.clock
+    }
+
     /// Runs deadlines and timeouts until the sequencer stops.
     pub async fn run_timer(self: Arc<Self>) {
         loop {

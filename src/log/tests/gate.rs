@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -20,6 +21,7 @@ pub struct GateDisk {
 struct Gate {
     closed: Mutex<bool>,
     opened: Condvar,
+    delay: Mutex<Duration>,
 }
 
 impl GateDisk {
@@ -31,6 +33,11 @@ impl GateDisk {
     /// Holds every fsync back from now on.
     pub fn close(&self) {
         *self.gate.closed.lock() = true;
+    }
+
+    /// Makes every fsync take this long from now on.
+    pub fn slow_down(&self, delay: Duration) {
+        *self.gate.delay.lock() = delay;
     }
 
     /// Lets them through.
@@ -85,6 +92,8 @@ impl File for GateFile {
         let mut closed = self.gate.closed.lock();
         self.gate.opened.wait_while(&mut closed, |closed| *closed);
         drop(closed);
+        let delay = *self.gate.delay.lock();
+        std::thread::sleep(delay);
         self.file.sync_data()
     }
     fn set_len(&self, len: u64) -> io::Result<()> {

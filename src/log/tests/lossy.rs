@@ -12,8 +12,11 @@ use super::*;
 use crate::disk::File;
 
 mod clients;
+mod lasting;
 mod oracle;
 mod relay;
+mod replicas;
+mod rig;
 #[path = "../../sim/rng.rs"]
 mod rng;
 mod world;

@@ -8,6 +8,7 @@ use super::*;
 use crate::log::apply::StateMachine;
 use crate::log::raft_types::TypeConfig;
 use crate::log::snapshot::Written;
+use crate::wal::Wal;
 use crate::wal::WalOptions;
 
 struct Builder;

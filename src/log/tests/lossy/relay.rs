@@ -22,8 +22,9 @@ use tokio::sync::watch;
 use super::rng::Rng;
 use crate::log::peers::message::{self, Hello};
 
-/// Nodes at the most.
+/// Nodes of a seeded run.
 pub(super) const NODES_MAX: usize = 4;
+const RELAYS_MAX: usize = 5;
 /// A message's head, its kind and its id stand before the body; see `peers::frame`.
 const BODY_AT: usize = 17;
 /// How long a machine without power leaves a caller waiting.
@@ -69,8 +70,8 @@ struct Connection {
 }
 
 struct State {
-    ways: [[Way; NODES_MAX]; NODES_MAX],
-    doors: [Door; NODES_MAX],
+    ways: [[Way; RELAYS_MAX]; RELAYS_MAX],
+    doors: [Door; RELAYS_MAX],
     connections: Vec<Weak<Connection>>,
     /// How many chunks of a thousand are cut.
     cuts_per_mille: u64,
@@ -91,7 +92,7 @@ impl Net {
     pub(super) fn start(rng: Rng, listeners: Vec<std::net::TcpListener>) -> Arc<Self> {
         let state = State {
             ways: Default::default(),
-            doors: [Door::Closed; NODES_MAX],
+            doors: [Door::Closed; RELAYS_MAX],
             connections: Vec::new(),
             cuts_per_mille: 0,
             rng,
