@@ -42,6 +42,9 @@ const FRESH_FOR: Duration = Duration::from_secs(5);
 /// How long a clock reading is used. Drift adds well under a second in that time.
 const CLOCK_VALID_FOR: Duration = Duration::from_secs(3_600);
 
+/// The connection to each member, where one is open.
+type Links = BTreeMap<u64, Option<Link>>;
+
 /// The parts of this node that it reports on.
 pub(crate) struct Local {
     pub raft: Raft,
@@ -154,7 +157,17 @@ impl CrossCheck {
         Answer::CrossChecked { report: self.report(peers, local, node), matches }
     }
 
-    async fn round(&self, peers: &Arc<Peers>, local: &Local, links: &mut BTreeMap<u64, Option<Link>>) {
+    async fn round(&self, peers: &Arc<Peers>, local: &Local, links: &mut Links) {
+        let verdicts = self.exchange_with_all(peers, local, links).await;
+        if let Some(why) = self.act_on(local, &verdicts) {
+            // The peers may have no way to find it out themselves, and must report it after this node has stopped.
+            self.exchange_with_all(peers, local, links).await;
+            local.fatal.report(why);
+        }
+        self.update_clock(peers, local);
+    }
+
+    async fn exchange_with_all(&self, peers: &Arc<Peers>, local: &Local, links: &mut Links) -> Vec<(u64, Verdict)> {
         let mut members = if peers.is_removed() { BTreeMap::new() } else { peers.named() };
         members.remove(&peers.identity().node_id);
         self.state.lock().peers.retain(|id, _| members.contains_key(id));
@@ -165,9 +178,7 @@ impl CrossCheck {
         let exchanges = members.iter().zip(links.values_mut()).map(|((id, node), link)| async move {
             (*id, self.exchange(peers, local, (*id, node), link).await.unwrap_or(Verdict::Unknown))
         });
-        let verdicts = futures_util::future::join_all(exchanges).await;
-        self.act_on(local, &verdicts);
-        self.update_clock(peers, local);
+        futures_util::future::join_all(exchanges).await
     }
 
     /// Exchanges reports with one member. The connection is kept only if that works.
@@ -223,6 +234,7 @@ impl CrossCheck {
             last,
             durable: state.durable,
             same_as: state.same_as.clone(),
+            differs: state.peers.get(&recipient).is_some_and(|peer| peer.differs),
             is_recovering: state.lost > last,
             wall_ms: local.sequencer.clock().system().wall_ms,
             recipient_had,
@@ -260,11 +272,15 @@ impl CrossCheck {
             _ => cluster_clock::offset(Now { wall_ms: report.wall_ms, mono_ms: now_ms }),
         };
         let (had, differs) = known.map_or((None, false), |peer| (peer.had, peer.differs));
-        let had = had.max(report.durable);
+        if report.differs && !differs {
+            tracing::error!(node, "a member reports that its committed log differs from this node's");
+        }
+        let (had, differs) = (had.max(report.durable), differs || report.differs);
         state.peers.insert(node, Peer { report, heard: Instant::now(), had, clock_offset_ms, differs });
     }
 
-    fn act_on(&self, local: &Local, verdicts: &[(u64, Verdict)]) {
+    /// Records the results of a round. Returns the reason if this node must stop.
+    fn act_on(&self, local: &Local, verdicts: &[(u64, Verdict)]) -> Option<String> {
         let (voters, last) = (voters(local), last(local));
         let mut state = self.state.lock();
         let mut different = BTreeMap::new();
@@ -289,15 +305,15 @@ impl CrossCheck {
         if state.lost.take_if(|lost| Some(*lost) <= last).is_some() {
             tracing::info!("the lost entries are back; this node takes part in elections again");
         }
-        if different.len() > voters.len() / 2 {
+        (different.len() > voters.len() / 2).then(|| {
             let different: Vec<String> = different.iter().map(|(node, why)| format!("node {node}: {why}")).collect();
-            local.fatal.report(format!(
+            format!(
                 "this node's committed log differs from that of a majority of the voters ({}). Keep its directory: if the \
                  others were restored from copies, it has records that they lack. See \"Replicas that differ\" in \
                  src/docs/replica_checks.md",
                 different.join("; ")
-            ));
-        }
+            )
+        })
     }
 
     fn update_clock(&self, peers: &Peers, local: &Local) {

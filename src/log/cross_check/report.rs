@@ -21,6 +21,8 @@ pub struct Report {
     pub(super) durable: Option<Id>,
     /// The peers that had its hash in its last round.
     pub(super) same_as: Vec<u64>,
+    /// It has found that its log differs from the recipient's.
+    pub(super) differs: bool,
     /// It has lost entries and does not have them back yet.
     pub(super) is_recovering: bool,
     /// Its system clock.
