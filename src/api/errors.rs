@@ -86,7 +86,7 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
         },
         Refusal::RequestTimedOut => E::RequestTimedOut,
         Refusal::StorageError => match role(api) {
-            Role::Leader | Role::Controller => E::KafkaStorageError,
+            Role::Leader | Role::Controller => storage_error(api, version),
             Role::Coordinator => E::CoordinatorNotAvailable,
         },
         Refusal::CorruptMessage => E::CorruptMessage,
@@ -130,6 +130,15 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
         Refusal::InvalidConfig => E::InvalidConfig,
         Refusal::InvalidRequest => E::InvalidRequest,
         Refusal::PolicyViolation => E::PolicyViolation,
+    }
+}
+
+/// Returns KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER before Produce v4 and Fetch v6, which introduced it. Older clients
+/// do not retry an error that they do not know.
+pub(super) fn storage_error(api: ApiKey, version: i16) -> E {
+    match (api, version) {
+        (ApiKey::Produce, ..4) | (ApiKey::Fetch, ..6) => E::NotLeaderOrFollower,
+        _ => E::KafkaStorageError,
     }
 }
 
@@ -217,6 +226,13 @@ mod tests {
             let code = code(Refusal::TransactionLost, ApiKey::EndTxn, version, &caller(software, client_id));
             assert_eq!(code, expected, "{software} {client_id} v{version}");
         }
+    }
+
+    #[test]
+    fn a_storage_error_goes_only_to_versions_that_define_it() {
+        let of = |(api, version)| code(Refusal::StorageError, api, version, &caller("", ""));
+        let asked = [(ApiKey::Produce, 3), (ApiKey::Produce, 4), (ApiKey::Fetch, 5), (ApiKey::Fetch, 6)];
+        assert_eq!(asked.map(of), [6, 56, 6, 56]);
     }
 
     #[test]

@@ -13,6 +13,8 @@
 //!   any follower in step, at what that has applied. One that has seen more waits, and is told OFFSET_NOT_AVAILABLE when its
 //!   time is over; only the leader can tell that an offset is out of range, and only once it has applied what its followers may
 //!   have. Kafka serves consumers without a rack too, and without that setting: but there no follower is ahead of its leader.
+//! - Before v10 a topic with `compression.type=zstd` gets UNSUPPORTED_COMPRESSION_TYPE. As in Kafka only the setting counts, not the
+//!   codec of the stored batches.
 //! - Errors for which another node leads carry that leader from v16 (KIP-951).
 //! - Not done: fetches of replicas, diverging epochs, which only those are told.
 
@@ -38,10 +40,12 @@ use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
 use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentError, Share};
 use crate::state::topics::Topic;
-use crate::types::{Offset, TopicId, TopicPartition};
+use crate::types::{Offset, TopicId, TopicPartition, codec};
 use encoder::{LEADER_HINTS, PartitionAnswer};
 use lockstep::Hold;
 
+/// First version whose clients can read zstd (KIP-110).
+const ZSTD: i16 = 10;
 /// First version with the consumer's rack.
 const RACKS: i16 = 11;
 
@@ -256,11 +260,14 @@ struct Known {
     id: TopicId,
     partitions: usize,
     metrics: Arc<TopicMetrics>,
+    /// The topic's codec is too new for the request's version.
+    unsupported_codec: bool,
 }
 
 impl Known {
-    fn of(topic: &Arc<Topic>) -> Self {
-        Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic) }
+    fn of(topic: &Arc<Topic>, version: i16) -> Self {
+        let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
+        Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic), unsupported_codec }
     }
 }
 
@@ -279,7 +286,7 @@ fn plan(
             let before = at.checked_sub(1).filter(|before| asked[*before].0.0 == *key);
             topics.push(match before {
                 Some(before) => topics[before].clone(),
-                None => session::topic_ref(key).resolve(machine).map(Known::of),
+                None => session::topic_ref(key).resolve(machine).map(|topic| Known::of(topic, call.version)),
             });
         }
         topics
@@ -310,10 +317,12 @@ fn locate(topic: Option<&Known>, (key, number): &Named) -> Result<TopicPartition
         TopicKey::Name(_) => E::UnknownTopicOrPartition,
         TopicKey::Id(_) => E::UnknownTopicId,
     })?;
-    if usize::try_from(*number).is_ok_and(|index| index < topic.partitions) {
-        Ok(TopicPartition { topic: topic.id, partition: *number })
-    } else {
+    if !usize::try_from(*number).is_ok_and(|index| index < topic.partitions) {
         Err(E::UnknownTopicOrPartition)
+    } else if topic.unsupported_codec {
+        Err(E::UnsupportedCompressionType)
+    } else {
+        Ok(TopicPartition { topic: topic.id, partition: *number })
     }
 }
 
@@ -365,7 +374,7 @@ fn read_part(fetched: &mut impl Iterator<Item = Fetched>, from: Offset, form: &F
         Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(form)),
         Err(error @ (SegmentError::Io { .. } | SegmentError::Damaged { .. })) => {
             tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
-            Err(E::KafkaStorageError)
+            Err(errors::storage_error(ApiKey::Fetch, form.version))
         }
     }
 }

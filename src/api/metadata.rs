@@ -68,7 +68,16 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     };
     let api = call.api.clone();
     let may_create = api.settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);
-    let new = if may_create { api.log.read(|machine| answer.to_create(machine, &api.settings)) } else { Vec::new() };
+    let (mut folders, mut failed) = (api.folders.for_request(), BTreeMap::new());
+    let storable = |machine: &Machine| {
+        let mut new = answer.to_create(machine, &api.settings);
+        new.retain(|topic| {
+            let claimed = folders.claim(machine, &topic.name, topic.partitions);
+            claimed.map_err(|(error, _)| failed.insert(topic.name.clone(), told(error, ApiKey::Metadata))).is_ok()
+        });
+        new
+    };
+    let new = if may_create { api.log.read(storable) } else { Vec::new() };
     let asks_for_leaders = answer.wanted.as_ref().is_none_or(|wanted| !wanted.is_empty());
     let respond = move |api: &super::Api, failed: &BTreeMap<String, i16>| {
         let status = api.cluster.status();
@@ -84,15 +93,16 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         if asks_for_leaders && api.cluster.awaits_leader() {
             return Ok(Reply::later(async move {
                 api.cluster.led().await;
-                Some(respond(&api, &BTreeMap::new()))
+                Some(respond(&api, &failed))
             }));
         }
-        return Ok(Reply::Now(respond(&api, &BTreeMap::new())));
+        return Ok(Reply::Now(respond(&api, &failed)));
     }
     let names: Vec<String> = new.iter().map(|topic| topic.name.clone()).collect();
     let caller = Arc::clone(call.caller);
     Ok(call.answer(Request::CreateTopics(new), move |response| {
-        let failed = failures(&names, response, version, &caller)?;
+        drop(folders);
+        failed.extend(failures(&names, response, version, &caller)?);
         Some(respond(&api, &failed))
     }))
 }

@@ -18,6 +18,7 @@ pub mod delete_records;
 pub mod describe_topics;
 pub mod errors;
 pub mod fetch;
+pub(crate) mod folders;
 pub mod forward;
 pub mod group_membership;
 pub mod group_offsets;
@@ -61,6 +62,7 @@ use crate::read::Reader;
 use crate::traces::Trail;
 use fetch::backlog::Backlog;
 use fetch::lockstep::Lockstep;
+use folders::Folders;
 use produce::gaps::Gaps;
 use proxy::Link;
 use upstream::RELAYED_TAG;
@@ -85,6 +87,10 @@ pub struct Api {
     backlog: Backlog,
     /// Whether its fetches wait for its commits.
     lockstep: Lockstep,
+    /// Which topics and partitions the file system can hold.
+    folders: Folders,
+    /// False with `katomic.produce.validation=uncompressed`.
+    validates_compressed: bool,
 }
 
 /// The settings of this room.
@@ -398,7 +404,19 @@ impl Api {
             gaps: Gaps::default(),
             backlog: Backlog::default(),
             lockstep: Lockstep::default(),
+            folders: Folders::default(),
+            validates_compressed: true,
         }
+    }
+
+    /// Sets the limits of this node's file system.
+    pub(crate) fn with_folders(self, folders: Folders) -> Self {
+        Self { folders, ..self }
+    }
+
+    /// Sets whether Produce validates the records of every compressed batch.
+    pub(crate) fn validating_compressed(self, validates_compressed: bool) -> Self {
+        Self { validates_compressed, ..self }
     }
 
     /// Whether this client may be told of other nodes. One behind a proxy cannot reach them.

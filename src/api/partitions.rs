@@ -15,6 +15,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::folders::Folders;
 use super::topics::{Fault, NOT_CONTROLLER, TOO_MANY_PARTITIONS, check_replicas, fault, per_topic};
 use super::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
@@ -40,7 +41,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&answered(request.topics.into_iter().map(not_here).collect()), version));
     }
     let members: Vec<u64> = call.api.cluster.status().members.iter().map(|member| member.node_id).collect();
-    let plan = call.api.log.read(|machine| plan(&request, machine, &members));
+    let plan = call.api.log.read(|machine| plan(&request, machine, &members, &call.api.folders));
     let more: Vec<NewPartitions> = plan.iter().filter_map(|(_, planned)| planned.as_ref().ok().copied()).collect();
     if request.validate_only || more.is_empty() {
         return Ok(Reply::now(&answered(plan), version));
@@ -62,7 +63,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64]) -> Plan {
+fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], folders: &Folders) -> Plan {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
@@ -77,6 +78,8 @@ fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64]) -
                 if wanted + added > PARTITIONS_PER_REQUEST_MAX || existing + wanted + added > PARTITIONS_MAX {
                     return Err(fault(ApiKey::CreatePartitions, E::PolicyViolation, TOO_MANY_PARTITIONS));
                 }
+                let fits = folders.check_length(&topic.name, more.count);
+                fits.map_err(|(error, message)| fault(ApiKey::CreatePartitions, error, message))?;
                 wanted += added;
                 Ok(more)
             })

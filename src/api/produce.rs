@@ -9,9 +9,10 @@
 //! - A node that does not serve judges nothing: by what it has applied a good batch may look bad.
 //! - A batch behind one that was refused for the moment is not called a gap (`gaps`).
 //! - Staged batches have no offset yet: −1, or −n for clients that add the record's index (transactions.md §1).
-//! - A topic's `compression.type` is followed, unless it is `producer`: then, and but for LogAppendTime, batches are stored as sent.
-//! - Not checked: the records inside a batch, but for deduplicated topics, whose keys are taken from them here, where requests
-//!   do not wait for each other, and compacted ones, whose records must have keys. The header's counts, times and CRC are.
+//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With `katomic.produce.validation=uncompressed`
+//!   a compressed batch is decompressed only if it lacks a MaxTimestamp, or its topic is compacted, deduplicated or has another codec.
+//! - A batch is compressed again if the topic's `compression.type` names another codec.
+//! - The keys of deduplicated topics are taken from the records here, where requests do not wait for each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,23 +31,24 @@ use uuid::Uuid;
 
 use super::context::{TopicRef, wall_clock_ms};
 use super::errors::{self, JAVA};
-use super::metrics::{self, TopicMetrics};
+use super::metrics::TopicMetrics;
 use super::view::{View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, encode};
-use crate::config::limits::{PRODUCE_TIMEOUT_MS_MIN, RECORD_ERRORS_MAX};
+use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
-use crate::state::topics::Topic;
-use crate::types::codec::Packing;
-use crate::types::settings::TopicSettings;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 use gaps::{Gaps, Numbered};
 use judge::{Asked, Rejected};
+use partition::{Known, locate};
+use records::Budget;
 
 mod aside;
 mod compacted;
 pub(super) mod gaps;
 mod judge;
 mod keys;
+mod partition;
+mod records;
 mod repacked;
 
 /// First version with the leader beside an error (KIP-951).
@@ -80,7 +82,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     if let Err(refusal) = call.api.cluster.serving() {
         return Ok(elsewhere(&call, request, refusal));
     }
-    let Judged { mut topics, batches, keys, refused } = judge(&call, request, transactional_id.as_deref());
+    let Judged { mut topics, batches, keys, refused } = judge(&call, &request, transactional_id.as_deref());
+    drop(request);
     if !matches!(acks, -1..=1) {
         for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
             part.verdict = Err(Rejected::plain(E::InvalidRequiredAcks));
@@ -170,34 +173,35 @@ struct Judged {
 }
 
 /// Judges every partition.
-fn judge(call: &Call<'_>, request: ProduceRequest, transactional_id: Option<&str>) -> Judged {
+fn judge(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Judged {
     // Copied out: apply would have to copy a topic that is held here, while the batches are checked.
     let known: Vec<Option<Known>> = call.api.log.read(|machine| {
-        let most = |topic: &Topic| topic.message_bytes_max(machine.configs(), call.api.settings.message_max_bytes);
-        let find = |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(topic, most(topic)));
+        let find =
+            |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(call.api, machine, topic));
         request.topic_data.iter().map(find).collect()
     });
     let topics = request.topic_data.iter().zip(&known);
-    let codec_bytes = topics.filter_map(|(data, topic)| Some(aside::codec_bytes(data, topic.as_ref()?))).sum();
-    aside::if_long(codec_bytes, || judge_batches(call, request, known, transactional_id))
+    let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref()?.codec_bytes(data))).sum();
+    aside::if_long(codec_bytes, |budget| judge_batches(call, request, &known, transactional_id, budget))
 }
 
 fn judge_batches(
     call: &Call<'_>,
-    request: ProduceRequest,
-    known: Vec<Option<Known>>,
+    request: &ProduceRequest,
+    known: &[Option<Known>],
     transactional_id: Option<&str>,
+    budget: &mut Budget,
 ) -> Judged {
-    let asked = Asked { version: call.version, transactional_id, now_ms: wall_clock_ms() };
+    let (asked, now_ms) = (Asked { version: call.version, transactional_id }, wall_clock_ms());
     let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
-    let (mut seen, mut record_errors_left) = (BTreeSet::new(), RECORD_ERRORS_MAX);
+    let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    for (data, topic) in request.topic_data.into_iter().zip(known) {
+    for (data, topic) in request.topic_data.iter().zip(known) {
         let mut parts = Vec::with_capacity(data.partition_data.len());
-        for partition in data.partition_data {
-            let records = partition.records.clone();
+        for partition in &data.partition_data {
             let located = locate(topic.as_ref(), partition.index, call.version);
-            let named = located.as_ref().ok().and(records.as_ref()).and_then(|records| asked.pair_of(records));
+            let named =
+                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| asked.pair_of(records));
             let mut numbered = None;
             let verdict = located
                 // Before anything is unpacked: a small request could ask for that again and again.
@@ -205,16 +209,11 @@ fn judge_batches(
                     true => Ok(at),
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
                 })
-                .and_then(|at| {
-                    let mut batch = asked.judge(at.1, partition.records)?;
-                    if let Some(how) = topic.as_ref().and_then(|topic| topic.packing) {
-                        batch = repacked::as_asked(batch, how, at.1.max_message_bytes)?;
-                    }
-                    if let Some(name) = topic.as_ref().and_then(|topic| topic.compacted.as_ref()) {
-                        compacted::judge(name, partition.index, &batch, &mut record_errors_left)?;
-                    }
-                    let of = keys::of(call, transactional_id, at, &batch)?;
-                    Ok((at.0, batch, of))
+                .and_then(|(to, topic)| {
+                    let batch = asked.judge(&topic.settings, partition.records.clone())?;
+                    let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;
+                    let of = keys::of(call, transactional_id, (to, &topic.settings), &batch)?;
+                    Ok((to, batch, of))
                 })
                 .map(|(to, batch, of)| {
                     keys.extend(of.map(|of| (batches.len(), of)));
@@ -227,7 +226,7 @@ fn judge_batches(
             let metrics = topic.as_ref().map(|topic| Arc::clone(&topic.metrics));
             parts.push(Part { index: partition.index, verdict, metrics, numbered });
         }
-        topics.push(Parts { name: data.name, id: data.topic_id, parts });
+        topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
     }
     // Kafka authorises the transactional id of the whole request, and there is none to authorise.
     if transactional_id.is_none() && batches.iter().any(|(_, batch)| batch.is_transactional()) {
@@ -253,41 +252,6 @@ fn keep_no_more_than_needed(batches: &mut [(TopicPartition, RecordBatch)], frame
 
 fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
     if version >= 13 { TopicRef::Id(TopicId(*topic.topic_id.as_bytes())) } else { TopicRef::Name(&topic.name) }
-}
-
-/// What is needed of a topic.
-struct Known {
-    id: TopicId,
-    partitions: usize,
-    settings: TopicSettings,
-    metrics: Arc<TopicMetrics>,
-    /// Its name, if it is compacted.
-    compacted: Option<String>,
-    /// The codec that it asks for.
-    packing: Option<Packing>,
-}
-
-impl Known {
-    fn of(topic: &Topic, max_message_bytes: u32) -> Self {
-        Self {
-            id: topic.id,
-            partitions: topic.partitions.len(),
-            settings: TopicSettings { max_message_bytes, ..topic.settings.clone() },
-            metrics: metrics::of_topic(topic),
-            compacted: topic.settings.compact.then(|| topic.name.clone()),
-            packing: topic.packing(),
-        }
-    }
-}
-
-fn locate(topic: Option<&Known>, index: i32, version: i16) -> Result<(TopicPartition, &TopicSettings), Rejected> {
-    let unknown = if version >= 13 { E::UnknownTopicId } else { E::UnknownTopicOrPartition };
-    let topic = topic.ok_or(Rejected::plain(unknown))?;
-    let known = usize::try_from(index).is_ok_and(|index| index < topic.partitions);
-    match known {
-        true => Ok((TopicPartition { topic: topic.id, partition: index }, &topic.settings)),
-        false => Err(Rejected::plain(E::UnknownTopicOrPartition)),
-    }
 }
 
 type Results = Vec<Result<Acked, Refusal>>;

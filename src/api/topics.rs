@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use super::configs::{of_brokers, topic_values};
 use super::errors::told;
+use super::folders::NewFolders;
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX, TOPIC_NAME_BYTES_MAX};
 use crate::leader::request::{Request, Response};
@@ -104,8 +105,9 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&created(plan, 0, version, |_| Vec::new()), version));
     }
     let members: Vec<u64> = call.api.cluster.status().members.iter().map(|member| member.node_id).collect();
+    let mut folders = call.api.folders.for_request();
     let (plan, configs) = call.api.log.read(|machine| {
-        let plan = plan(&request, machine, &call.api.settings, &members);
+        let plan = plan(&request, machine, &call.api.settings, &members, &mut folders);
         (plan, machine.configs().clone())
     });
     let new: Vec<NewTopic> = plan.iter().filter_map(|(_, planned)| planned.as_ref().ok().cloned()).collect();
@@ -119,6 +121,7 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let caller = Arc::clone(call.caller);
     Ok(call.answer(Request::CreateTopics(new), move |response| {
+        drop(folders);
         let results = per_topic(response, plan.len())?;
         let refused = |topic: &NewTopic, refusal| Fault {
             code: errors::code(refusal, ApiKey::CreateTopics, version, &caller),
@@ -131,7 +134,13 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
 /// Each topic of a request, in order: what is to be created, or why not.
 type Plan = Vec<(TopicName, Result<NewTopic, Fault>)>;
 
-fn plan(request: &CreateTopicsRequest, machine: &Machine, settings: &ApiSettings, members: &[u64]) -> Plan {
+fn plan(
+    request: &CreateTopicsRequest,
+    machine: &Machine,
+    settings: &ApiSettings,
+    members: &[u64],
+    folders: &mut NewFolders,
+) -> Plan {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
@@ -145,11 +154,13 @@ fn plan(request: &CreateTopicsRequest, machine: &Machine, settings: &ApiSettings
             Err(fault(ApiKey::CreateTopics, E::InvalidRequest, "Duplicate topic name."))
         } else {
             plan_one(topic, machine, settings, members).and_then(|new| {
-                wanted += usize::try_from(new.partitions).unwrap_or(usize::MAX);
-                if wanted > PARTITIONS_PER_REQUEST_MAX || existing + wanted > PARTITIONS_MAX {
-                    wanted -= usize::try_from(new.partitions).unwrap_or(usize::MAX);
+                let total = wanted + new.partitions.unsigned_abs() as usize;
+                if total > PARTITIONS_PER_REQUEST_MAX || existing + total > PARTITIONS_MAX {
                     return Err(fault(ApiKey::CreateTopics, E::PolicyViolation, TOO_MANY_PARTITIONS));
                 }
+                let claimed = folders.claim(machine, &new.name, new.partitions);
+                claimed.map_err(|(error, message)| fault(ApiKey::CreateTopics, error, message))?;
+                wanted = total;
                 Ok(new)
             })
         };
@@ -486,6 +497,7 @@ mod tests {
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
     use kafka_protocol::protocol::Decodable;
 
+    use super::super::folders::Folders;
     use super::super::metadata::sample;
     use super::*;
 
@@ -501,7 +513,7 @@ mod tests {
     fn planned(topics: Vec<CreatableTopic>) -> Vec<Result<i32, (i16, String)>> {
         let machine = sample::machine(&[("a.b", 1, &[])]);
         let request = CreateTopicsRequest::default().with_topics(topics);
-        let plan = plan(&request, &machine, &sample::settings(), &[1, 2, 3]);
+        let plan = plan(&request, &machine, &sample::settings(), &[1, 2, 3], &mut Folders::default().for_request());
         let one = |(_, planned): (TopicName, Result<NewTopic, Fault>)| {
             planned.map(|topic| topic.partitions).map_err(|fault| (fault.code, fault.message))
         };
@@ -590,7 +602,7 @@ mod tests {
         let (machine, settings) = (sample::machine(&[]), sample::settings());
         settings.running.write().insert("log.retention.hours".into(), "2".into());
         let request = CreateTopicsRequest::default().with_topics(vec![topic("x", 1, 1)]);
-        let plan = plan(&request, &machine, &settings, &[1]);
+        let plan = plan(&request, &machine, &settings, &[1], &mut Folders::default().for_request());
         let response = created(plan, 1, 7, |name| of_brokers(machine.configs(), &settings, name));
         let configs = response.topics[0].configs.as_ref().expect("v5 tells the settings");
         let retention = configs.iter().find(|config| config.name.as_str() == "retention.ms").expect("it is known");
@@ -612,7 +624,7 @@ mod tests {
             topic("late", 1, 1),
         ]);
         for version in 2..=7 {
-            let plan = plan(&request, &machine, &sample::settings(), &[1]);
+            let plan = plan(&request, &machine, &sample::settings(), &[1], &mut Folders::default().for_request());
             let results = vec![Ok(TopicId([9; 16])), Err(Refusal::TopicAlreadyExists)];
             let refused =
                 |topic: &NewTopic, refusal| Fault { code: 36, message: creation_refused(refusal, &topic.name) };

@@ -1,17 +1,20 @@
 //! Turns the node's settings into the options of its parts.
 
+mod probe;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::CLOSE_WITHIN;
-use crate::api::ApiSettings;
+use crate::api::{Api, ApiSettings};
 use crate::config::Config;
 use crate::config::settings::Settings;
 use crate::leader::{LeaderSettings, OutboxSettings, StagingSettings};
 use crate::log::Log;
 use crate::net::NetSettings;
-use crate::segments::SegmentOptions;
+use crate::read::Reader;
+use crate::segments::{SegmentOptions, Segments};
 
 /// Settings are checked to be positive when they are parsed.
 pub(super) fn bytes(setting: i64) -> usize {
@@ -65,7 +68,14 @@ pub(super) fn staging_settings(settings: &Settings) -> StagingSettings {
     }
 }
 
-pub(super) fn api_settings(config: &Config, log: &Log) -> ApiSettings {
+/// Builds the Kafka APIs. Probes the file system of the segments.
+pub(super) fn api(config: &Config, log: &Log, reader: Reader, segments: &Segments) -> Api {
+    Api::new(log.clone(), reader, api_settings(config, log))
+        .with_folders(probe::folders(segments.dir()))
+        .validating_compressed(config.settings.produce_validation != "uncompressed")
+}
+
+fn api_settings(config: &Config, log: &Log) -> ApiSettings {
     let settings = &config.settings;
     ApiSettings {
         cluster_id: log.cluster_id(),

@@ -15,7 +15,7 @@ const NONE: i16 = 0;
 const GZIP: i16 = 1;
 const SNAPPY: i16 = 2;
 const LZ4: i16 = 3;
-const ZSTD: i16 = 4;
+pub(crate) const ZSTD: i16 = 4;
 
 /// A codec, and how hard it is to try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,42 @@ pub fn unpacked(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<d
         ZSTD => Box::new(zstd::stream::read::Decoder::new(records.reader())?),
         _ => return Err(malformed()),
     })
+}
+
+/// Returns a stream like [`unpacked`], but refuses LZ4 frames that consumers cannot read. The LZ4 library accepts linked blocks
+/// and a cut frame, and ignores what follows the frame. Stored batches keep being read that way.
+///
+/// # Errors
+/// As [`unpacked`].
+pub(crate) fn decompress_strictly(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
+    const MAGIC: [u8; 4] = 0x184D_2204u32.to_le_bytes();
+    const INDEPENDENT_BLOCKS: u8 = 0x20;
+    const DICTIONARY: u8 = 0x01;
+    if batch.codec() != LZ4 {
+        return unpacked(batch, block_bytes_max);
+    }
+    let frame = batch.bytes().slice(HEADER_BYTES..);
+    let flags = frame.strip_prefix(&MAGIC).and_then(|rest| rest.first());
+    if flags.is_none_or(|flags| flags & (INDEPENDENT_BLOCKS | DICTIONARY) != INDEPENDENT_BLOCKS) {
+        return Err(malformed());
+    }
+    Ok(Box::new(WholeLz4Frame(Some(lz4::Decoder::new(frame.reader())?))))
+}
+
+/// Fails at the end of its input unless that was exactly one complete frame.
+struct WholeLz4Frame(Option<lz4::Decoder<bytes::buf::Reader<Bytes>>>);
+
+impl Read for WholeLz4Frame {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.as_mut().map_or(Ok(0), |decoder| decoder.read(buf))?;
+        if let Some(decoder) = self.0.take_if(|_| count == 0 && !buf.is_empty()) {
+            let (rest, finished) = decoder.finish();
+            if finished.is_err() || rest.get_ref().has_remaining() {
+                return Err(malformed());
+            }
+        }
+        Ok(count)
+    }
 }
 
 /// The records of a batch, unpacked whole; None if they are more than `bytes_max`.

@@ -1,6 +1,6 @@
 //! A view over one record batch v2 (magic 2), exactly as a client sent it.
 //!
-//! The broker reads the 61-byte header and never the records behind it. Layout (Kafka's
+//! This file reads the 61-byte header; `records` reads the records after it. Layout (Kafka's
 //! `DefaultRecordBatch`, offsets in bytes):
 //!
 //! ```text
@@ -171,6 +171,17 @@ impl RecordBatch {
     /// Greatest timestamp of the batch, milliseconds.
     pub fn max_timestamp(&self) -> i64 {
         self.i64_at(35)
+    }
+
+    /// Returns whether MaxTimestamp is below the first record's timestamp, so that only the records tell the greatest one.
+    /// Sarama before 1.45.2 always sends -1.
+    pub(crate) fn is_unstamped(&self) -> bool {
+        self.max_timestamp() < self.base_timestamp() && !self.is_log_append_time()
+    }
+
+    /// Returns a copy with this MaxTimestamp and the CRC that goes with it.
+    pub(crate) fn with_max_timestamp(&self, max_timestamp: i64) -> Self {
+        self.with_records(self.record_count(), max_timestamp, &self.bytes[HEADER_BYTES..])
     }
 
     /// The producer id, −1 without idempotence.

@@ -3,6 +3,8 @@
 //! Pure computation over bytes, the same on every node of one build: what is packed again may differ between builds whose
 //! codecs differ.
 
+pub(crate) mod validate;
+
 use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
 use super::keys::KeysFault;

@@ -123,3 +123,21 @@ fn what_has_settings_is_listed_by_type() {
         assert_eq!(list(1, &[TOPIC, unknown]), (35, vec![]), "{unknown}");
     }
 }
+
+#[test]
+fn the_longest_name_gets_no_partition_whose_folder_name_would_be_too_long() {
+    let broker = Broker::start();
+    if broker.is_kafka() {
+        // The check is Katomic's own, and Kafka would create 100,000 folders.
+        return;
+    }
+    let (name, mut client) = (m::TopicName(StrBytes::from_string("x".repeat(249))), broker.connect());
+    assert_eq!(create(&broker, topic(&name)), 0);
+    for count in (1..=10).map(|step| step * 10_000).chain([100_001]) {
+        let grown = m::create_partitions_request::CreatePartitionsTopic::default().with_name(name.clone());
+        let request =
+            m::CreatePartitionsRequest::default().with_topics(vec![grown.with_count(count).with_assignments(None)]);
+        let code = client.ask(&request, 3).unwrap().results[0].error_code;
+        assert_eq!(code, if count > 100_000 { 37 } else { 0 }, "{count}");
+    }
+}

@@ -219,3 +219,16 @@ fn an_unknown_partition_beside_a_quiet_one_does_not() {
     codes.sort_unstable();
     assert_eq!(codes, [0, 3]);
 }
+
+#[test]
+fn a_zstd_topic_needs_version_10() {
+    let broker = Broker::start();
+    let mut client = broker.connect();
+    for (codec, expected) in [("zstd", [76, 76, 0]), ("lz4", [0, 0, 0])] {
+        let topic = broker.topic_with(1, &[("compression.type", codec)]);
+        assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);
+        let parts = [4, 9, 10].map(|version| only(client.ask(&request(&topic, &[(0, 0)]), version).unwrap()));
+        assert_eq!(parts.each_ref().map(|part| part.error_code), expected, "{codec}");
+        assert!(parts.into_iter().all(|part| part.records.unwrap_or_default().is_empty() == (part.error_code != 0)));
+    }
+}

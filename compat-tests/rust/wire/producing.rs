@@ -7,7 +7,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Compression;
 
-use super::client::{Broker, Client, NOBODY, Writer, batch, batch_of, now_ms, patched, until};
+use super::client::{Broker, Client, NOBODY, Writer, batch, batch_at, batch_of, now_ms, patched, until};
 use super::fetching::read_all;
 
 pub fn request(topic: &m::TopicName, parts: Vec<(i32, Bytes)>) -> m::ProduceRequest {
@@ -228,4 +228,92 @@ fn more_partitions_are_written_than_a_shell_lets_files_be_open() {
         written == PARTITIONS as usize
     });
     assert_eq!(read_all(&mut client, &topic, PARTITIONS - 1), [(0, "kept".to_owned())]);
+}
+
+const CODECS: [Compression; 5] =
+    [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
+/// Returns the batch with other bytes after its header, and with the length and CRC that go with them.
+fn with_body(batch: &Bytes, body: &[u8]) -> Bytes {
+    let whole = Bytes::from([&batch[..61], body].concat());
+    patched(&whole, 8, &(whole.len() as i32 - 12).to_be_bytes())
+}
+
+fn with_count(batch: &Bytes, count: i32) -> Bytes {
+    patched(&patched(batch, 23, &(count - 1).to_be_bytes()), 57, &count.to_be_bytes())
+}
+
+#[test]
+fn malformed_records_under_a_right_crc_are_refused_in_every_codec() {
+    let broker = Broker::start();
+    let (topic, mut client) = (broker.topic(2), broker.connect());
+    for codec in CODECS {
+        let good = batch_of(NOBODY, -1, &["one", "two"], codec, now_ms());
+        let cases = [
+            ("garbage", with_body(&good, &[0xab; 40])),
+            ("cut", with_body(&good, &good[61..good.len() - 3])),
+            ("a count of 3", with_count(&good, 3)),
+            ("a count of 1", with_count(&good, 1)),
+        ];
+        for (name, bad) in cases {
+            let parts = produce(&mut client, &topic, vec![(0, bad), (1, good.clone())], 9);
+            let code = |index| parts.iter().find(|part| part.index == index).unwrap().error_code;
+            // Kafka has no one code for a body that it cannot decompress.
+            assert!(code(0) == 87 || (broker.is_kafka() && code(0) != 0), "{name}, {codec:?}: {}", code(0));
+            assert_eq!(code(1), 0, "{name}, {codec:?}");
+        }
+    }
+    assert_eq!([read_all(&mut client, &topic, 0).len(), read_all(&mut client, &topic, 1).len()], [0, 40]);
+}
+
+#[test]
+fn max_timestamp_is_set_from_the_records() {
+    for (validation, wrong) in [("all", [-1, 5, i64::MAX]), ("uncompressed", [-1, 5, 0])] {
+        let broker = Broker::start_with(&[&format!("katomic.produce.validation={validation}")]);
+        let (topic, mut client, now) = (broker.topic(1), broker.connect(), now_ms() - 60_000);
+        for (n, (codec, wrong)) in (0..).zip(CODECS.into_iter().flat_map(|codec| wrong.map(|wrong| (codec, wrong)))) {
+            let time = now + 10 * n;
+            let right = batch_at(NOBODY, -1, &[("a", time), ("b", time + 5), ("c", time + 2)], codec);
+            let sent = patched(&right, 35, &wrong.to_be_bytes());
+            assert_eq!(produce(&mut client, &topic, vec![(0, sent)], 9)[0].error_code, 0, "{codec:?} {wrong}");
+            let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 3 * n);
+            assert_eq!(stored.slice(16..), right.slice(16..), "{codec:?} {wrong}");
+            assert_eq!(super::offsets::list(&mut client, &topic, 0, time + 1, 7), (0, time + 5, 3 * n + 1));
+        }
+    }
+}
+
+#[test]
+fn every_records_timestamp_is_checked_and_the_record_is_named() {
+    let broker = Broker::start();
+    let (topic, now) = (broker.topic(1), now_ms());
+    let sent = batch_at(NOBODY, -1, &[("a", now), ("b", now + 7_200_000), ("c", now)], Compression::Gzip);
+    let understated = patched(&sent, 35, &now.to_be_bytes());
+    let part = produce(&mut broker.connect(), &topic, vec![(0, understated)], 9).remove(0);
+    let named: Vec<i32> = part.record_errors.iter().map(|error| error.batch_index).collect();
+    assert_eq!((part.error_code, named), (32, vec![1]));
+}
+
+#[test]
+fn relaxed_validation_lets_only_compressed_batches_through_unread() {
+    let broker = Broker::start_with(&["katomic.produce.validation=uncompressed"]);
+    // A broker that runs already has its own settings.
+    let unread = if broker.admin().is_some() { 0 } else { 87 };
+    let (plain, other_codec) = (broker.topic(1), broker.topic_with(1, &[("compression.type", "lz4")]));
+    let code = |topic, codec| {
+        let bad = with_count(&batch_of(NOBODY, -1, &["one", "two"], codec, now_ms()), 1);
+        produce(&mut broker.connect(), topic, vec![(0, bad)], 9)[0].error_code
+    };
+    assert_eq!([code(&plain, Compression::None), code(&plain, Compression::Gzip)], [87, unread]);
+    assert_eq!(code(&other_codec, Compression::Gzip), 87);
+}
+
+#[test]
+fn a_small_batch_may_decompress_to_many_megabytes() {
+    let broker = Broker::start();
+    let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(8 << 20));
+    let sent = batch_of(NOBODY, -1, &[&value, "last"], Compression::Zstd, now_ms());
+    assert!(sent.len() < 8 << 10);
+    assert_eq!(produce(&mut client, &topic, vec![(0, with_count(&sent, 3))], 9)[0].error_code, 87);
+    assert_eq!(produce(&mut client, &topic, vec![(0, sent)], 9)[0].error_code, 0);
 }

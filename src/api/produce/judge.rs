@@ -31,7 +31,6 @@ impl Rejected {
 pub(super) struct Asked<'a> {
     pub version: i16,
     pub transactional_id: Option<&'a str>,
-    pub now_ms: i64,
 }
 
 impl Asked<'_> {
@@ -55,7 +54,7 @@ impl Asked<'_> {
                 Rejected::new(E::InvalidRecord, fault.to_string())
             }
         })?;
-        self.judge_header(settings, batch)
+        self.judge_header(batch)
     }
 
     /// The pair in the header of a framed transactional batch, whatever else is wrong with it.
@@ -93,7 +92,7 @@ impl Asked<'_> {
     }
 
     /// What `UnifiedLog` and `LogValidator` ask of a batch that a client sent.
-    fn judge_header(&self, settings: &TopicSettings, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
+    fn judge_header(&self, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
         let invalid = |message: &str| Err(Rejected::new(E::InvalidRecord, message));
         if batch.is_control() {
             return invalid("clients may not write control records");
@@ -107,36 +106,9 @@ impl Asked<'_> {
         if self.transactional_id.is_some() && !batch.is_transactional() {
             return invalid("a transactional request has transactional batches only");
         }
-        match self.misdated(settings, &batch) {
-            Some(message) => {
-                let records = if batch.record_count() == 1 { vec![(0, message.to_owned())] } else { Vec::new() };
-                Err(Rejected { records, ..Rejected::new(E::InvalidTimestamp, message) })
-            }
-            None => Ok(batch),
-        }
-    }
-
-    /// What is wrong with a batch's times (Kafka's `LogValidator.validateTimestamp`). The header has those of the first
-    /// and the latest record; the others would have to be unpacked, so an older one among them is let through.
-    fn misdated(&self, settings: &TopicSettings, batch: &RecordBatch) -> Option<&'static str> {
-        /// Kafka's `RecordBatch.NO_TIMESTAMP`.
-        const NO_TIME: i64 = -1;
         if batch.is_log_append_time() {
-            return Some("producers may not set LogAppendTime");
+            return Err(Rejected::new(E::InvalidTimestamp, "producers may not set LogAppendTime"));
         }
-        if settings.log_append_time {
-            return None;
-        }
-        let times = [batch.base_timestamp(), batch.max_timestamp()];
-        for time in times.into_iter().filter(|time| *time != NO_TIME) {
-            let age_ms = self.now_ms.saturating_sub(time);
-            if age_ms > settings.timestamp_before_max_ms {
-                return Some("the timestamp is too far behind the broker's clock");
-            }
-            if age_ms.saturating_neg() > settings.timestamp_after_max_ms {
-                return Some("the timestamp is too far ahead of the broker's clock");
-            }
-        }
-        None
+        Ok(batch)
     }
 }

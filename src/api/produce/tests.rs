@@ -1,7 +1,9 @@
 use super::*;
 use crate::config::limits::ENTRY_BYTES_MAX;
+use crate::state::topics::Topic;
 use crate::types::record_batch::sample;
-use crate::types::settings::topic_setting;
+use crate::types::records::sample as real;
+use crate::types::settings::{TopicSettings, topic_setting};
 use crate::types::{ConnectionId, Offset, Refusal};
 
 fn topic(max_message_bytes: u32, log_append_time: bool) -> Topic {
@@ -36,7 +38,7 @@ fn patched(batch: &RecordBatch, at: usize, with: &[u8]) -> Bytes {
 }
 
 fn judged(version: i16, transactional_id: Option<&str>, records: Bytes) -> Result<RecordBatch, E> {
-    let asked = Asked { version, transactional_id, now_ms: 2_000 };
+    let asked = Asked { version, transactional_id };
     asked.judge(&topic(1_000, false).settings, Some(records)).map_err(|rejected| rejected.error)
 }
 
@@ -47,7 +49,6 @@ fn each_fault_of_a_batch_gets_kafkas_code() {
     let mut bad_crc = good.bytes().to_vec();
     *bad_crc.last_mut().unwrap() ^= 1;
     let doubled = Bytes::from([&good.bytes()[..], &good.bytes()[..]].concat());
-    let far_ahead = 2_000 + TopicSettings::default().timestamp_after_max_ms + 1;
     let big = sample::batch((-1, -1), -1, 1, false, &[0; 1_000]);
     let cases: Vec<(&str, Bytes, E)> = vec![
         ("empty", Bytes::new(), E::InvalidRecord),
@@ -61,7 +62,6 @@ fn each_fault_of_a_batch_gets_kafkas_code() {
         ("count", patched(&good, 57, &3i32.to_be_bytes()), E::InvalidRecord),
         ("control", patched(&good, 21, &0x20i16.to_be_bytes()), E::InvalidRecord),
         ("append time", patched(&good, 21, &0x08i16.to_be_bytes()), E::InvalidTimestamp),
-        ("too far ahead", patched(&good, 35, &far_ahead.to_be_bytes()), E::InvalidTimestamp),
         ("no sequence", patched(&idempotent, 53, &(-1i32).to_be_bytes()), E::InvalidRecord),
         ("transactional, no id", patched(&good, 21, &0x10i16.to_be_bytes()), E::InvalidRecord),
         ("too large", big.bytes().clone(), E::MessageTooLarge),
@@ -90,7 +90,7 @@ fn a_transactional_request_takes_transactional_batches_only() {
 
 #[test]
 fn the_pair_of_a_refused_transactional_batch_is_told() {
-    let asked = |transactional_id| Asked { version: 12, transactional_id, now_ms: 2_000 };
+    let asked = |transactional_id| Asked { version: 12, transactional_id };
     let transactional = sample::batch((5, 3), 0, 1, true, b"x");
     let mut bad_crc = transactional.bytes().to_vec();
     *bad_crc.last_mut().unwrap() ^= 1;
@@ -103,29 +103,63 @@ fn the_pair_of_a_refused_transactional_batch_is_told() {
 }
 
 #[test]
-fn with_the_brokers_time_the_clients_is_not_judged() {
-    let far = patched(&sample::batch((-1, -1), -1, 1, false, b"x"), 35, &i64::MAX.to_be_bytes());
-    let asked = Asked { version: 9, transactional_id: None, now_ms: 2_000 };
-    assert!(asked.judge(&topic(1_000, true).settings, Some(far)).is_ok());
+fn times_further_off_than_the_topic_allows_are_refused() {
+    let mut settings = topic(1_000, false).settings;
+    (settings.timestamp_before_max_ms, settings.timestamp_after_max_ms) = (10, 20);
+    // Two records, one millisecond apart.
+    let judged = |settings: &TopicSettings, first: i64| {
+        let batch = real::batch(first, 0, &[(None, None); 2]);
+        let by_header = records::check_header(&batch, settings, 100_000).err().map(|rejected| rejected.error);
+        let by_record = records::check(&batch, settings, 100_000, &mut Budget::full());
+        assert_eq!(by_header, by_record.as_ref().err().map(|rejected| rejected.error));
+        by_record.map_err(|rejected| (rejected.error, rejected.records.iter().map(|(at, _)| *at).collect::<Vec<_>>()))
+    };
+    let refused = |at| Err((E::InvalidTimestamp, vec![at]));
+    assert_eq!([judged(&settings, 99_990), judged(&settings, 100_019)], [Ok(99_991), Ok(100_020)]);
+    assert_eq!([judged(&settings, 99_989), judged(&settings, 100_020)], [refused(0), refused(1)]);
+    let no_time = real::batch(-1, 0, &[(None, None)]);
+    assert_eq!(records::check(&no_time, &settings, 100_000, &mut Budget::full()), Ok(-1));
+    settings.log_append_time = true;
+    assert!(judged(&settings, 0).is_ok() && judged(&settings, i64::MAX - 2).is_ok());
+    let unlimited = TopicSettings { timestamp_after_max_ms: i64::MAX, ..Default::default() };
+    assert!(judged(&unlimited, i64::MIN).is_ok(), "the past has no limit by default");
+    let far_ahead = 100_000 + TopicSettings::default().timestamp_after_max_ms;
+    assert_eq!(judged(&TopicSettings::default(), far_ahead), refused(1));
 }
 
 #[test]
-fn times_further_off_than_the_topic_allows_are_refused() {
-    let asked = Asked { version: 9, transactional_id: None, now_ms: 100_000 };
-    let mut settings = topic(1_000, false).settings;
-    (settings.timestamp_before_max_ms, settings.timestamp_after_max_ms) = (10, 20);
-    let judged = |settings: &TopicSettings, first: i64, latest: i64| {
-        let times = [first.to_be_bytes(), latest.to_be_bytes()].concat();
-        let records = patched(&sample::batch((-1, -1), -1, 2, false, b"x"), 27, &times);
-        asked.judge(settings, Some(records)).err().map(|rejected| rejected.error)
+fn decompression_is_bounded_for_each_batch_and_for_the_request() {
+    let limit = crate::config::limits::UNPACKED_BYTES_MAX as usize;
+    let of = |bytes: usize, codec| real::batch(0, codec, &[(None, Some(&"x".repeat(bytes)))]);
+    let mut budget = Budget::full();
+    let mut check = |batch: &RecordBatch| {
+        records::check(batch, &TopicSettings::default(), 0, &mut budget).err().map(|rejected| rejected.error)
     };
-    let refused = Some(E::InvalidTimestamp);
-    assert_eq!([judged(&settings, 99_990, 100_020), judged(&settings, -1, -1)], [None, None]);
-    assert_eq!([judged(&settings, 99_989, 100_000), judged(&settings, 100_000, 100_021)], [refused, refused]);
-    settings.log_append_time = true;
-    assert_eq!(judged(&settings, 0, i64::MAX), None);
-    let unlimited = TopicSettings { timestamp_after_max_ms: i64::MAX, ..Default::default() };
-    assert_eq!(judged(&unlimited, i64::MIN, i64::MAX), None, "the past has no limit by default");
+    let (over, under, too_large) = (of(limit, 4), of(limit - 100, 4), Some(E::MessageTooLarge));
+    assert_eq!([&over, &under, &under, &under, &under].map(&mut check), [too_large, None, None, None, too_large]);
+    assert_eq!(check(&of(2 * limit, 0)), None, "uncompressed records need no budget");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retry_of_a_batch_that_was_stored_without_max_timestamp_is_a_duplicate() {
+    use crate::api::tests::standing::{ask, name, node};
+    let api = node(crate::api::metadata::sample::settings()).await;
+    let to = TopicPartition { topic: api.log.read(|machine| machine.topics().named("t").unwrap().id), partition: 0 };
+    let sent = |sequence| crate::types::keys::sample::batch((5, 0), sequence, false, 0, &["a"]).with_max_timestamp(-1);
+    // As a leader without validation proposes it.
+    let batches = vec![(to, sent(0))];
+    let unchecked = Produce { version: 7, transactional_id: None, batches, keys: BTreeMap::new(), refused: None };
+    let stored = api.log.submit(Arc::new(caller("")), Request::Produce(unchecked)).await.unwrap();
+    assert!(matches!(&stored, Response::Produced(results) if results[0].is_ok()), "{stored:?}");
+    for sequence in [0, 1, 1, 0] {
+        let part = kafka_protocol::messages::produce_request::PartitionProduceData::default();
+        let parts = vec![part.with_records(Some(sent(sequence).bytes().clone()))];
+        let data = TopicProduceData::default().with_name(name("t")).with_partition_data(parts);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![data]);
+        let response: ProduceResponse = ask(&api, ApiKey::Produce, &request, 7).await;
+        let part = &response.responses[0].partition_responses[0];
+        assert_eq!((part.error_code, part.base_offset), (0, i64::from(sequence)));
+    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::api::tests::hostile::hostile;
 use crate::api::tests::standing::{ask, call, frame, name, node};
 use crate::config::address::Address;
 use crate::fuzz::{cases, held_by};
-use crate::types::record_batch::sample as batches;
+use crate::types::records::sample as batches;
 
 /// A leader that serves a socket, and a follower that takes it for the leader, as one of its connections sees it.
 async fn cluster(settings: ApiSettings) -> (Api, Api) {
@@ -47,7 +47,7 @@ fn creating(topic: &'static str) -> m::CreateTopicsRequest {
 
 fn producing(version: i16, acks: i16, topic: &'static str) -> m::ProduceRequest {
     use m::produce_request::{PartitionProduceData, TopicProduceData};
-    let records = batches::batch((-1, -1), -1, 1, false, b"records").bytes().clone();
+    let records = batches::batch(1_000, 0, &[(None, Some("value"))]).bytes().clone();
     let data = PartitionProduceData::default().with_index(2).with_records(Some(records));
     let topic = TopicProduceData::default().with_name(name(topic)).with_partition_data(vec![data]);
     let id = (version % 2 == 0).then(|| TransactionalId(StrBytes::from_static_str("id")));

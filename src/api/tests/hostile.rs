@@ -15,7 +15,7 @@ use super::*;
 use crate::api::metadata::sample;
 use crate::fuzz::{cases, damage, damaged, held_by};
 use crate::types::keys::sample as keyed;
-use crate::types::{ConnectionId, TopicId, record_batch};
+use crate::types::{ConnectionId, TopicId};
 
 /// What a request of some KiB may take: the largest pattern that is compiled, and serving threads' buffers.
 const HELD_MAX: usize = 8 << 20;
@@ -68,7 +68,7 @@ impl Choices<'_> {
 
     fn bytes(&mut self) -> Option<Bytes> {
         let batch = |producer, sequence, transactional| {
-            record_batch::sample::batch(producer, sequence, 2, transactional, b"records").bytes().clone()
+            keyed::batch(producer, sequence, transactional, 0, &["-", "-"]).bytes().clone()
         };
         let codec = self.of(&[0_i16, 1, 2, 3, 4]);
         match self.next() % 8 {

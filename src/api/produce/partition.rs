@@ -1,0 +1,129 @@
+//! Applies a topic's rules to the batch for one of its partitions: validation, codec, keys and MaxTimestamp.
+
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::produce_request::TopicProduceData;
+
+use super::judge::Rejected;
+use super::records::{self, Budget};
+use super::{compacted, repacked};
+use crate::api::Api;
+use crate::api::metrics::{self, TopicMetrics};
+use crate::config::limits::ENTRY_BYTES_MAX;
+use crate::state::Machine;
+use crate::state::topics::Topic;
+use crate::types::codec::Packing;
+use crate::types::record_batch::HEADER_BYTES;
+use crate::types::settings::TopicSettings;
+use crate::types::{RecordBatch, TopicId, TopicPartition};
+
+/// How many times a byte counts if it is compressed again or searched for keys, which costs more than validation.
+const REWORK_WEIGHT: usize = 8;
+
+/// What Produce needs of a topic.
+pub(super) struct Known {
+    id: TopicId,
+    partitions: usize,
+    /// How many partitions have a folder name that fits the file system. An earlier build may have created more.
+    storable_partitions: usize,
+    pub settings: TopicSettings,
+    pub metrics: Arc<TopicMetrics>,
+    /// Its name, if it is compacted.
+    compacted: Option<String>,
+    /// The codec that it asks for.
+    packing: Option<Packing>,
+    validates_compressed: bool,
+}
+
+impl Known {
+    pub fn of(api: &Api, machine: &Machine, topic: &Topic) -> Self {
+        let max_message_bytes = topic.message_bytes_max(machine.configs(), api.settings.message_max_bytes);
+        Self {
+            id: topic.id,
+            partitions: topic.partitions.len(),
+            storable_partitions: api.folders.partitions_max(&topic.name),
+            settings: TopicSettings { max_message_bytes, ..topic.settings.clone() },
+            metrics: metrics::of_topic(topic),
+            compacted: topic.settings.compact.then(|| topic.name.clone()),
+            packing: topic.packing(),
+            validates_compressed: api.validates_compressed,
+        }
+    }
+
+    /// Returns whether the topic needs a codec for this batch even without validation.
+    fn reworks(&self, batch: &RecordBatch) -> bool {
+        let reads_keys = self.compacted.is_some() || self.settings.dedupe_header.is_some();
+        (reads_keys && batch.codec() != 0) || self.packing.is_some_and(|how| how.codec != batch.codec())
+    }
+
+    fn validates(&self, batch: &RecordBatch) -> bool {
+        let lacks_timestamp = || batch.is_unstamped() || batch.max_timestamp() == -1;
+        self.validates_compressed || batch.codec() == 0 || lacks_timestamp() || self.reworks(batch)
+    }
+
+    /// Estimates the codec work for these batches, as bytes to decompress.
+    pub fn codec_bytes(&self, data: &TopicProduceData) -> usize {
+        let sent = data.partition_data.iter().filter_map(|partition| partition.records.clone());
+        let weight = |batch: &RecordBatch| match self.reworks(batch) {
+            true => REWORK_WEIGHT,
+            false => usize::from(batch.codec() != 0 && self.validates(batch)),
+        };
+        let batches = sent.filter(|bytes| bytes.len() >= HEADER_BYTES).map(RecordBatch::stored);
+        batches.map(|batch| weight(&batch) * batch.size_bytes()).sum()
+    }
+
+    /// Validates the records of a batch whose header is valid, and returns the batch as it is to be stored.
+    ///
+    /// # Errors
+    /// Why the batch is refused.
+    pub fn prepare(
+        &self,
+        api: &Api,
+        to: TopicPartition,
+        mut batch: RecordBatch,
+        now_ms: i64,
+        budget: &mut Budget,
+    ) -> Result<RecordBatch, Rejected> {
+        // First, because the budget then bounds what the other steps decompress too.
+        let max_timestamp = match self.validates(&batch) {
+            true => records::check(&batch, &self.settings, now_ms, budget)?,
+            false => records::check_header(&batch, &self.settings, now_ms)?,
+        };
+        if let Some(how) = self.packing {
+            batch = repacked::as_asked(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
+        }
+        if let Some(name) = &self.compacted {
+            compacted::judge(name, to.partition, &batch, &mut budget.record_errors)?;
+        }
+        if max_timestamp != batch.max_timestamp() && !is_stored_as_sent(api, to, &batch) {
+            batch = batch.with_max_timestamp(max_timestamp);
+        }
+        Ok(batch)
+    }
+}
+
+/// Returns whether this is the retry of a batch that an earlier build stored with its wrong MaxTimestamp. The producer's state
+/// knows it by its CRC, so it must not change.
+fn is_stored_as_sent(api: &Api, to: TopicPartition, batch: &RecordBatch) -> bool {
+    let is_known = |machine: &Machine| {
+        let producer = machine.producers().at(batch.producer_id(), to);
+        producer.and_then(|producer| producer.find(batch)).is_some_and(|written| written.crc == batch.crc())
+    };
+    batch.producer().is_some() && api.log.read(is_known)
+}
+
+/// Finds a partition of the request.
+///
+/// # Errors
+/// If it does not exist or cannot be stored.
+pub(super) fn locate(topic: Option<&Known>, index: i32, version: i16) -> Result<(TopicPartition, &Known), Rejected> {
+    let unknown = if version >= 13 { E::UnknownTopicId } else { E::UnknownTopicOrPartition };
+    let topic = topic.ok_or(Rejected::plain(unknown))?;
+    let number = usize::try_from(index).ok().filter(|number| *number < topic.partitions);
+    if number.ok_or(Rejected::plain(E::UnknownTopicOrPartition))? >= topic.storable_partitions {
+        let message = "the folder name <topic>-<partition> is too long for the file system";
+        return Err(Rejected::new(E::InvalidTopicException, message));
+    }
+    Ok((TopicPartition { topic: topic.id, partition: index }, topic))
+}
