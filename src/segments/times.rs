@@ -86,11 +86,16 @@ impl Segments {
         self.walk(
             &partition,
             visible,
-            |reading, start, until| reading.first_at(timestamp_ms, start, until),
-            |batch| batch.max_timestamp() >= timestamp_ms,
+            |reading, start, until| {
+                let stamped = reading.first_at(timestamp_ms, start, until)?;
+                let until = stamped.map_or(until, |(_, offset)| offset.0);
+                Ok(reading.first_unstamped_at(timestamp_ms, start, until)?.or(stamped))
+            },
+            |batch| batch.max_timestamp() >= timestamp_ms || batch.is_unstamped(),
             |base, batch, start| first_record_at(batch, base, start, timestamp_ms),
             |run, start| {
-                for (base, _) in run.batches_from(start).filter(|(_, batch)| batch.max_timestamp >= timestamp_ms) {
+                let may_match = |max_timestamp| max_timestamp >= timestamp_ms || max_timestamp < 0;
+                for (base, _) in run.batches_from(start).filter(|(_, batch)| may_match(batch.max_timestamp)) {
                     let Some(batch) = self.batch_with(&partition, visible, base.max(start))? else { break };
                     if let Some(found) = first_record_at(&batch, batch.base_offset(), start, timestamp_ms) {
                         return Ok(Some(found));
@@ -113,6 +118,36 @@ impl Segments {
         Some((partition.facts(), times))
     }
 
+    /// Returns the facts of a partition for a decision that removes records older than `cutoff_ms`. May read files.
+    ///
+    /// A segment's greatest timestamp misses unstamped batches. So a segment that is too old by it, but was written to since the
+    /// cutoff, is scanned for them. Any other segment counts as no older than its last write, which changes no decision at this
+    /// cutoff, and is safe if the decision is taken a little later.
+    pub(crate) fn aged_facts(&self, of: TopicPartition, cutoff_ms: Option<i64>) -> Option<PartitionFacts> {
+        let partition = self.shared.table.read().get(&of).cloned()?;
+        let mut facts = partition.facts();
+        let Some(cutoff_ms) = cutoff_ms else { return Some(facts) };
+        let mut all_older = true;
+        for aged in &mut facts.segments {
+            let Some(segment) = partition.segment_at(aged.base.0) else { continue };
+            let mut latest_ms = segment.entries_ms.1;
+            // Records are removed from the front, so nothing after the first young segment needs a scan.
+            if all_older && aged.greatest_ms < cutoff_ms && latest_ms >= cutoff_ms {
+                let reading = Reading::open(&self.shared.files, &partition, segment);
+                match reading.and_then(|reading| reading.map(|reading| reading.unstamped_max()).transpose()) {
+                    Ok(Some(unstamped)) => latest_ms = unstamped.unwrap_or(i64::MIN),
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot read a segment's timestamps: using the time of its last write")
+                    }
+                }
+            }
+            aged.greatest_ms = aged.greatest_ms.max(latest_ms);
+            all_older &= aged.greatest_ms < cutoff_ms || aged.compacted;
+        }
+        Some(facts)
+    }
+
     /// The record with the greatest timestamp (KIP-734): (timestamp, offset), None in an empty partition.
     ///
     /// # Errors
@@ -125,7 +160,7 @@ impl Segments {
         let log = self.find(partition, visible)?;
         let best = std::cell::Cell::new((-1, -1));
         let offer = |timestamp: i64, last: i64| {
-            if timestamp > best.get().0 {
+            if timestamp > best.get().0 || (timestamp == best.get().0 && last < best.get().1) {
                 best.set((timestamp, last));
             }
         };
@@ -133,22 +168,23 @@ impl Segments {
             &log,
             visible,
             |reading, start, until| {
-                if let Some((timestamp, last)) = reading.max_in(start, until)? {
-                    offer(timestamp, last);
-                }
+                let found = [reading.max_in(start, until)?, reading.max_unstamped_in(start, until)?];
+                found.into_iter().flatten().for_each(|(timestamp, last)| offer(timestamp, last));
                 Ok(None)
             },
-            |batch| batch.max_timestamp() > best.get().0,
+            |batch| batch.max_timestamp() > best.get().0 || batch.is_unstamped(),
             |base, batch, start| {
-                let timestamp = if base < start { greatest_from(batch, base, start) } else { batch.max_timestamp() };
+                let by_record = base < start || batch.is_unstamped();
+                let timestamp = if by_record { greatest_from(batch, base, start) } else { batch.max_timestamp() };
                 offer(timestamp, base + i64::from(batch.last_offset_delta()));
                 None
             },
             |run, start| {
                 for (base, batch) in run.batches_from(start) {
-                    let trimmed = if base < start { self.batch_with(&log, visible, start)? } else { None };
+                    let by_record = base < start || batch.max_timestamp < 0;
+                    let read = if by_record { self.batch_with(&log, visible, base.max(start))? } else { None };
                     let greatest = |records: RecordBatch| greatest_from(&records, records.base_offset(), start);
-                    offer(trimmed.map_or(batch.max_timestamp, greatest), batch.next_offset - 1);
+                    offer(read.map_or(batch.max_timestamp, greatest), batch.next_offset - 1);
                 }
                 Ok(None)
             },
@@ -164,8 +200,8 @@ impl Segments {
     }
 }
 
-/// First record of a batch, from the offset `from` on, at or after a time. Where the records cannot be decoded (the broker
-/// does not look into them when they are produced) the batch answers as a whole.
+/// First record of a batch, from the offset `from` on, at or after a time. Where the records cannot be decoded (they were
+/// stored without validation) the batch answers as a whole.
 pub(super) fn first_record_at(
     batch: &RecordBatch,
     base_offset: i64,
@@ -176,7 +212,8 @@ pub(super) fn first_record_at(
         Ok(found) => found.map(|(timestamp, delta)| (timestamp, Offset(base_offset + delta))),
         Err(error) => {
             tracing::debug!(%error, base_offset, "a batch's records cannot be decoded");
-            Some((batch.max_timestamp(), Offset(base_offset.max(from))))
+            let timestamp = if batch.is_unstamped() { batch.base_timestamp() } else { batch.max_timestamp() };
+            (timestamp >= timestamp_ms).then_some((timestamp, Offset(base_offset.max(from))))
         }
     }
 }
@@ -187,7 +224,7 @@ pub(super) fn greatest_from(batch: &RecordBatch, base_offset: i64, from: i64) ->
         Ok(found) => found.unwrap_or(-1),
         Err(error) => {
             tracing::debug!(%error, base_offset, "a batch's records cannot be decoded");
-            batch.max_timestamp()
+            if batch.is_unstamped() { batch.base_timestamp() } else { batch.max_timestamp() }
         }
     }
 }

@@ -206,3 +206,58 @@ fn a_record_in_memory_counts_by_its_batch_and_in_a_segment_by_that() {
     assert_eq!((held.first().unwrap().0, held.last().unwrap().1), (Offset(0), Offset(6)));
     assert!(world.segments.facts_at(partition(2, 0), &asked).is_none());
 }
+
+#[test]
+fn batches_stored_without_max_timestamp_are_found_by_time() {
+    let all: Vec<i64> = timestamps().concat();
+    // Every batch, every other one, and the second half.
+    let patterns: [fn(usize) -> bool; 3] = [|_| true, |n| n % 2 == 1, |n| n >= 30];
+    for (pattern, is_unstamped) in patterns.into_iter().enumerate() {
+        for segment_bytes in [SEGMENT_BYTES, 1 << 20] {
+            let mut world = World::new(1);
+            world.settings = settings(segment_bytes);
+            world.create(1, "topic", 1);
+            for (n, times) in timestamps().iter().enumerate() {
+                let batch = timed(times, CODECS[n % 2 * 3]);
+                world.append(partition(1, 0), if is_unstamped(n) { batch.with_max_timestamp(-1) } else { batch });
+            }
+            let check = |world: &World, place: &str| {
+                let (of, visible) = (partition(1, 0), world.last_index());
+                for timestamp in (990..1_640).step_by(7) {
+                    let found = world.segments.offset_for_timestamp(of, visible, timestamp).unwrap();
+                    assert_eq!(found, first_at(&all, timestamp), "pattern {pattern} at {timestamp}, {place}");
+                }
+                let greatest = first_at(&all, *all.iter().max().unwrap());
+                assert_eq!(world.segments.max_timestamp(of, visible).unwrap(), greatest, "pattern {pattern}, {place}");
+            };
+            check(&world, "in the tail");
+            world.checkpoint().unwrap();
+            world.segments.close();
+            let disk = world.disk.clone();
+            check(&world.reopen(disk), "in files");
+        }
+    }
+}
+
+#[test]
+fn a_batch_stored_without_max_timestamp_keeps_its_segment_from_retention() {
+    let mut world = World::new(1);
+    world.create(1, "topic", 1);
+    let mut newest_after = |records: RecordBatch, now_ms| {
+        let appended = vec![world.appended(partition(1, 0), records)];
+        world.apply(Effects { appended, now_ms, ..Effects::default() });
+        world.publish();
+        world.flush();
+        let facts = world.segments.aged_facts(partition(1, 0), Some(4_000)).unwrap();
+        assert_eq!(facts.segments.len(), 1);
+        facts.segments[0].greatest_ms
+    };
+    assert_eq!(
+        newest_after(timed(&[1_000], Compression::None), 9_000),
+        1_000,
+        "old records expire, however new the write"
+    );
+    assert_eq!(newest_after(timed(&[2_000, 3_000], Compression::Gzip).with_max_timestamp(-1), 9_001), 3_000);
+    assert_eq!(newest_after(timed(&[3_500, 6_000], Compression::Zstd).with_max_timestamp(-1), 9_002), 6_000);
+    assert_eq!(newest_after(timed(&[1_500], Compression::None), 9_003), 6_000);
+}
