@@ -34,7 +34,7 @@ done
 [ "$nodes" = 1 ] || [ "$nodes" = 3 ] || die "--nodes is 1 or 3"
 [ -z "$failover" ] || [ "$nodes" = 3 ] || die "--failover goes with --nodes 3"
 clients=(java/kafka-clients python/confluent-kafka go/franz-go go/sarama node/kafkajs python/aiokafka
-  tools/kafka-cli rust/rdkafka python/kafka-python c/kcat go/kafka-go)
+  tools/kafka-cli rust/rdkafka python/kafka-python c/kcat go/kafka-go go/sarama-1.43)
 [ -z "$write_expected" ] || [ "$target" = kafka ] || die "--write-expected goes with --target kafka"
 [ ${#wanted[@]} -gt 0 ] || wanted=(all)
 [ -z "$matrix" ] || [ "${wanted[*]}" = all ] || die "--write-matrix goes with all"
