@@ -35,7 +35,7 @@ use crate::read::Reader;
 use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
 pub(crate) use options::leader_settings;
-use options::{api_settings, bytes, net_settings, segment_options, staging_settings};
+use options::{bytes, net_settings, segment_options, staging_settings};
 
 /// How long unfinished answers may take at a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
@@ -175,7 +175,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     if rooms.set(Rooms { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the rooms were opened twice".into()));
     }
-    let api = Api::new(log.clone(), reader, api_settings(&config, &log));
+    let api = options::api(&config, &log, reader, &segments);
     follow(&reload, &config.settings, &log, &api);
     let served: Vec<_> = config.listeners.iter().map(|listener| api.on_listener(&listener.name)).collect();
     let settings = NetSettings { tracer: tracer(config.node_id), ..net_settings(&config.settings) };

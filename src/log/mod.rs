@@ -27,6 +27,7 @@ use crate::types::{ConnectionId, LogIndex, Term};
 use crate::wal::{WalError, WalStats};
 
 pub mod advertised;
+mod aged_facts;
 pub mod apply;
 pub mod bootstrap;
 pub mod catch_up;

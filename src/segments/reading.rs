@@ -4,6 +4,8 @@
 //! Only offsets in front of the tail are read here, so everything looked at was written whole before. A batch
 //! header that makes no sense is therefore damage, and reported with its file and position.
 
+pub(super) mod unstamped;
+
 use std::io;
 use std::sync::Arc;
 

@@ -167,7 +167,7 @@ pub(super) struct Segment {
     /// Greatest timestamp of its first batch.
     first_timestamp: i64,
     /// Times of the entries that brought its first and its last batch: they count where records carry no time.
-    entries_ms: (i64, i64),
+    pub entries_ms: (i64, i64),
     /// In manifests beside the segments, where it is not all 0.
     #[serde(skip)]
     pub compacted: Compacted,

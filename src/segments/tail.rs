@@ -363,6 +363,8 @@ pub(super) struct Partition {
     pub tail: Mutex<Tail>,
     /// Older ones. Only the writer thread changes which there are.
     pub files: Mutex<SegmentList>,
+    /// What scans for batches without a MaxTimestamp have found.
+    pub unstamped: Mutex<super::reading::unstamped::UnstampedScans>,
 }
 
 impl Partition {
@@ -381,6 +383,7 @@ impl Partition {
             deleted_at: AtomicU64::new(NOT_DELETED),
             tail: Mutex::new(Tail::new(bounds.0, bounds.1)),
             files: Mutex::new(SegmentList { folder: !segments.is_empty(), segments, ..SegmentList::default() }),
+            unstamped: Mutex::default(),
         }
     }
 
