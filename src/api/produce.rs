@@ -29,7 +29,7 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::context::{TopicRef, wall_clock_ms};
+use super::context::TopicRef;
 use super::errors::{self, JAVA};
 use super::metrics::TopicMetrics;
 use super::view::{View, id};
@@ -192,7 +192,7 @@ fn judge_batches(
     transactional_id: Option<&str>,
     budget: &mut Budget,
 ) -> Judged {
-    let (asked, now_ms) = (Asked { version: call.version, transactional_id }, wall_clock_ms());
+    let (asked, now_ms) = (Asked { version: call.version, transactional_id }, call.api.log.now().wall_ms);
     let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());

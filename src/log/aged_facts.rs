@@ -1,30 +1,41 @@
 //! Collects segment facts for decisions by age, counting batches that were stored without a MaxTimestamp.
 
 use super::apply::Replica;
-use super::clock;
+use super::sequencer::Sequencer;
 use crate::leader::Kept;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::{PartitionFacts, TopicPartition};
 
-/// Returns the facts that `retention.ms` goes by. `node` is this node's default retention.
-pub(super) async fn for_retention(replica: &Replica, partitions: &[TopicPartition], node: Kept) -> Vec<PartitionFacts> {
-    of(replica, partitions, |machine, topic| Some(Kept::by(node, machine, topic).ms).filter(|ms| *ms >= 0)).await
+/// Returns the facts that `retention.ms` goes by.
+pub(super) async fn for_retention(
+    replica: &Replica,
+    sequencer: &Sequencer,
+    partitions: &[TopicPartition],
+) -> Vec<PartitionFacts> {
+    let node = sequencer.kept();
+    of(replica, sequencer, partitions, |machine, topic| Some(Kept::by(node, machine, topic).ms).filter(|ms| *ms >= 0))
+        .await
 }
 
 /// Returns the facts that `min.compaction.lag.ms` goes by.
-pub(super) async fn for_compaction(replica: &Replica, partitions: &[TopicPartition]) -> Vec<PartitionFacts> {
+pub(super) async fn for_compaction(
+    replica: &Replica,
+    sequencer: &Sequencer,
+    partitions: &[TopicPartition],
+) -> Vec<PartitionFacts> {
     let lag_ms = |topic: &Topic| topic.configs.get("min.compaction.lag.ms")?.trim().parse().ok();
-    of(replica, partitions, |_, topic| lag_ms(topic).filter(|ms| *ms > 0)).await
+    of(replica, sequencer, partitions, |_, topic| lag_ms(topic).filter(|ms| *ms > 0)).await
 }
 
 /// Returns the facts of these partitions. `limit_ms` returns the age at which a topic's records may be removed, if it has one.
 async fn of(
     replica: &Replica,
+    sequencer: &Sequencer,
     partitions: &[TopicPartition],
     limit_ms: impl Fn(&Machine, &Topic) -> Option<i64>,
 ) -> Vec<PartitionFacts> {
-    let now_ms = clock::now().wall_ms;
+    let now_ms = sequencer.clock().now().wall_ms;
     let cutoffs: Vec<_> = {
         let machine = replica.read();
         let limit_of = |of: &TopicPartition| limit_ms(&machine, machine.topics().get(of.topic)?);

@@ -19,7 +19,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
         }
         let partitions = partitions_where(&replica, |settings| settings.compact);
         for page in partitions.chunks(TRIMS_PER_ENTRY_MAX) {
-            sequencer.compact(&super::aged_facts::for_compaction(&replica, page).await);
+            sequencer.compact(&super::aged_facts::for_compaction(&replica, &sequencer, page).await);
             tokio::task::yield_now().await;
         }
     }

@@ -32,7 +32,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
         // Of topics whose old records are deleted.
         let partitions = partitions_where(&replica, |settings| settings.delete);
         for page in partitions.chunks(TRIMS_PER_ENTRY_MAX) {
-            sequencer.retain(&super::aged_facts::for_retention(&replica, page, sequencer.kept()).await);
+            sequencer.retain(&super::aged_facts::for_retention(&replica, &sequencer, page).await);
             tokio::task::yield_now().await;
         }
     }

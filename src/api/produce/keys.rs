@@ -6,7 +6,6 @@
 use kafka_protocol::error::ResponseError as E;
 
 use super::super::Call;
-use super::super::context::wall_clock_ms;
 use super::judge::Rejected;
 use crate::config::limits::{DEDUPE_RECORDS_MAX, DEDUPE_UNPACKED_BYTES_MAX};
 use crate::types::keys::{KeysFault, without};
@@ -45,7 +44,7 @@ fn prepared(
     keys: SentKeys,
 ) -> SentKeys {
     let dropped: Vec<u32> = call.api.log.read(|machine| {
-        let window = machine.dedupe().window(to, wall_clock_ms(), settings.dedupe_window_ms);
+        let window = machine.dedupe().window(to, call.api.log.now().wall_ms, settings.dedupe_window_ms);
         let is_stored = |delta: usize| keys.keys.get(delta).is_some_and(|key| window.find(&key).is_some());
         if !is_stored(0) && !is_stored(keys.keys.len() - 1) {
             return keys.repeats.clone();
