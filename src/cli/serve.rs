@@ -4,9 +4,8 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use crate::config::{Choices, Config, ConfigError, SettingValue, logging};
+use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use clap::Args;
-use clap::builder::FalseyValueParser;
 
 /// The flags of `katomic serve`.
 #[derive(Args, Clone, Debug, Default)]
@@ -53,11 +52,17 @@ pub struct ServeArgs {
     env_set: Vec<String>,
     /// DANGER: acknowledge from the page cache; a power cut then loses acknowledged writes
     #[arg(long, env = "KATOMIC_UNSAFE_BYPASS_FSYNC", num_args = 0..=1, default_missing_value = "true", value_name = "true|false",
-        value_parser = FalseyValueParser::new())]
+        value_parser = parse_bypass_fsync)]
     unsafe_bypass_fsync: Option<bool>,
     /// What is logged, e.g. info,katomic::log=debug [default: info,openraft=error]
     #[arg(long, env = "KATOMIC_LOG", value_name = "FILTER")]
     log: Option<String>,
+}
+
+/// Parses `--unsafe-bypass-fsync` or its variable. An empty value keeps fsync on.
+fn parse_bypass_fsync(value: &str) -> Result<bool, &'static str> {
+    let parsed = if value.trim().is_empty() { Some(false) } else { boolean::parse(value) };
+    parsed.ok_or("the flag and KATOMIC_UNSAFE_BYPASS_FSYNC take true or false, without quotes")
 }
 
 impl ServeArgs {
@@ -104,12 +109,15 @@ impl ServeArgs {
 /// Runs a node until it is told to stop. `ignored` was left out of the command line.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
     let config = args.config();
-    let json = std::env::var("KATOMIC_LOG_FORMAT").is_ok_and(|format| format == "json");
-    logging::install(config.as_ref().ok().and_then(|config| config.log.as_deref()), json);
+    let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
+    logging::install(config.as_ref().ok().and_then(|config| config.log.as_deref()), format == "json");
+    if !matches!(format.as_str(), "" | "text" | "json") {
+        tracing::warn!(format, "KATOMIC_LOG_FORMAT must be text or json; logging as text");
+    }
     let config = match config {
         Ok(config) => config,
         Err(error) => {
-            tracing::error!(%error, "bad configuration");
+            tracing::error!(target: logging::FATAL, %error, "bad configuration");
             return ExitCode::from(2);
         }
     };
@@ -120,7 +128,7 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
     match crate::server::run(config, Box::new(move || sources.read_again())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(%error, "the node stopped");
+            tracing::error!(target: logging::FATAL, %error, "the node stopped");
             ExitCode::FAILURE
         }
     }
@@ -167,7 +175,9 @@ mod tests {
             assert_eq!((config.settings.num_partitions, config.settings.group_max_size), (3, 7));
             return;
         }
-        for (value, off) in [("1", "true"), ("true", "true"), ("0", "false"), ("", "false")] {
+        for (value, off) in
+            [("1", "true"), ("true", "true"), ("0", "false"), ("", "false"), ("false ", "false"), ("false\r", "false")]
+        {
             let child = std::process::Command::new(std::env::current_exe().expect("this test"))
                 .args([NAME, "--exact"])
                 .env("KATOMIC_UNSAFE_BYPASS_FSYNC", value)

@@ -9,12 +9,20 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{Writer, debug_fn};
 
-use super::ConfigError;
+use super::{ConfigError, escape};
 
 /// What is logged by default.
 const LOG_FILTER: &str = "info,openraft=error";
+
+/// Target of the errors that end the process. No filter turns it off.
+pub(crate) const FATAL: &str = "katomic::fatal";
+
+/// Crates whose name may stand alone in a filter. Any other single word that is no level is taken for a mistake.
+const CRATES: [&str; 2] = ["katomic", "openraft"];
 
 /// Modules that may have a level of their own at a time.
 const CHANGED_MAX: usize = 64;
@@ -42,8 +50,9 @@ impl Filter {
     }
 
     fn change(&mut self, module: &str, level: &str, now: Instant, lasts: Duration) -> Result<(), String> {
-        let level: LevelFilter =
-            level.parse().map_err(|_| format!("{level} is no level: off, error, warn, info, debug or trace"))?;
+        let level: LevelFilter = level_name(level)
+            .parse()
+            .map_err(|_| format!("{level} is no level: off, error, warn, info, debug or trace"))?;
         let is_path = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if !module.split("::").all(is_path) {
             return Err(format!("{module} is no module: katomic, katomic::log, openraft, …"));
@@ -61,17 +70,55 @@ impl Filter {
     }
 }
 
-/// The filter given, if it is one.
+/// Translates the names that other logging libraries have for a level.
+fn level_name(name: &str) -> &str {
+    match name.trim().to_ascii_lowercase().as_str() {
+        "warning" => "warn",
+        "err" | "fatal" | "critical" => "error",
+        "none" => "off",
+        _ => name.trim(),
+    }
+}
+
+/// Trims one directive of a filter and translates its level.
+fn normalized(directive: &str) -> Result<String, String> {
+    if let Some((target, level)) = directive.rsplit_once('=').filter(|(_, level)| !level.contains(']')) {
+        return Ok(format!("{}={}", target.trim(), level_name(level)));
+    }
+    // `EnvFilter` takes an unknown word for a module, and then logs nothing else.
+    let word = level_name(directive);
+    let is_target = word.contains("::") || word.contains('[') || CRATES.contains(&word);
+    if is_target || word.parse::<LevelFilter>().is_ok() {
+        Ok(word.to_owned())
+    } else {
+        Err(format!("{word} is no level: off, error, warn, info, debug or trace"))
+    }
+}
+
+/// Validates a filter and returns it in the form that [`install`] takes. Returns None for an empty one.
 ///
 /// # Errors
 /// If it cannot be read.
 pub fn checked(given: Option<String>) -> Result<Option<String>, ConfigError> {
-    let Some(given) = given.filter(|given| !given.trim().is_empty()) else { return Ok(None) };
-    match EnvFilter::builder().parse(&given) {
-        Ok(_) => Ok(Some(given)),
-        Err(error) => {
-            Err(ConfigError::bad("log", &given, &format!("a filter such as info,katomic::log=debug ({error})")))
-        }
+    let given = given.unwrap_or_default();
+    let bad = |error| ConfigError::bad("log", &given, &format!("a filter such as info,katomic::log=debug ({error})"));
+    let directives = given.split(',').filter(|directive| !directive.trim().is_empty());
+    let filter = directives.map(normalized).collect::<Result<Vec<_>, _>>().map_err(bad)?.join(",");
+    EnvFilter::builder().parse(&filter).map_err(|error| bad(error.to_string()))?;
+    Ok(Some(filter).filter(|filter| !filter.is_empty()))
+}
+
+/// Adds the directive that lets fatal errors through.
+fn with_fatal(filter: EnvFilter) -> EnvFilter {
+    filter.add_directive(format!("{FATAL}=error").parse().expect("a valid directive"))
+}
+
+/// Writes one field of a text log line. The default formatter would print a `%` field's control characters as they are.
+fn write_field(out: &mut Writer<'_>, field: &tracing::field::Field, value: &dyn std::fmt::Debug) -> std::fmt::Result {
+    let value = escape::message(&format!("{value:?}"));
+    match field.name() {
+        "message" => out.write_str(&value),
+        name => write!(out, "{name}={value}"),
     }
 }
 
@@ -82,20 +129,21 @@ pub fn install(filter: Option<&str>, json: bool) {
     let colours = std::io::stderr().is_terminal();
     // Where standard error cannot be written, saying so there would be a panic, and that the end of the node.
     let builder = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(colours).log_internal_errors(false);
-    let builder = builder.with_env_filter(EnvFilter::new(given));
-    let reload: Reload = if json {
+    let builder = builder.with_env_filter(with_fatal(EnvFilter::new(given)));
+    let (subscriber, reload): (tracing::Dispatch, Reload) = if json {
         let builder = builder.json().with_filter_reloading();
         let handle = builder.reload_handle();
-        builder.init();
-        Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string()))
+        (builder.into(), Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())))
     } else {
-        let builder = builder.with_filter_reloading();
+        let builder = builder.fmt_fields(debug_fn(write_field).delimited(" ")).with_filter_reloading();
         let handle = builder.reload_handle();
-        builder.init();
-        Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string()))
+        (builder.into(), Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())))
     };
+    // Unlike the builder's `init`, this does not forward the `log` crate's records. Only the HTTP client writes any, and at trace
+    // level they hold whole requests with their credentials.
+    tracing::dispatcher::set_global_default(subscriber).expect("logging is installed once");
     FILTER.lock().given = given.to_owned();
-    // It was not there before, or `init` would have refused.
+    // It was not there before, or the line above would have panicked.
     let _ = RELOAD.set(reload);
 }
 
@@ -136,7 +184,7 @@ pub fn expire() -> Option<Instant> {
 fn put_in_force(filter: &Filter) -> Result<String, String> {
     let text = filter.text();
     let parsed = EnvFilter::builder().parse(&text).map_err(|error| error.to_string())?;
-    RELOAD.get().ok_or("this process does not log")?(parsed)?;
+    RELOAD.get().ok_or("this process does not log")?(with_fatal(parsed))?;
     Ok(text)
 }
 
@@ -152,6 +200,38 @@ mod tests {
         assert_eq!(checked(given.clone()), Ok(given));
         let error = checked(Some("katomic=loud".to_owned())).expect_err("no such level");
         assert!(error.to_string().starts_with("log=katomic=loud: must be a filter"), "{error}");
+    }
+
+    #[test]
+    fn other_names_of_levels_are_translated_and_a_mistyped_level_is_refused() {
+        let checked = |given: &str| checked(Some(given.to_owned()));
+        for (given, filter) in [
+            ("warning", "warn"),
+            (" WARNING\r", "warn"),
+            ("fatal, katomic::log = Warning,", "error,katomic::log=warn"),
+            ("openraft,katomic::api", "openraft,katomic::api"),
+            ("info,[request{id=1}]", "info,[request{id=1}]"),
+        ] {
+            assert_eq!(checked(given), Ok(Some(filter.to_owned())));
+        }
+        assert_eq!(checked(","), Ok(None));
+        for given in ["verbose", "inof", "\"info\"", "info,debgu", "info debug", "true"] {
+            assert!(checked(given).is_err_and(|error| error.to_string().contains("is no level")), "{given}");
+        }
+    }
+
+    /// Runs itself again, because a process has only one logger.
+    #[test]
+    fn a_field_cannot_control_the_terminal_or_start_a_log_line() {
+        const NAME: &str = "config::logging::tests::a_field_cannot_control_the_terminal_or_start_a_log_line";
+        if std::env::var("KATOMIC_TEST_LOGS").is_ok() {
+            install(None, false);
+            return tracing::info!(group = %"a\x1b[2J\nERROR b", client_id = "c\n", count = 2, "joined");
+        }
+        let mut child = std::process::Command::new(std::env::current_exe().expect("this test"));
+        let child = child.args([NAME, "--exact", "--nocapture"]).env("KATOMIC_TEST_LOGS", "1").output().unwrap();
+        let log = String::from_utf8_lossy(&child.stderr);
+        assert!(log.ends_with(" joined group=a\\u001b[2J\n    ERROR b client_id=\"c\\n\" count=2\n"), "{log:?}");
     }
 
     #[test]

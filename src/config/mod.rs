@@ -5,6 +5,8 @@
 //! refuses what contradicts itself, naming the key.
 
 pub mod address;
+pub(crate) mod boolean;
+pub(crate) mod escape;
 pub mod limits;
 pub mod listeners;
 pub mod logging;
