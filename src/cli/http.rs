@@ -1,11 +1,12 @@
-//! One request to a node's admin page: HTTP/1.1 over a plain socket, closed afterwards. Enough for short JSON answers, and
-//! no further dependency.
+//! Sends one HTTP request to a node's admin API.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
 use std::time::Duration;
 
 use serde_json::Value;
+use ureq::Agent;
+use ureq::http::Request;
+use ureq::http::header::CONTENT_TYPE;
 
 use crate::config::address::Address;
 
@@ -60,63 +61,67 @@ fn text_within(
     let at = Address::parse_or(address, Some(PORT)).map_err(|expected| {
         io::Error::new(io::ErrorKind::InvalidInput, format!("{address} is no address; expected {expected}"))
     })?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "no such address");
-    for target in (at.host.as_str(), at.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&target, CONNECT_WITHIN) {
-            Ok(stream) => {
-                return exchange(stream, within, address, method, path, body).map_err(|error| match error.kind() {
-                    io::ErrorKind::WouldBlock => {
-                        io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", within.as_secs()))
-                    }
-                    _ => error,
-                });
-            }
-            Err(error) => last = error,
+    // HTTP_PROXY is ignored: a health check must reach the node itself.
+    let config = Agent::config_builder()
+        .proxy(None)
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .timeout_connect(Some(CONNECT_WITHIN))
+        .timeout_global(Some(within));
+    let agent: Agent = config.build().into();
+    let failed = |error| match error {
+        ureq::Error::Timeout(ureq::Timeout::Connect) => io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
+        ureq::Error::Timeout(_) => {
+            io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", within.as_secs()))
         }
-    }
-    Err(last)
-}
-
-fn exchange(
-    mut stream: TcpStream,
-    within: Duration,
-    host: &str,
-    method: &str,
-    path: &str,
-    body: Option<&Value>,
-) -> io::Result<(u16, String)> {
-    stream.set_read_timeout(Some(within))?;
-    let body = body.map(Value::to_string).unwrap_or_default();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
-    parse(&answer)
+        ureq::Error::Protocol(error) => bad(&format!("is not HTTP: {error}")),
+        error => error.into_io(),
+    };
+    let request = Request::builder().method(method).uri(format!("http://{at}{path}"));
+    let response = match body {
+        Some(body) => {
+            request.header(CONTENT_TYPE, "application/json").body(body.to_string()).map(|request| agent.run(request))
+        }
+        None => request.body(()).map(|request| agent.run(request)),
+    };
+    let mut response = response.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?.map_err(failed)?;
+    let bytes = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(failed)?;
+    Ok((response.status().as_u16(), String::from_utf8(bytes).map_err(|_| bad("is not text"))?))
 }
 
 fn bad(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the answer {what}"))
 }
 
-fn parse(answer: &[u8]) -> io::Result<(u16, String)> {
-    let text = std::str::from_utf8(answer).map_err(|_| bad("is not text"))?;
-    let (head, body) = text.split_once("\r\n\r\n").ok_or_else(|| bad("ends in its head"))?;
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).ok_or_else(|| bad("has no status"))?;
-    Ok((status, body.to_owned()))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
     use super::*;
+
+    /// Sends a GET to a server that replies with these bytes and keeps the connection open.
+    fn get(reply: &'static str, within: Duration) -> io::Result<(u16, String)> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            let (stream, _) = listener.accept().unwrap();
+            for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                if line.is_empty() {
+                    (&stream).write_all(reply.as_bytes()).unwrap();
+                }
+            }
+        });
+        text_within(within, &address, "GET", "/", None)
+    }
 
     #[test]
     fn an_answer_is_its_status_and_its_text() {
-        let answer = b"HTTP/1.1 409 Conflict\r\ncontent-length: 13\r\n\r\n{\"code\": 409}";
-        assert_eq!(parse(answer).expect("well formed"), (409, "{\"code\": 409}".to_owned()));
-        assert!(parse(b"garbage").is_err());
+        let sized = "HTTP/1.1 409 Conflict\r\ncontent-length: 13\r\n\r\n{\"code\": 409}";
+        assert_eq!(get(sized, ANSWER_WITHIN).unwrap(), (409, "{\"code\": 409}".to_owned()));
+        let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n";
+        assert_eq!(get(chunked, ANSWER_WITHIN).unwrap(), (200, "{}".to_owned()));
+        assert_eq!(get("garbage\r\n\r\n", ANSWER_WITHIN).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(get("", Duration::from_millis(100)).unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

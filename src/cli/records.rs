@@ -1,6 +1,9 @@
 //! Records as lines: `katomic topic produce` and `katomic topic consume`.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read};
+mod partitioner;
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, ErrorKind, IsTerminal, Read};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -8,7 +11,7 @@ use clap::Args;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
+use kafka_protocol::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
@@ -17,6 +20,7 @@ use serde_json::{Value, json};
 use super::client::{Client, check, topic_name};
 use super::shown::{Shown, say};
 use super::topic::{EARLIEST, LATEST, offsets};
+use crate::config::escape;
 
 /// Records in one batch: what is typed goes at once, what is piped in large steps.
 const LINES_PER_BATCH: usize = 1_000;
@@ -33,7 +37,7 @@ const READ_COMMITTED: i8 = 1;
 pub struct ProduceArgs {
     /// The topic.
     name: String,
-    /// The partition; by default one after another, batch by batch.
+    /// The partition; by default the key chooses it, as in Kafka's Java client, and lines without a key take turns.
     #[arg(long, short)]
     partition: Option<i32>,
     /// What stands between key and value on each line; by default there is no key.
@@ -97,15 +101,20 @@ fn lines(input: &mut BufReader<impl Read>) -> std::io::Result<Vec<Vec<u8>>> {
     }
 }
 
+/// Splits a line into key and value at the first separator. Returns None if the line has no key.
+fn key_and_value<'a>(line: &'a [u8], separator: Option<&str>) -> Option<(&'a [u8], &'a [u8])> {
+    let separator = separator.filter(|separator| !separator.is_empty())?;
+    let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
+    Some((&line[..at], &line[at + separator.len()..]))
+}
+
 /// Lines as a batch; what stands in front of the separator is the key.
 pub fn batch(lines: Vec<Vec<u8>>, separator: Option<&str>) -> Result<Bytes, String> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let timestamp = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
     let record = |(at, line): (i32, Vec<u8>)| {
-        let separated = separator.filter(|separator| !separator.is_empty()).and_then(|separator| {
-            let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
-            Some((Bytes::copy_from_slice(&line[..at]), Bytes::copy_from_slice(&line[at + separator.len()..])))
-        });
+        let separated = key_and_value(&line, separator)
+            .map(|(key, value)| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         let (key, value) = separated.map_or_else(|| (None, Bytes::from(line)), |(key, value)| (Some(key), value));
         Record {
             transactional: false,
@@ -137,28 +146,53 @@ pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
     let all = args.partition.map_or(all, |only| vec![only]);
     let mut input = BufReader::new(std::io::stdin());
     let mut written = 0;
-    for partition in all.iter().cycle() {
+    let separator = args.key_separator.as_deref();
+    for without_key in all.iter().cycle() {
         let lines = lines(&mut input).map_err(|error| error.to_string())?;
         if lines.is_empty() {
             break;
         }
         let count = lines.len();
-        let data = PartitionProduceData::default()
-            .with_index(*partition)
-            .with_records(Some(batch(lines, args.key_separator.as_deref())?));
-        let topic = TopicProduceData::default().with_name(topic_name(&args.name)).with_partition_data(vec![data]);
+        let mut by_partition: BTreeMap<i32, Vec<Vec<u8>>> = BTreeMap::new();
+        for line in lines {
+            let by_key = key_and_value(&line, separator).map(|(key, _)| all[partitioner::partition_of(key, all.len())]);
+            by_partition.entry(by_key.unwrap_or(*without_key)).or_default().push(line);
+        }
+        let (mut counts, mut data) = (Vec::new(), Vec::new());
+        for (partition, lines) in by_partition {
+            counts.push((partition, lines.len()));
+            let records = Some(batch(lines, separator)?);
+            data.push(PartitionProduceData::default().with_index(partition).with_records(records));
+        }
+        let topic = TopicProduceData::default().with_name(topic_name(&args.name)).with_partition_data(data);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
         let told = |error| {
             format!("{error} (written before: {written} records; what of the last {count} is written is not known)")
         };
-        let answer = client.ask(&request, 12).map_err(told)?;
-        let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        let result = result.ok_or("the answer names no partition")?;
-        check(result.error_code, result.error_message.as_deref())
-            .map_err(|error| format!("{error} (written before: {written} records)"))?;
+        let (accepted, error) = outcome(&client.ask(&request, 12).map_err(told)?, &counts);
+        if let Some(error) = error {
+            let others = format!("; of the last {count}, {accepted} were written to other partitions");
+            let others = if accepted > 0 { &others } else { "" };
+            return Err(format!("{error} (written before: {written} records{others})"));
+        }
         written += count;
     }
     Ok(Shown::Done(format!("{written} records written to {}", args.name)))
+}
+
+/// Returns how many records were accepted, and the first error. `counts` has the number of records sent to each partition.
+fn outcome(response: &ProduceResponse, counts: &[(i32, usize)]) -> (usize, Option<String>) {
+    let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let results: BTreeMap<i32, _> = results.map(|result| (result.index, result)).collect();
+    let (mut accepted, mut first_error) = (0, None);
+    for (partition, count) in counts {
+        let result = results.get(partition).ok_or_else(|| format!("the response lacks partition {partition}"));
+        match result.and_then(|result| check(result.error_code, result.error_message.as_deref())) {
+            Ok(()) => accepted += count,
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    (accepted, first_error)
 }
 
 /// Where reading is in one partition, and where it ends.
@@ -181,7 +215,7 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
     let begins = if args.offset < 0 { found(&mut client, args.offset)? } else { vec![args.offset; all.len()] };
     let place = |(partition, (next, end)): (&i32, (i64, i64))| Place { partition: *partition, next, end };
     let mut places: Vec<Place> = all.iter().zip(begins.into_iter().zip(ends)).map(place).collect();
-    let mut shown = 0;
+    let (mut shown, to_terminal) = (0, std::io::stdout().is_terminal());
     let mut unreadable: Vec<String> = Vec::new();
     loop {
         places.retain(|place| args.follow || place.next < place.end);
@@ -192,7 +226,8 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
         let (records, failed) = fetch(&mut client, &args.name, &mut places);
         let left = args.count.map_or(usize::MAX, |count| usize::try_from(count - shown).unwrap_or(usize::MAX));
         for (partition, record) in records.iter().take(left) {
-            match say(line(*partition, record, as_json)) {
+            let line = line(*partition, record, as_json);
+            match say(if to_terminal { for_terminal(&line).into_bytes() } else { line }) {
                 Ok(()) => shown += 1,
                 // Who reads has seen enough.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Shown::Nothing),
@@ -296,6 +331,14 @@ fn batches_end(mut bytes: &[u8]) -> Option<i64> {
     end
 }
 
+/// Escapes control characters and bytes that are not UTF-8. A pipe or a file gets the bytes unchanged.
+fn for_terminal(bytes: &[u8]) -> String {
+    bytes
+        .utf8_chunks()
+        .map(|chunk| escape::lines(chunk.valid()) + &chunk.invalid().escape_ascii().to_string())
+        .collect()
+}
+
 fn line(partition: i32, record: &Record, as_json: bool) -> Vec<u8> {
     let text = |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     if !as_json {
@@ -350,6 +393,11 @@ mod tests {
         let mut bytes = batch(vec![b"\xff:\xfe\x00".to_vec()], Some(":")).expect("it encodes");
         let records = RecordBatchDecoder::decode(&mut bytes).expect("one batch").records;
         assert_eq!(line(0, &records[0], false), b"\xfe\x00\n");
+    }
+
+    #[test]
+    fn a_terminal_gets_no_control_characters_from_a_record() {
+        assert_eq!(for_terminal(b"a\x1b]0;x\x07\xff\x9b\t\xc3\xa9\n"), "a\\u001b]0;x\\u0007\\xff\\x9b\té\n");
     }
 
     #[test]

@@ -5,6 +5,15 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
+use crate::config::escape;
+
+/// Characters of a table cell beyond which it is cut. Every topic name fits.
+const CELL_CHARS_MAX: usize = 256;
+/// The same for the last column, which holds lists and explanations and displaces no other.
+const LAST_CELL_CHARS_MAX: usize = 2_000;
+/// A wider cell shifts the rest of its own row, and does not widen its column.
+const COLUMN_CHARS_MAX: usize = 100;
+
 /// What a command has to say.
 #[derive(Debug, PartialEq)]
 pub enum Shown {
@@ -12,21 +21,21 @@ pub enum Shown {
     Rows(&'static [&'static str], Vec<Value>),
     /// That something was done.
     Done(String),
-    /// As it is.
+    /// Lines of text.
     Text(String),
     /// It was printed as it came.
     Nothing,
 }
 
 impl Shown {
-    /// As it is printed.
+    /// Returns the text to print, with control characters escaped.
     pub fn render(&self, json: bool) -> String {
         match (self, json) {
             (Shown::Nothing, _) => String::new(),
-            (Shown::Text(text), _) => text.clone(),
-            (Shown::Rows(_, rows), true) => format!("{:#}\n", Value::from(rows.clone())),
-            (Shown::Done(said), true) => format!("{:#}\n", serde_json::json!({ "done": said })),
-            (Shown::Done(said), false) => format!("{said}\n"),
+            (Shown::Text(text), _) => escape::lines(text),
+            (Shown::Rows(_, rows), true) => escape::lines(&format!("{:#}\n", Value::from(rows.clone()))),
+            (Shown::Done(said), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": said }))),
+            (Shown::Done(said), false) => format!("{}\n", escape::message(said)),
             (Shown::Rows(columns, rows), false) => {
                 let head = columns.iter().map(|column| column.to_uppercase().replace('_', " ")).collect();
                 let cells = |row: &Value| columns.iter().map(|column| cell(&row[column])).collect();
@@ -46,10 +55,24 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Lines of cells, each column as wide as its widest cell.
-pub fn table(rows: Vec<Vec<String>>) -> String {
+/// Escapes a cell, and cuts it after `max` characters.
+fn fitted(cell: &str, max: usize) -> String {
+    match cell.char_indices().nth(max) {
+        Some((end, _)) => format!("{}… ({} characters)", escape::line(&cell[..end]), cell.chars().count()),
+        None => escape::line(cell),
+    }
+}
+
+/// Lays out rows of cells in aligned columns. Escapes the cells and cuts very long ones.
+pub fn table(mut rows: Vec<Vec<String>>) -> String {
     let columns = rows.first().map_or(0, Vec::len);
-    let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+    for (at, cell) in rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
+        *cell = fitted(cell, if at + 1 == columns { LAST_CELL_CHARS_MAX } else { CELL_CHARS_MAX });
+    }
+    let width = |at: usize| {
+        let widths = rows.iter().map(|row| row[at].chars().count());
+        widths.filter(|width| *width <= COLUMN_CHARS_MAX).max().unwrap_or(0)
+    };
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut out = String::new();
     for row in &rows {
@@ -70,7 +93,7 @@ pub fn end(result: Result<Shown, String>, json: bool) -> ExitCode {
             Err(error) => end(Err(format!("the answer cannot be written: {error}")), json),
         },
         Err(error) => {
-            tell(&format!("katomic: {error}\n"));
+            tell(&format!("katomic: {}\n", escape::message(&error)));
             ExitCode::FAILURE
         }
     }
@@ -87,7 +110,7 @@ pub fn say(text: impl AsRef<[u8]>) -> io::Result<()> {
 
 /// Says something beside it. Nobody is left to be told where that cannot be written.
 pub fn tell(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
+    let _ = io::stderr().write_all(escape::lines(text).as_bytes());
 }
 
 #[cfg(test)]
@@ -105,5 +128,24 @@ mod tests {
         let shown = Shown::Rows(&["topic", "log_end", "isr"], rows.clone());
         assert_eq!(shown.render(false), "TOPIC   LOG END  ISR\na       7        1,2\nlonger  -\n");
         assert_eq!(serde_json::from_str::<Value>(&shown.render(true)).expect("it is JSON"), Value::from(rows));
+    }
+
+    #[test]
+    fn a_long_cell_is_cut_and_pads_no_other_row() {
+        let row = |name: &str| vec![name.to_owned(), "x".to_owned()];
+        let (topic, long) = ("t".repeat(249), "é".repeat(70_000));
+        let expected = format!("a\\n  x\n{topic}  x\n{}… (70000 characters)  x\nb    x\n", "é".repeat(256));
+        assert_eq!(table(vec![row("a\n"), row(&topic), row(&long), row("b")]), expected);
+    }
+
+    #[test]
+    fn no_kind_of_output_has_control_characters() {
+        let name = "a\x1b[2J\u{9b}\r";
+        let rows = Shown::Rows(&["id", "ids"], vec![json!({ "id": name, "ids": [name] })]);
+        for shown in [rows, Shown::Done(name.to_owned()), Shown::Text(name.to_owned())] {
+            for text in [shown.render(false), shown.render(true)] {
+                assert!(text.contains(r"a\u001b[2J\u009b\r") && !text.contains(['\x1b', '\u{9b}', '\r']), "{text:?}");
+            }
+        }
     }
 }

@@ -10,6 +10,7 @@ use clap::Args;
 use super::cluster::table;
 use super::http;
 use super::shown::say;
+use crate::config::escape;
 
 /// Clears a terminal and goes to its first line.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -101,7 +102,7 @@ pub fn run(args: &TopArgs) -> ExitCode {
                 format!("{members}\n{}", activity(&last, &now, seconds))
             }
         };
-        if say(format!("{CLEAR}{shown}")).is_err() {
+        if say(format!("{CLEAR}{}", escape::lines(&shown))).is_err() {
             return ExitCode::SUCCESS;
         }
         looks += 1;

@@ -72,6 +72,80 @@ fn topics_are_made_written_read_and_deleted() {
 }
 
 #[test]
+fn a_key_chooses_the_partition_that_the_java_client_would() {
+    let broker = Broker::start();
+    let topic = broker.topic(6);
+    let produce = ["topic", "produce", topic.as_str(), "-k", ":"];
+    done(&broker, &produce, "alice:a1\nbob:b1\ndave:d1\nalice:a2\ncarol:c1\n");
+    done(&broker, &produce, "dave:d2\n");
+    done(&broker, &[&produce[..], &["-p", "5"]].concat(), "alice:a3\n");
+    let values =
+        ["0", "1", "2", "3", "4", "5"].map(|at| done(&broker, &["topic", "consume", topic.as_str(), "-p", at], ""));
+    assert_eq!(values, ["b1\n", "", "c1\n", "a1\na2\n", "d1\nd2\n", "a3\n"]);
+}
+
+#[test]
+fn a_refusal_by_one_partition_says_what_the_others_stored() {
+    let broker = Broker::start();
+    let topic = broker.topic_with(6, &[("max.message.bytes", "1000")]);
+    let input = format!("bob:{}\nalice:small\n", "x".repeat(2_000));
+    let (ok, _, err) = katomic(&broker, &["topic", "produce", topic.as_str(), "-k", ":"], &input);
+    assert!(!ok && err.contains("MessageTooLarge") && err.contains("of the last 2, 1 were written"), "{err}");
+    assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "small\n");
+}
+
+#[test]
+fn ids_from_clients_are_escaped_and_cut() {
+    let broker = Broker::start();
+    let topic = broker.topic(1);
+    let ids = [format!("{}\x1b[2J\nforged\u{9b}", fresh("cli")), format!("{}{}", fresh("cli"), "x".repeat(30_000))];
+    for id in &ids {
+        let offsets = m::offset_commit_request::OffsetCommitRequestTopic::default()
+            .with_name(topic.clone())
+            .with_partitions(vec![Default::default()]);
+        let commit = m::OffsetCommitRequest::default()
+            .with_group_id(m::GroupId(StrBytes::from_string(id.clone())))
+            .with_topics(vec![offsets]);
+        assert_eq!(broker.connect().ask(&commit, 8).expect("an answer").topics[0].partitions[0].error_code, 0);
+        open_transaction(&broker, &topic, &StrBytes::from_string(id.clone()));
+    }
+    for (command, column) in [("group", "group"), ("txn", "transactional_id")] {
+        let table = done(&broker, &[command, "list"], "");
+        assert!(table.contains(r"\u001b[2J\nforged\u009b") && !table.contains(['\x1b', '\u{9b}']), "{table:?}");
+        assert!(table.lines().all(|line| line.len() < 400), "{table:?}");
+        let rows = rows(&broker, &[command, "list"]);
+        assert!(ids.iter().all(|id| rows.iter().any(|row| row[column] == id.as_str())), "JSON has the whole ids");
+    }
+}
+
+/// Runs a node that cannot start, because its data directory is below a file. Returns the exit code and standard error.
+fn failed_start(variable: &str, value: &str) -> (Option<i32>, String) {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"));
+    node.args(["serve", "--data-dir"]).arg(file.path().join("data")).env(variable, value);
+    let output = node.output().expect("it runs");
+    (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+}
+
+#[test]
+fn an_unclear_fsync_switch_is_refused() {
+    for value in ["\"false\"", "disabled", "fasle"] {
+        let (code, err) = failed_start("KATOMIC_UNSAFE_BYPASS_FSYNC", value);
+        assert!(code == Some(2) && err.contains("KATOMIC_UNSAFE_BYPASS_FSYNC take true or false"), "{value}: {err}");
+    }
+}
+
+#[test]
+fn a_fatal_error_is_printed_under_every_log_filter() {
+    for filter in ["warning", "off", "katomic::log=debug", "katomic=off", "katomic::fatal=off"] {
+        let (code, err) = failed_start("KATOMIC_LOG", filter);
+        assert!(code == Some(1) && err.contains("the node stopped error=data directory"), "{filter}: {err}");
+    }
+    let (code, err) = failed_start("KATOMIC_LOG", "verbose");
+    assert!(code == Some(2) && err.contains("verbose is no level"), "{err}");
+}
+
+#[test]
 fn a_group_is_shown_and_moved() {
     let broker = Broker::start();
     let name = fresh("cli").to_string();
