@@ -7,14 +7,13 @@
 //! frames. Nothing is durable before fdatasync here either: that flushes the file's length and the drive.
 
 use std::cell::RefCell;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
 
 use super::BLOCK_BYTES;
 
@@ -79,9 +78,20 @@ fn write_whole(
 
 /// The same file again, with O_DIRECT. None where the file system has no such thing (some in memory) or /proc is not
 /// there.
+#[cfg(target_os = "linux")]
 fn reopen(file: &fs::File) -> Option<fs::File> {
+    use std::os::fd::AsRawFd;
+
+    use rustix::fs::{Mode, OFlags};
+
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(path).ok()
+    rustix::fs::open(path, OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()).ok().map(fs::File::from)
+}
+
+/// Returns None: other systems write through the page cache.
+#[cfg(not(target_os = "linux"))]
+fn reopen(_: &fs::File) -> Option<fs::File> {
+    None
 }
 
 /// Slices one after another, as one stream of bytes.
@@ -121,7 +131,8 @@ impl Aligned {
         // Twice the size has an aligned part wherever it lies. The rest is never touched, and takes no memory.
         let memory = MmapMut::map_anon(2 * BUFFER_BYTES).ok()?;
         // Small pages do as well, only slower.
-        let _ = memory.advise(Advice::HugePage);
+        #[cfg(target_os = "linux")]
+        let _ = memory.advise(memmap2::Advice::HugePage);
         Some(Self(memory))
     }
 
@@ -133,6 +144,7 @@ impl Aligned {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::OpenOptions;
     use std::path::Path;
 
     use super::super::{Disk, RealDisk};

@@ -3,16 +3,20 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use rustix::net::SendFlags;
+
 mod direct;
+mod directory;
 pub mod faulty;
 mod priority;
 pub mod real;
 
+pub(crate) use directory::create_synced;
 pub use faulty::FaultyDisk;
 pub use priority::run_first;
 pub use real::{DirLock, RealDisk, lock_dir, raise_open_files};
@@ -147,7 +151,10 @@ pub trait File: Send + Sync + Debug {
 fn send_copied<F: File + ?Sized>(file: &F, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
     let mut buf = vec![0; len.min(SEND_BYTES)];
     let read = file.read_at(&mut buf, position)?;
-    // SAFETY: the descriptor is borrowed, and the buffer lives through the call. A socket that is gone is EPIPE, no signal.
-    let sent = unsafe { libc::send(socket.as_raw_fd(), buf.as_ptr().cast(), read, libc::MSG_NOSIGNAL) };
-    usize::try_from(sent).map_err(|_| io::Error::last_os_error())
+    // A closed socket must give EPIPE, not SIGPIPE. On Apple's systems that relies on Rust programs ignoring the signal.
+    #[cfg(target_vendor = "apple")]
+    let flags = SendFlags::empty();
+    #[cfg(not(target_vendor = "apple"))]
+    let flags = SendFlags::NOSIGNAL;
+    Ok(rustix::net::send(socket, &buf[..read], flags)?)
 }

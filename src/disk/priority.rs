@@ -10,12 +10,22 @@ use std::sync::Once;
 /// Without CAP_SYS_NICE or a limit for it (`RLIMIT_RTPRIO`) it is not permitted. That is logged once, and the thread is as before.
 pub fn run_first() {
     static TOLD: Once = Once::new();
-    let lowest = libc::sched_param { sched_priority: 1 };
-    // SAFETY: the structure lives through the call; 0 is the calling thread.
-    if unsafe { libc::sched_setscheduler(0, libc::SCHED_RR | libc::SCHED_RESET_ON_FORK, &lowest) } != 0 {
-        let error = io::Error::last_os_error();
+    if let Err(error) = set_realtime() {
         TOLD.call_once(|| {
             tracing::info!(%error, "no real-time priority: where all cores are busy, writes wait for their turn of one");
         });
     }
+}
+
+#[cfg(target_os = "linux")]
+fn set_realtime() -> io::Result<()> {
+    let lowest = libc::sched_param { sched_priority: 1 };
+    // SAFETY: the structure lives through the call; 0 is the calling thread.
+    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_RR | libc::SCHED_RESET_ON_FORK, &lowest) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_realtime() -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }

@@ -1,20 +1,23 @@
 //! The operating system's disk: pread, pwritev, fdatasync, and a directory's fsync for its names.
 //!
 //! With `bypass_fsync` every sync answers at once without doing anything: data is then as safe as the page cache.
+//! On macOS, std's `sync_data` and `sync_all` are `F_FULLFSYNC`, which flushes the drive's cache; plain fsync there does not.
 //! [`lock_dir`] keeps a second process out of a data directory.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
-use std::mem::MaybeUninit;
+#[cfg(target_os = "linux")]
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use rustix::fs::statvfs;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::direct::Direct;
-use super::{Disk, File, send_copied};
+use super::{Disk, File};
 
 /// The most slices one pwritev takes (Linux UIO_MAXIOV, POSIX IOV_MAX).
 const SLICES_PER_WRITE_MAX: usize = 1024;
@@ -23,6 +26,9 @@ const SLICES_PER_WRITE_MAX: usize = 1024;
 /// and the rest would be waited for where it is sent.
 #[cfg(target_os = "linux")]
 const READAHEAD_BYTES: usize = 128 << 10;
+
+/// The highest limit of open files to ask for on macOS (`OPEN_MAX`). It reports no hard limit, but does not grant an unlimited soft one.
+const APPLE_OPEN_FILES_MAX: u64 = 10_240;
 
 /// The real one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,26 +84,15 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        let volume = volume(path)?;
+        let volume = statvfs(path)?;
         // f_bavail, not f_bfree: what root keeps for itself is not ours.
         Ok(volume.f_bavail * volume.f_frsize)
     }
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
-        let volume = volume(path)?;
+        let volume = statvfs(path)?;
         Ok(volume.f_blocks * volume.f_frsize)
     }
-}
-
-fn volume(path: &Path) -> io::Result<libc::statvfs> {
-    let path = std::ffi::CString::new(path.as_os_str().as_bytes())?;
-    let mut stat = MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: `path` is a NUL-terminated string and `stat` is large enough; both live through the call.
-    if unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: statvfs returned 0, so it filled the structure.
-    Ok(unsafe { stat.assume_init() })
 }
 
 impl File for RealFile {
@@ -168,24 +163,20 @@ impl File for RealFile {
 
     #[cfg(target_os = "linux")]
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
-        let mut offset = libc::off_t::try_from(position).map_err(io::Error::other)?;
-        // SAFETY: both descriptors are open for as long as they are borrowed, and `offset` lives through the call.
-        let sent = unsafe { libc::sendfile(socket.as_raw_fd(), self.file.as_raw_fd(), &mut offset, len) };
-        usize::try_from(sent).or_else(|_| match io::Error::last_os_error() {
+        use rustix::io::Errno;
+
+        match rustix::fs::sendfile(socket, &self.file, Some(&mut { position }), len) {
             // Not every file system can; a reader of what lies on it must get past this all the same.
-            error if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOSYS)) => {
-                send_copied(self, socket, position, len)
-            }
-            error => Err(error),
-        })
+            Err(Errno::INVAL | Errno::NOSYS) => super::send_copied(self, socket, position, len),
+            sent => Ok(sent?),
+        }
     }
 
     #[cfg(target_os = "linux")]
     fn fetch_ahead(&self, position: u64, len: u64) {
         for from in (position..position + len).step_by(READAHEAD_BYTES) {
-            let Ok(offset) = libc::off64_t::try_from(from) else { return };
-            // SAFETY: the descriptor is open for as long as `self` lives, and no memory is passed.
-            unsafe { libc::readahead(self.file.as_raw_fd(), offset, READAHEAD_BYTES) };
+            let len = std::num::NonZeroU64::new(READAHEAD_BYTES as u64);
+            let _ = rustix::fs::fadvise(&self.file, from, len, rustix::fs::Advice::WillNeed);
         }
         // It begins the reads and does not wait for them. They end in order, more or less, so the last byte is waited for.
         let _ = self.file.read_at(&mut [0], position + len.saturating_sub(1));
@@ -206,22 +197,9 @@ impl File for RealFile {
 
 /// One pwritev, repeated only when a signal interrupted it. Never returns 0 for a non-empty vector.
 fn write_vectored_at(file: &fs::File, vector: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-    let offset = libc::off_t::try_from(position).map_err(io::Error::other)?;
-    let count = libc::c_int::try_from(vector.len()).map_err(io::Error::other)?;
-    loop {
-        // SAFETY: IoSlice has the layout of iovec (std guarantees it on Unix), `count` of them are valid, and the
-        // slices they borrow outlive the call.
-        let n = unsafe { libc::pwritev(file.as_raw_fd(), vector.as_ptr().cast(), count, offset) };
-        match usize::try_from(n) {
-            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(n) => return Ok(n),
-            Err(_) => {
-                let error = io::Error::last_os_error();
-                if error.kind() != io::ErrorKind::Interrupted {
-                    return Err(error);
-                }
-            }
-        }
+    match rustix::io::retry_on_intr(|| rustix::io::pwritev(file, vector, position))? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        written => Ok(written),
     }
 }
 
@@ -231,15 +209,12 @@ fn write_vectored_at(file: &fs::File, vector: &[IoSlice<'_>], position: u64) -> 
 /// # Errors
 /// As the operating system says.
 pub fn raise_open_files() -> io::Result<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the structure lives through the call.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
-    // SAFETY: the same.
-    let is_raised = unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raised) } == 0;
-    Ok(if is_raised { raised.rlim_cur } else { limit.rlim_cur })
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.current.unwrap_or(u64::MAX);
+    let maximum = limit.maximum.unwrap_or(u64::MAX);
+    let wanted = if cfg!(target_vendor = "apple") { maximum.min(APPLE_OPEN_FILES_MAX).max(current) } else { maximum };
+    let is_raised = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit }).is_ok();
+    Ok(if is_raised { wanted } else { current })
 }
 
 /// A held lock on a data directory; released when dropped, and by the kernel when the process dies.
@@ -255,21 +230,19 @@ pub struct DirLock {
 /// operating system says.
 pub fn lock_dir(path: &Path) -> io::Result<DirLock> {
     let lock = path.join("LOCK");
-    let (file, kind) = match OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&lock) {
-        Ok(file) => (file, libc::LOCK_EX),
+    let (locked, file) = match OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&lock) {
+        Ok(file) => (file.try_lock(), file),
         // Who may only read, as a backup does, still meets the lock of the node that runs there.
-        Err(error) => (fs::File::open(&lock).map_err(|_| error)?, libc::LOCK_SH),
+        Err(error) => fs::File::open(&lock).map(|file| (file.try_lock_shared(), file)).map_err(|_| error)?,
     };
-    // SAFETY: the descriptor is open for as long as `file` lives.
-    if unsafe { libc::flock(file.as_raw_fd(), kind | libc::LOCK_NB) } == 0 {
-        return Ok(DirLock { _file: file });
+    match locked {
+        Ok(()) => Ok(DirLock { _file: file }),
+        Err(TryLockError::WouldBlock) => {
+            let text = format!("{} is in use by another process (lock file {})", path.display(), lock.display());
+            Err(io::Error::new(io::ErrorKind::WouldBlock, text))
+        }
+        Err(TryLockError::Error(error)) => Err(error),
     }
-    let error = io::Error::last_os_error();
-    if error.kind() == io::ErrorKind::WouldBlock {
-        let text = format!("{} is in use by another process (lock file {})", path.display(), lock.display());
-        return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
-    }
-    Err(error)
 }
 
 #[cfg(test)]
@@ -348,8 +321,7 @@ mod tests {
         file.write_all_at(&[&vec![7; LEN]], 0).unwrap();
         file.sync_data().unwrap();
         let same = fs::File::open(&path).unwrap();
-        // SAFETY: the descriptor is open, and no memory is passed.
-        unsafe { libc::posix_fadvise(same.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+        rustix::fs::fadvise(&same, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         file.fetch_ahead(0, LEN as u64);
         let began = std::time::Instant::now();
         // The reads were begun, and end by themselves.

@@ -1,9 +1,19 @@
-//! Both clocks of a node. The one for timers counts suspension (CLOCK_BOOTTIME), as leases must: a machine that slept
+//! Both clocks of a node. The one for timers counts suspension, as leases must: a machine that slept
 //! has lost its leadership although its CPU time says otherwise.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rustix::time::{ClockId, clock_gettime};
+
 use crate::types::Now;
+
+/// The monotonic clock that keeps counting while the machine sleeps. No other system is listed, so that the build fails there
+/// rather than lease on a clock that stops.
+#[cfg(target_os = "linux")]
+const LEASE_CLOCK: ClockId = ClockId::Boottime;
+/// On macOS, CLOCK_MONOTONIC counts sleep. std's `Instant` uses CLOCK_UPTIME_RAW, which does not.
+#[cfg(target_vendor = "apple")]
+const LEASE_CLOCK: ClockId = ClockId::Monotonic;
 
 /// Reads both clocks.
 pub fn now() -> Now {
@@ -18,10 +28,7 @@ fn mono_ms() -> u64 {
 
 /// Microseconds since boot, suspension included.
 pub fn boot_us() -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is a valid timespec that lives through the call; CLOCK_BOOTTIME exists since Linux 2.6.39.
-    let result = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &mut time) };
-    assert_eq!(result, 0, "CLOCK_BOOTTIME can always be read");
+    let time = clock_gettime(LEASE_CLOCK);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let micros = u64::try_from(time.tv_nsec).unwrap_or(0) / 1000;
     seconds * 1_000_000 + micros
