@@ -1,107 +1,90 @@
-//! The process itself: CPU, memory, file descriptors, from `/proc/self` (Linux; elsewhere the family is absent).
+//! Metrics of the process: CPU time, memory and file descriptors. A figure that the system does not offer is left out.
 
-use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+mod memory;
+
+use metrics::{Unit, describe_gauge, gauge};
+
+use super::family::{Family, page};
 
 pub(super) fn describe() {
-    describe_counter!("process_cpu_seconds_total", Unit::Seconds, "CPU time, user and system");
     describe_gauge!("process_resident_memory_bytes", Unit::Bytes, "Resident memory");
     describe_gauge!("process_virtual_memory_bytes", Unit::Bytes, "Address space in use");
     describe_gauge!("process_start_time_seconds", Unit::Seconds, "When this process started, since the Unix epoch");
     describe_gauge!("process_max_fds", "File descriptors that may be open");
     describe_gauge!("process_open_fds", "Open file descriptors");
-    describe_counter!("redpanda_cpu_busy_seconds_total", Unit::Seconds, "CPU time, user and system");
     describe_gauge!("redpanda_memory_allocated_memory", Unit::Bytes, "Resident memory");
-    describe_gauge!("redpanda_memory_available_memory", Unit::Bytes, "Memory that the system can still give");
-    describe_gauge!("redpanda_memory_free_memory", Unit::Bytes, "Memory that nothing uses");
+    describe_gauge!(
+        "redpanda_memory_available_memory",
+        Unit::Bytes,
+        "Unused memory and reclaimable cache, within the cgroup's limit"
+    );
+    describe_gauge!("redpanda_memory_free_memory", Unit::Bytes, "Unused memory, within the cgroup's limit");
 }
 
-pub(super) fn record() {
-    let page_bytes = system(libc::_SC_PAGESIZE);
-    let ticks_per_second = system(libc::_SC_CLK_TCK);
-    if let Some(Stat { cpu_ticks, start_ticks, virtual_bytes, pages }) = read_stat() {
-        let seconds = cpu_ticks / ticks_per_second;
-        gauge!("process_virtual_memory_bytes").set(virtual_bytes);
-        if let Some(boot) = boot_time() {
-            gauge!("process_start_time_seconds").set(boot + start_ticks / ticks_per_second);
-        }
-        // Counters of this crate are whole numbers.
-        counter!("process_cpu_seconds_total").absolute(seconds as u64);
-        counter!("redpanda_cpu_busy_seconds_total", "shard" => "0").absolute(seconds as u64);
-        gauge!("process_resident_memory_bytes").set(pages * page_bytes);
-        gauge!("redpanda_memory_allocated_memory").set(pages * page_bytes);
-    }
-    if let Ok(entries) = std::fs::read_dir("/proc/self/fd") {
-        gauge!("process_open_fds").set(entries.count() as f64);
-    }
-    if let Some(max) = fds_max() {
-        gauge!("process_max_fds").set(max);
-    }
-    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    for (name, metric) in
-        [("MemAvailable:", "redpanda_memory_available_memory"), ("MemFree:", "redpanda_memory_free_memory")]
-    {
-        let line = meminfo.lines().find_map(|line| line.strip_prefix(name));
-        let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
-        if let Some(kib) = kib {
-            gauge!(metric).set(kib * 1024.0);
+/// Sets the gauges, and returns the CPU counters as text: the exporter's counters cannot hold fractions.
+pub(super) fn record() -> String {
+    let process = metrics_process::collector::collect();
+    let memory = memory::remaining(|path| std::fs::read_to_string(path).ok());
+    for (name, value) in [
+        ("process_resident_memory_bytes", process.resident_memory_bytes),
+        ("process_virtual_memory_bytes", process.virtual_memory_bytes),
+        ("process_start_time_seconds", process.start_time_seconds),
+        // 0 means no limit.
+        ("process_max_fds", process.max_fds.filter(|max| *max > 0)),
+        ("process_open_fds", process.open_fds),
+        ("redpanda_memory_allocated_memory", process.resident_memory_bytes),
+        ("redpanda_memory_available_memory", memory.map(|memory| memory.available)),
+        ("redpanda_memory_free_memory", memory.map(|memory| memory.free)),
+    ] {
+        if let Some(value) = value {
+            gauge!(name).set(value as f64);
         }
     }
-}
-
-fn system(name: libc::c_int) -> f64 {
-    // SAFETY: sysconf takes a plain number and has no preconditions.
-    let value = unsafe { libc::sysconf(name) };
-    value.max(1) as f64
-}
-
-/// What `/proc/self/stat` says.
-struct Stat {
-    cpu_ticks: f64,
-    /// Since the system's boot.
-    start_ticks: f64,
-    virtual_bytes: f64,
-    pages: f64,
-}
-
-/// Fields 14, 15 and 22 to 24 of `/proc/self/stat`, counted behind the command's bracket.
-fn read_stat() -> Option<Stat> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
-    Some(Stat {
-        cpu_ticks: field(14)? + field(15)?,
-        start_ticks: field(22)?,
-        virtual_bytes: field(23)?,
-        pages: field(24)?,
-    })
-}
-
-/// When the system booted, seconds since the Unix epoch.
-fn boot_time() -> Option<f64> {
-    let stat = std::fs::read_to_string("/proc/stat").ok()?;
-    stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok())
-}
-
-/// The soft limit of open files; None if there is none.
-fn fds_max() -> Option<f64> {
-    let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
+    let Some(seconds) = process.cpu_seconds_total else { return String::new() };
+    let counter = |name, labels| {
+        let mut family = Family::counter(name, "CPU time, user and system");
+        family.add(labels, seconds);
+        family
+    };
+    page(&[counter("process_cpu_seconds_total", ""), counter("redpanda_cpu_busy_seconds_total", "shard=\"0\"")])
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{SystemTime, UNIX_EPOCH};
+    use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+    use metrics_exporter_prometheus::PrometheusBuilder;
 
     use super::*;
 
+    fn value(page: &str, series: &str) -> f64 {
+        let value = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("no {series} in {page}")).parse().unwrap()
+    }
+
     #[test]
     fn this_process_started_lately_and_has_memory_and_descriptors() {
-        let stat = read_stat().expect("Linux has /proc/self/stat");
-        assert!(stat.pages > 0.0 && stat.virtual_bytes > stat.pages * system(libc::_SC_PAGESIZE));
-        let started = boot_time().expect("Linux has /proc/stat") + stat.start_ticks / system(libc::_SC_CLK_TCK);
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, record);
+        let page = recorder.handle().render();
+        let resident = value(&page, "process_resident_memory_bytes");
+        assert!(resident > 0.0 && value(&page, "process_virtual_memory_bytes") > resident);
+        let started = value(&page, "process_start_time_seconds");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
         assert!((now - 3_600.0..now + 2.0).contains(&started), "{started}, now {now}");
-        assert!(fds_max().is_none_or(|max| max >= 16.0));
+        assert!((3.0..=value(&page, "process_max_fds")).contains(&value(&page, "process_open_fds")));
+    }
+
+    #[test]
+    fn cpu_time_is_a_counter_with_fractions() {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let mut page = record();
+        while value(&page, "process_cpu_seconds_total").fract() == 0.0 {
+            assert!(Instant::now() < deadline, "only whole seconds: {page}");
+            page = record();
+        }
+        assert!(page.contains("# TYPE process_cpu_seconds_total counter\n"), "{page}");
+        let redpanda = value(&page, "redpanda_cpu_busy_seconds_total{shard=\"0\"}");
+        assert_eq!(redpanda, value(&page, "process_cpu_seconds_total"));
     }
 }
