@@ -1,8 +1,8 @@
 //! Open segment files: a bounded cache, least recently used out first. Files open on first use.
 //!
-//! Closing a file that was written but not synced loses nothing: its pages stay with the operating system, and a
-//! later fdatasync through another handle covers them. A write that failed behind its back is told to that handle, too: Linux keeps an
-//! error that nobody has seen for the next who opens the file (`errseq_sample`), as long as the inode is in memory.
+//! A file with unsynced writes stays open until it is synced. The kernel may forget a write-back error once no descriptor is open,
+//! and the checkpoint's fdatasync would then succeed although data was lost. Only the segment writer writes and syncs. It keeps part of
+//! the cache synced, so readers can always evict a file and never wait for a sync.
 //!
 //! Large writes go past the page cache unless a consumer has lately read the partition's files (decision 8). Who keeps up reads the tail, and
 //! for copies that nobody reads the kernel would find new pages, write them back and reclaim them, at the cost of what others do read.
@@ -10,6 +10,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,7 +18,9 @@ use parking_lot::Mutex;
 
 use super::segment::{self, Kind, SegmentName};
 use super::tail::Partition;
-use crate::config::limits::{CACHED_AFTER_A_READ_BYTES, UNCACHED_WRITE_BYTES_MIN, WRITE_BACK_BYTES};
+use crate::config::limits::{
+    CACHED_AFTER_A_READ_BYTES, SYNC_THREADS_MAX, SYNCS_PER_THREAD, UNCACHED_WRITE_BYTES_MIN, WRITE_BACK_BYTES,
+};
 use crate::disk::{BLOCK_BYTES, Disk, File};
 use crate::types::TopicPartition;
 
@@ -26,7 +29,10 @@ type Key = (TopicPartition, SegmentName, Kind);
 
 #[derive(Debug, Default)]
 struct Open {
+    /// The open files, each with the value of `uses` at its last use.
     files: HashMap<Key, (Arc<dyn File>, u64)>,
+    /// The open files that have unsynced writes, with their paths for error messages.
+    dirty: HashMap<Key, PathBuf>,
     uses: u64,
     /// How often something was forgotten: a file opened meanwhile may be one of them, and is not kept.
     forgets: u64,
@@ -98,8 +104,49 @@ impl Files {
             open.evict();
         }
         let uses = open.uses;
-        open.files.insert(key, (file.clone(), uses));
-        Ok(file)
+        // Another thread may have opened the file meanwhile, and written through its descriptor.
+        Ok(open.files.entry(key).or_insert((file, uses)).0.clone())
+    }
+
+    /// Returns a file for writing, and keeps it open until it is synced.
+    fn get_for_write(&self, of: &Partition, name: SegmentName, kind: Kind) -> io::Result<Arc<dyn File>> {
+        let key = (of.id, name, kind);
+        if self.open.lock().dirty.contains_key(&key) {
+            return self.get(of, name, kind, true);
+        }
+        self.limit_dirty()?;
+        let (file, path) = (self.get(of, name, kind, true)?, self.path(of, name, kind));
+        let mut open = self.open.lock();
+        open.dirty.insert(key, path);
+        // A reader may have evicted the file since `get`.
+        let uses = open.uses;
+        Ok(open.files.entry(key).or_insert((file, uses)).0.clone())
+    }
+
+    /// Syncs the least recently used half of the dirty files once they fill seven eighths of the cache.
+    fn limit_dirty(&self) -> io::Result<()> {
+        let mut oldest: Vec<_> = {
+            let open = self.open.lock();
+            if open.dirty.len() < self.open_max - self.open_max / 8 {
+                return Ok(());
+            }
+            open.dirty.iter().map(|(key, path)| (*key, path.clone(), open.files[key].clone())).collect()
+        };
+        oldest.sort_unstable_by_key(|(_, _, (_, last_use))| *last_use);
+        oldest.truncate(oldest.len() / 2);
+        side_by_side(&oldest, |(key, path, (file, _))| {
+            // The error loses its kind: the writer retries StorageFull, and a failed sync must never be retried.
+            file.sync_data().map_err(|error| io::Error::other(format!("cannot sync {}: {error}", path.display())))?;
+            self.open.lock().dirty.remove(key);
+            Ok(())
+        })
+    }
+
+    /// Syncs a file, after which the cache may close it. Must not run while the file is written to.
+    pub(super) fn sync(&self, of: &Partition, name: SegmentName, kind: Kind) -> io::Result<()> {
+        self.get(of, name, kind, false)?.sync_data()?;
+        self.open.lock().dirty.remove(&(of.id, name, kind));
+        Ok(())
     }
 
     /// Writes to a file, creating it if it is missing. Of a log, what is whole begins its way to the disk at once.
@@ -111,7 +158,7 @@ impl Files {
         slices: &[&[u8]],
         position: u64,
     ) -> io::Result<()> {
-        let file = self.get(of, name, kind, true)?;
+        let file = self.get_for_write(of, name, kind)?;
         let end = position + slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
         if kind == Kind::Log && !is_for_the_cache(of, end - position) {
             // Such writes take a second descriptor, which must not stay with the open file.
@@ -130,6 +177,7 @@ impl Files {
         let mut open = self.open.lock();
         open.forgets += 1;
         open.files.retain(|(partition, _, _), _| *partition != of);
+        open.dirty.retain(|(partition, _, _), _| *partition != of);
     }
 
     /// Closes the files of a segment that is gone.
@@ -138,6 +186,7 @@ impl Files {
         open.forgets += 1;
         for kind in Kind::ALL {
             open.files.remove(&(of, name, kind));
+            open.dirty.remove(&(of, name, kind));
         }
     }
 
@@ -146,6 +195,30 @@ impl Files {
     pub(super) fn open_count(&self) -> usize {
         self.open.lock().files.len()
     }
+}
+
+/// Runs `sync` for every item, on several threads if there are many. Waits for all threads and returns the first error.
+pub(super) fn side_by_side<T: Sync, E: Send>(all: &[T], sync: impl Fn(&T) -> Result<(), E> + Sync) -> Result<(), E> {
+    let threads = (all.len() / SYNCS_PER_THREAD).clamp(1, SYNC_THREADS_MAX);
+    let (here, others) = all.split_at(all.len() / threads);
+    let one_part = |part: &[T]| part.iter().try_for_each(&sync);
+    std::thread::scope(|scope| {
+        let mut others_done = Vec::new();
+        let mut result = Ok(());
+        for part in others.chunks(all.len().div_ceil(threads).max(1)) {
+            let thread = std::thread::Builder::new().name("segments-sync".to_owned());
+            match thread.spawn_scoped(scope, || one_part(part)) {
+                Ok(done) => others_done.push(done),
+                // The system has no thread to give.
+                Err(_) => result = result.and(one_part(part)),
+            }
+        }
+        result = result.and(one_part(here));
+        for done in others_done {
+            result = result.and(done.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+        result
+    })
 }
 
 /// Notes that a consumer has fallen behind the partition's tail: it will read what is written next, too.
@@ -192,12 +265,14 @@ fn whole_blocks(from: u64, to: u64) -> Option<(u64, u64)> {
 }
 
 impl Open {
-    /// Closes the least recently used eighth at once, so that evicting costs O(log n) per file opened.
+    /// Closes the least recently used synced files, an eighth of the cache at once, so that evicting costs O(log n) per file opened.
     fn evict(&mut self) {
-        let mut uses: Vec<u64> = self.files.values().map(|(_, last)| *last).collect();
-        uses.sort_unstable();
-        let limit = uses[uses.len() / 8];
-        self.files.retain(|_, (_, last)| *last > limit);
+        let synced = self.files.iter().filter(|(key, _)| !self.dirty.contains_key(*key));
+        let mut synced: Vec<(u64, Key)> = synced.map(|(key, (_, last_use))| (*last_use, *key)).collect();
+        synced.sort_unstable_by_key(|(last_use, _)| *last_use);
+        for (_, key) in synced.iter().take(self.files.len() / 8 + 1) {
+            self.files.remove(key);
+        }
     }
 }
 
@@ -206,7 +281,69 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::disk::RealDisk;
+    use crate::disk::{FaultyDisk, RealDisk};
+    use crate::types::{LogIndex, TopicId};
+
+    /// Returns a cache of eight files, and 40 partitions that each have an empty, durable log file.
+    fn small_cache(disk: &FaultyDisk) -> (Files, Vec<Partition>) {
+        let files = Files::new(Arc::new(disk.clone()), "/".into(), 8);
+        let create = |partition| {
+            let id = TopicPartition { topic: TopicId([1; 16]), partition };
+            let partition = Partition::new(id, "t".into(), LogIndex(0), (0, 0), Vec::new());
+            disk.create_dir_all(&files.folder(&partition)).unwrap();
+            files.get(&partition, SegmentName::appended(0), Kind::Log, true).unwrap();
+            disk.sync_dir(&files.folder(&partition)).unwrap();
+            partition
+        };
+        let partitions = (0..40).map(create).collect();
+        disk.sync_dir(files.dir()).unwrap();
+        (files, partitions)
+    }
+
+    fn write(files: &Files, to: &Partition) -> io::Result<()> {
+        files.write(to, SegmentName::appended(0), Kind::Log, &[b"record"], 0)
+    }
+
+    #[test]
+    fn a_written_file_is_synced_before_it_is_closed() {
+        let disk = FaultyDisk::new(1);
+        let (files, partitions) = small_cache(&disk);
+        for partition in &partitions {
+            write(&files, partition).unwrap();
+            assert!(files.open_count() <= 8);
+        }
+        let after_power_failure = disk.crash();
+        for partition in &partitions[..32] {
+            let file = after_power_failure.open(&files.path(partition, SegmentName::appended(0), Kind::Log), false);
+            let mut content = [0; 6];
+            file.unwrap().read_at(&mut content, 0).unwrap();
+            assert_eq!(&content, b"record", "partition {}", partition.id.partition);
+        }
+    }
+
+    #[test]
+    fn a_failed_sync_before_closing_fails_the_write() {
+        let disk = FaultyDisk::new(1);
+        let (files, partitions) = small_cache(&disk);
+        disk.fail_sync_in(1);
+        let error = partitions[..9].iter().try_for_each(|partition| write(&files, partition)).unwrap_err();
+        assert!(error.to_string().starts_with("cannot sync /t-0/"), "{error}");
+    }
+
+    #[test]
+    fn readers_neither_sync_nor_close_a_written_file_until_it_is_synced() {
+        let disk = FaultyDisk::new(1);
+        let (files, partitions) = small_cache(&disk);
+        let get = |partition| files.get(partition, SegmentName::appended(0), Kind::Log, false).unwrap();
+        let read_others = || partitions[7..].iter().for_each(|partition| drop(get(partition)));
+        partitions[..7].iter().for_each(|partition| write(&files, partition).unwrap());
+        let (written, syncs) = (Arc::downgrade(&get(&partitions[0])), disk.syncs());
+        read_others();
+        assert_eq!((written.strong_count(), disk.syncs(), files.open_count()), (1, syncs, 8));
+        files.sync(&partitions[0], SegmentName::appended(0), Kind::Log).unwrap();
+        read_others();
+        assert_eq!(written.strong_count(), 0);
+    }
 
     /// The reader keeps the block at the file's end in the page cache, which the next write goes on in.
     #[test]
