@@ -2,8 +2,11 @@
 //!
 //! Nothing is traced unless an endpoint is named.
 
+mod export;
+
 use super::ConfigError;
 use super::address::Address;
+pub(crate) use export::ExportSettings;
 
 /// Share of the requests that are traced, where `OTEL_TRACES_SAMPLER_ARG` does not say.
 const SHARE: f64 = 0.01;
@@ -43,6 +46,13 @@ impl TraceSettings {
                 None => return Ok(None),
             },
         };
+        if let Some((name, value)) = given("OTEL_SDK_DISABLED").filter(|_| !is("OTEL_SDK_DISABLED", "false")) {
+            return Err(ConfigError::bad(name, &value, "true or false"));
+        }
+        if url.split('/').take(3).any(|part| part.contains('@')) {
+            let expected = "a URL without credentials; put them in OTEL_EXPORTER_OTLP_HEADERS";
+            return Err(ConfigError::bad(name, "(hidden)", expected));
+        }
         let protocol = given("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL").or_else(|| given("OTEL_EXPORTER_OTLP_PROTOCOL"));
         if let Some((name, value)) = protocol.filter(|(_, value)| value != "http/protobuf") {
             return Err(ConfigError::bad(name, &value, "http/protobuf, which collectors take on port 4318"));
@@ -121,11 +131,18 @@ mod tests {
     }
 
     #[test]
+    fn credentials_in_the_endpoint_are_refused_and_not_repeated() {
+        let error = of(&[("OTEL_EXPORTER_OTLP_ENDPOINT", "http://user:secret@collector:4318")]).unwrap_err();
+        assert!(!error.to_string().contains("secret"), "{error}");
+    }
+
+    #[test]
     fn what_cannot_be_done_is_named_with_what_would_do() {
         for (name, value) in [
             ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "https://collector:4318"),
             ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://:4318"),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
+            ("OTEL_SDK_DISABLED", "ture"),
             ("OTEL_TRACES_SAMPLER", "jaeger_remote"),
             ("OTEL_TRACES_SAMPLER_ARG", "1.5"),
             ("OTEL_TRACES_SAMPLER_ARG", "NaN"),

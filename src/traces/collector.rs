@@ -1,39 +1,41 @@
 //! The way to the collector: OTLP over HTTP, one POST for all that came within a second.
 //!
-//! What cannot be sent is dropped and counted, and not tried again: the next requests tell the same story. HTTP/1.1 over a
-//! plain socket that is closed afterwards, which is all that a POST a second needs.
+//! A message that still fails after its retries is dropped and counted.
 
-use std::io;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use metrics::counter;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
+use super::http::Endpoint;
 use super::spans::{self, Span, Value};
 use super::{Answered, otlp};
 use crate::config::limits::TRACES_PER_MESSAGE_MAX;
-use crate::config::traces::TraceSettings;
+use crate::config::traces::{ExportSettings, TraceSettings};
 
 /// How long a request waits for others to be sent with it.
 const GATHER: Duration = Duration::from_secs(1);
-/// How long the collector may take.
-const SENT_WITHIN: Duration = Duration::from_secs(5);
 /// Least time between two warnings about it.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// As much of the answer as is read: its status is what counts.
-const ANSWER_BYTES_MAX: u64 = 4096;
 
 /// Sends what is queued until nobody can queue any more.
-pub(super) async fn send(settings: TraceSettings, node_id: u64, mut queued: mpsc::Receiver<(Answered, SystemTime)>) {
+pub(super) async fn send(
+    settings: TraceSettings,
+    export: ExportSettings,
+    node_id: u64,
+    mut queued: mpsc::Receiver<(Answered, SystemTime)>,
+) {
     let (sent, dropped) =
         (counter!("katomic_traces_sent_total"), counter!("katomic_traces_dropped_total", "reason" => "not_taken"));
-    let resource = [
-        ("service.name", Value::Text(settings.service.clone())),
-        ("service.version", Value::Text(env!("CARGO_PKG_VERSION").to_owned())),
-        ("service.instance.id", Value::Text(node_id.to_string())),
-    ];
+    let mut resource = BTreeMap::from([
+        ("service.name", settings.service.clone()),
+        ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+        ("service.instance.id", node_id.to_string()),
+    ]);
+    resource.extend(export.resource.iter().map(|(name, value)| (name.as_str(), value.clone())));
+    let resource: Vec<_> = resource.into_iter().map(|(name, value)| (name, Value::Text(value))).collect();
+    let endpoint = Endpoint::new(&settings, export.headers);
     let (mut warned, mut lost) = (None::<Instant>, 0u64);
     while let Some(first) = queued.recv().await {
         let mut requests = vec![first];
@@ -49,8 +51,7 @@ pub(super) async fn send(settings: TraceSettings, node_id: u64, mut queued: mpsc
         let count = requests.len() as u64;
         let spans: Vec<Span> = requests.iter().flat_map(|(request, at)| spans::of(request, *at)).collect();
         let body = otlp::encode(&resource, &spans);
-        let posted = tokio::time::timeout(SENT_WITHIN, post(&settings, &body)).await;
-        match posted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        match endpoint.send(body.into()).await {
             Ok(()) => {
                 sent.increment(count);
                 if warned.take().is_some() {
@@ -68,26 +69,5 @@ pub(super) async fn send(settings: TraceSettings, node_id: u64, mut queued: mpsc
                 }
             }
         }
-    }
-}
-
-async fn post(TraceSettings { collector, path, .. }: &TraceSettings, body: &[u8]) -> io::Result<()> {
-    let mut stream = TcpStream::connect((collector.host.as_str(), collector.port)).await?;
-    let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: {collector}\r\nConnection: close\r\nContent-Type: application/x-protobuf\r\n\
-         Content-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(head.as_bytes()).await?;
-    stream.write_all(body).await?;
-    let mut answer = Vec::new();
-    let read = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-    if answer.is_empty() {
-        read?;
-    }
-    let head = String::from_utf8_lossy(&answer);
-    match head.split(' ').nth(1) {
-        Some(status) if status.starts_with('2') => Ok(()),
-        status => Err(io::Error::other(format!("it answers {}", status.unwrap_or("no HTTP")))),
     }
 }

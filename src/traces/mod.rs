@@ -8,6 +8,7 @@
 //! counted. Without a collector there is no [`Tracer`], and no trail is made.
 
 mod collector;
+mod http;
 mod otlp;
 mod spans;
 
@@ -22,7 +23,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::config::limits::TRACES_QUEUED_MAX;
-use crate::config::traces::TraceSettings;
+use crate::config::traces::{ExportSettings, TraceSettings};
 
 /// What a request reaches on its way, in this order; not every request reaches all. Where it has several entries, proposing
 /// and appending count from the first, and the rest until the last.
@@ -169,9 +170,14 @@ impl std::fmt::Debug for QueueFull {
 impl Tracer {
     /// Starts to send on this runtime. The metrics recorder must be installed before.
     pub fn start(settings: TraceSettings, node_id: u64) -> Self {
+        Self::start_with(settings, ExportSettings::default(), node_id)
+    }
+
+    /// Starts as [`Tracer::start`] does, with request headers and resource attributes.
+    pub(crate) fn start_with(settings: TraceSettings, export: ExportSettings, node_id: u64) -> Self {
         let (queue, queued) = mpsc::channel(TRACES_QUEUED_MAX);
         let share = settings.share;
-        tokio::spawn(collector::send(settings, node_id, queued));
+        tokio::spawn(collector::send(settings, export, node_id, queued));
         let dropped = QueueFull(counter!("katomic_traces_dropped_total", "reason" => "queue_full"));
         Self { share, lots: AtomicU64::new(Uuid::new_v4().as_u64_pair().0), queue, dropped }
     }

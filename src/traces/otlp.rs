@@ -86,7 +86,7 @@ impl Message {
 }
 
 /// The message that a collector takes.
-pub(super) fn encode(resource: &[(&'static str, Value)], spans: &[Span]) -> Vec<u8> {
+pub(super) fn encode(resource: &[(&str, Value)], spans: &[Span]) -> Vec<u8> {
     let mut request = Message::default();
     request.message(1, |of_resource| {
         of_resource.message(1, |message| {

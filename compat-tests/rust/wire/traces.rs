@@ -3,7 +3,9 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::StrBytes;
@@ -56,7 +58,12 @@ impl Collector {
 }
 
 /// One POST, answered.
-fn take(mut stream: TcpStream) -> ExportTraceServiceRequest {
+fn take(stream: TcpStream) -> ExportTraceServiceRequest {
+    answer(stream, "200 OK").1
+}
+
+/// Reads one POST and answers with this status line and headers. Returns the request's head in lower case, and its message.
+fn answer(mut stream: TcpStream, status: &str) -> (Vec<String>, ExportTraceServiceRequest) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut head = Vec::new();
     loop {
@@ -72,8 +79,8 @@ fn take(mut stream: TcpStream) -> ExportTraceServiceRequest {
     let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).expect("it has a length");
     let mut body = vec![0; length.parse().unwrap()];
     reader.read_exact(&mut body).unwrap();
-    stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
-    ExportTraceServiceRequest::decode(&*body).expect("it is such a message")
+    stream.write_all(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n").as_bytes()).unwrap();
+    (head, ExportTraceServiceRequest::decode(&*body).expect("it is such a message"))
 }
 
 /// An attribute as text; empty if there is none.
@@ -155,6 +162,43 @@ fn a_produce_and_a_commit_are_traced_through_their_stages() {
     let resource = collector.taken.lock().unwrap()[0].resource_spans[0].resource.clone().expect("a resource");
     assert_eq!(told(&resource.attributes, "service.name"), "wire");
     assert_eq!(told(&resource.attributes, "service.instance.id"), "0");
+}
+
+#[test]
+fn headers_and_attributes_are_sent_and_only_transient_refusals_are_retried() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"));
+    node.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", listener.local_addr().unwrap()))
+        .env("OTEL_TRACES_SAMPLER_ARG", "1")
+        .env("OTEL_EXPORTER_OTLP_HEADERS", "api-key=secret%20key")
+        .env("OTEL_RESOURCE_ATTRIBUTES", "service.name=orders,zone=a%2Cb")
+        .env("KATOMIC_LOG", "trace,openraft=error");
+    let broker = Broker::start_by(node, &[]);
+    if broker.admin().is_none() {
+        return;
+    }
+    let (sender, posts) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let statuses = ["429 Too Many\r\nRetry-After: 1", "503 Unavailable", "200 OK", "400 Bad Request", "200 OK"];
+        for (status, stream) in statuses.into_iter().zip(listener.incoming()) {
+            sender.send((Instant::now(), answer(stream.unwrap(), status))).unwrap();
+        }
+    });
+    let next = || posts.recv_timeout(Duration::from_secs(60)).expect("a POST");
+    let [(throttled_at, (head, message)), (retried_at, second), (_, third)] = [next(), next(), next()];
+    assert!(head.contains(&"api-key: secret key".to_owned()), "{head:?}");
+    let resource = message.resource_spans[0].resource.clone().expect("a resource").attributes;
+    let attributes = ["service.name", "zone", "service.instance.id"].map(|name| told(&resource, name));
+    assert_eq!(attributes, ["orders", "a,b", "0"]);
+    assert!(second.1 == message && third.1 == message, "the same message is retried");
+    assert!(retried_at - throttled_at >= Duration::from_secs(1), "Retry-After is honoured");
+    let [refused, later] = [(); 2].map(|()| {
+        broker.topic(1);
+        next().1.1
+    });
+    assert!(refused != message && later != refused, "a 400 is not retried");
+    let log = broker.log();
+    assert!(log.contains("it answers 400") && !log.contains("secret") && !log.contains("ureq"), "{log}");
 }
 
 #[test]
