@@ -25,10 +25,11 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::config::address::Address;
 use crate::config::listeners::Listener;
+use crate::config::logging::FATAL;
 use crate::config::reload::{Read, Reload};
 use crate::config::settings::Settings;
-use crate::config::traces::TraceSettings;
-use crate::disk::{DirLock, Disk, RealDisk, lock_dir, raise_open_files};
+use crate::config::traces::{ExportSettings, TraceSettings};
+use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
 use crate::log::{Log, LogError, LogOptions, Member};
 use crate::net::NetSettings;
 use crate::read::Reader;
@@ -116,7 +117,7 @@ fn end_on_panic() {
         let backtrace = backtrace.as_ref().map(tracing::field::display);
         let ends = thread != KAFKA_THREAD;
         let message = panic.payload_as_str().unwrap_or("something without words");
-        tracing::error!(thread, place, ends_the_process = ends, backtrace, "panic: {message}");
+        tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
             std::process::abort();
         }
@@ -229,15 +230,7 @@ struct DataDir {
 
 fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
     let failed = |source| ServerError::DataDir { path: config.data_dir.clone(), source };
-    std::fs::create_dir_all(&config.data_dir).map_err(failed)?;
-    let path = config.data_dir.canonicalize().map_err(failed)?;
-    // The directories just made must survive a power cut as what is acknowledged in them does.
-    for parent in path.ancestors().skip(1) {
-        if let Err(source) = std::fs::File::open(parent).and_then(|directory| directory.sync_all()) {
-            tracing::debug!(path = %parent.display(), %source, "a parent directory cannot be synced");
-            break;
-        }
-    }
+    let path = create_synced(&config.data_dir).map_err(failed)?;
     let lock = lock_dir(&path).map_err(failed)?;
     if config.unsafe_bypass_fsync {
         tracing::warn!("fsync is OFF: a power cut loses acknowledged writes (--unsafe-bypass-fsync)");
@@ -253,7 +246,10 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
 
 async fn listen(what: &'static str, address: &Address) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { what, address: address.to_string(), source };
-    TcpListener::bind((address.host.as_str(), address.port)).await.map_err(failed)
+    let listener = TcpListener::bind((address.host.as_str(), address.port)).await.map_err(failed)?;
+    // tokio listens with a backlog of 128. A second listen call changes it, and the kernel caps it at its maximum (somaxconn).
+    rustix::net::listen(&listener, i32::MAX).map_err(|error| failed(error.into()))?;
+    Ok(listener)
 }
 
 /// What clients of each listener are told: as configured; port 0 becomes the port that is listened on.
@@ -349,7 +345,11 @@ fn tracer(node_id: u64) -> Option<&'static Tracer> {
         None
     })?;
     tracing::info!(collector = %settings.collector, share = settings.share, "requests are traced");
-    Some(Box::leak(Box::new(Tracer::start(settings, node_id))))
+    let (export, ignored) = ExportSettings::read(|name| std::env::var(name).ok());
+    for (variable, reason) in ignored {
+        tracing::warn!(variable, reason, "an OpenTelemetry variable is ignored");
+    }
+    Some(Box::leak(Box::new(Tracer::start_with(settings, export, node_id))))
 }
 
 /// Completes when `stop` turns true.
@@ -405,12 +405,26 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn a_listener_queues_a_burst_of_connections() {
+        let system_max: usize =
+            std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
+        let listener = listen("kafka", &Address::parse("127.0.0.1:0").unwrap()).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        // Nothing is accepted, and a closed connection stays in the queue.
+        for count in 0..system_max.min(1_000) {
+            let connected = std::net::TcpStream::connect_timeout(&address, Duration::from_secs(10));
+            assert!(connected.is_ok(), "connection {count}: {connected:?}");
+        }
+    }
+
     /// Runs itself again, once for each thread: the hook and an abort belong to a whole process.
     #[test]
     fn a_panic_is_logged_and_ends_the_process_unless_a_connection_is_closed_for_it() {
         const NAME: &str = "server::tests::a_panic_is_logged_and_ends_the_process_unless_a_connection_is_closed_for_it";
         if let Ok(thread) = std::env::var("KATOMIC_TEST_PANICS") {
-            crate::config::logging::install(None, true);
+            crate::config::logging::install(Some("off"), true);
             end_on_panic();
             let panics = std::thread::Builder::new().name(thread).spawn(|| panic!("torn {}", 7)).expect("it starts");
             assert!(panics.join().is_err());
