@@ -288,7 +288,9 @@ impl Settings {
     /// If there is no such setting or the value is not of its type or range.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         match self.place(key).ok_or_else(|| ConfigError::UnknownKey { key: key.into() })? {
-            Flag(place) => *place = value.parse().map_err(|_| ConfigError::bad(key, value, "true or false"))?,
+            Flag(place) => {
+                *place = super::boolean::parse(value).ok_or_else(|| ConfigError::bad(key, value, "true or false"))?
+            }
             Int(place, range) => *place = integer(key, value, range)? as i32,
             Long(place, range) => *place = integer(key, value, range)?,
             Unset(place, range) => *place = Some(integer(key, value, range)?),

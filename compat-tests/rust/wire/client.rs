@@ -63,7 +63,7 @@ impl Broker {
         ours.then(|| Self::start_by(command, &["katomic.slow.request.ms=1"]))
     }
 
-    fn start_by(command: Command, settings: &[&str]) -> Self {
+    pub fn start_by(command: Command, settings: &[&str]) -> Self {
         if let Ok(addr) = std::env::var("BOOTSTRAP") {
             let broker = Self { addr, started: None, admin: String::new(), settings: Vec::new() };
             broker.wait_for_its_coordinators();

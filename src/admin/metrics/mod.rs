@@ -101,8 +101,7 @@ fn whole(state: &AdminState) -> String {
     let connections = (state.connections)() as f64;
     metrics::gauge!("redpanda_rpc_active_connections", "redpanda_server" => "kafka").set(connections);
     // Joined once at the end: with 10,000 partitions they are 8 MB, and every copy is memory that the system has to clear.
-    let mut pages = Vec::new();
-    process::record();
+    let mut pages = vec![process::record()];
     storage::record(&exporter.data_dir, exporter.free_bytes_min);
     if let Some(rooms) = state.rooms.get() {
         rooms.log.publish_metrics();

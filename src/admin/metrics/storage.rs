@@ -1,8 +1,6 @@
 //! Disk space and bytes per topic.
 
 use std::collections::BTreeMap;
-use std::ffi::CString;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use metrics::{Unit, describe_counter, describe_gauge, gauge};
@@ -41,15 +39,7 @@ pub(super) fn describe_sizes() {
 }
 
 pub(super) fn record(data_dir: &Path, free_bytes_min: u64) {
-    let Ok(path) = CString::new(data_dir.as_os_str().as_bytes()) else { return };
-    let mut found = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: `path` is a C string and `found` has room for the structure; it is read only after success.
-    let found = unsafe {
-        if libc::statvfs(path.as_ptr(), found.as_mut_ptr()) != 0 {
-            return;
-        }
-        found.assume_init()
-    };
+    let Ok(found) = rustix::fs::statvfs(data_dir) else { return };
     let block = found.f_frsize as f64;
     let free = found.f_bavail as f64 * block;
     gauge!("redpanda_storage_disk_total_bytes").set(found.f_blocks as f64 * block);

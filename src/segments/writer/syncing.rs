@@ -1,10 +1,9 @@
 //! Makes durable what a manifest will name, before it does.
 
-use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use super::{Stop, Writer};
-use crate::config::limits::{SYNC_THREADS_MAX, SYNCS_PER_THREAD};
+use crate::segments::files::side_by_side;
 use crate::segments::segment::Kind;
 
 /// Whose indexes are synced with the segments.
@@ -38,7 +37,7 @@ impl Writer {
         let folders: Vec<_> = folders.iter().map(|id| self.files().folder(&self.partitions[id])).collect();
         let files = self.files();
         side_by_side(&dirty, |(partition, name, kind)| {
-            let synced = files.get(partition, *name, *kind, false).and_then(|file| file.sync_data());
+            let synced = files.sync(partition, *name, *kind);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", files.path(partition, *name, *kind).display())))
         })?;
         side_by_side(&folders, |folder| {
@@ -55,28 +54,4 @@ impl Writer {
         self.root_dirty = false;
         Ok(())
     }
-}
-
-/// Does it to all, on as many threads as they are worth. Ends when all have, with the first error.
-fn side_by_side<T: Sync>(all: &[T], sync: impl Fn(&T) -> Result<(), Stop> + Sync) -> Result<(), Stop> {
-    let threads = (all.len() / SYNCS_PER_THREAD).clamp(1, SYNC_THREADS_MAX);
-    let (here, others) = all.split_at(all.len() / threads);
-    let one_part = |part: &[T]| part.iter().try_for_each(&sync);
-    std::thread::scope(|scope| {
-        let mut others_done = Vec::new();
-        let mut result = Ok(());
-        for part in others.chunks(all.len().div_ceil(threads).max(1)) {
-            let thread = std::thread::Builder::new().name("segments-sync".to_owned());
-            match thread.spawn_scoped(scope, || one_part(part)) {
-                Ok(done) => others_done.push(done),
-                // The system has no thread to give.
-                Err(_) => result = result.and(one_part(part)),
-            }
-        }
-        result = result.and(one_part(here));
-        for done in others_done {
-            result = result.and(done.join().unwrap_or_else(|panic| resume_unwind(panic)));
-        }
-        result
-    })
 }
