@@ -316,6 +316,7 @@ fn open_rooms(
     };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
+    log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());
     Ok(Opened { log, reader, segments })
 }
 

@@ -68,3 +68,24 @@ groups:
           description: >-
             One is due every minute in which something is written. The node's log says why it fails ("no checkpoint; the log is kept").
             Until it works again the replicated log grows, and a restart takes longer.
+      - alert: KatomicSegmentDamaged
+        expr: katomic_segments_damaged > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot repair {{ $value }} damaged segments"
+          description: >-
+            No reachable replica has an intact copy, and consumers of this node stop at the damaged batches. The node's log names the topic,
+            partition, offset and file, and what each replica answered. Start the nodes that are down. See src/docs/damaged_segments.md.
+      - alert: KatomicSegmentDamageFound
+        # The second part catches damage that was found before the first scrape of a process.
+        expr: >-
+          increase(katomic_segments_damage_found_total[1h]) > 0
+          or katomic_segments_damage_found_total > 0 unless katomic_segments_damage_found_total offset 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} found a damaged segment within the last hour"
+          description: >-
+            The node repairs it from another replica. Check its disk and memory, and replace the node if this happens again.

@@ -190,6 +190,21 @@ tests:
       - expr: *firing
         eval_time: 80m
         exp_samples: [{labels: '{alertname="KatomicCheckpointOld",instance="a",severity="warning"}', value: 1}]
+  - name: damage is repaired on a, stays on b, and was found on c before its first scrape
+    interval: 1m
+    input_series:
+      - {series: 'katomic_segments_damage_found_total{job="katomic",instance="a"}', values: '0 1x80'}
+      - {series: 'katomic_segments_damaged{job="katomic",instance="a"}', values: '0 1 0x80'}
+      - {series: 'katomic_segments_damaged{job="katomic",instance="b"}', values: '0 1x10 0x70'}
+      - {series: 'katomic_segments_damage_found_total{job="katomic",instance="c"}', values: '1x80'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="KatomicSegmentDamageFound",instance="a",severity="warning"}', value: 1}
+          - {labels: '{alertname="KatomicSegmentDamaged",instance="b",severity="critical"}', value: 1}
+          - {labels: '{alertname="KatomicSegmentDamageFound",instance="c",severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 70m, exp_samples: []}
 
   # ---- clients ----------------------------------------------------------------------------------------------------------
   - name: two requests in a hundred fail

@@ -42,8 +42,12 @@ pub async fn live() -> Json<Value> {
 /// `/v1/cluster/health_overview`
 pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     let partitions = state.rooms.get().map_or_else(Partitions::default, |rooms| rooms.log.read(Partitions::of));
+    let mut reasons = state.rooms.get().map(|rooms| rooms.log.replica_problems()).unwrap_or_default();
+    if state.rooms.get().is_some_and(|rooms| rooms.log.damaged_segments() > 0) {
+        reasons.push("segments_damaged");
+    }
     let mut health = health(&status(&state).unwrap_or_default(), partitions);
-    for reason in state.rooms.get().map(|rooms| rooms.log.replica_problems()).unwrap_or_default() {
+    for reason in reasons {
         health["is_healthy"] = json!(false);
         health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));
     }

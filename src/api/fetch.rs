@@ -372,7 +372,9 @@ fn read_part(fetched: &mut impl Iterator<Item = Fetched>, from: Offset, form: &F
         Err(SegmentError::UnknownPartition) => Err(E::UnknownTopicOrPartition),
         Err(SegmentError::OffsetOutOfRange) if is_behind(&fetched, from) && !form.level => Err(E::OffsetNotAvailable),
         Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(form)),
-        Err(error @ (SegmentError::Io { .. } | SegmentError::Damaged { .. })) => {
+        // Damage is logged once, where it is found. Clients retry without a pause.
+        Err(SegmentError::Damaged { .. }) => Err(E::KafkaStorageError),
+        Err(error @ SegmentError::Io { .. }) => {
             tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
             Err(errors::storage_error(ApiKey::Fetch, form.version))
         }

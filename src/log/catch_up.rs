@@ -27,6 +27,7 @@ use super::peers::message::{Answer, Ask, Class};
 use super::peers::{ANSWER_WITHIN, Peers};
 use super::raft_types::{LogId, Vote, log_id};
 use super::recovery;
+use super::repair::PeerReplicas;
 use super::sequencer::Raft;
 use super::snapshot::Cut;
 use crate::segments::{
@@ -305,6 +306,8 @@ impl Puller {
     fn pull(&self, runtime: &Handle) -> Result<(Staged, TransferProgress), String> {
         let failed = |error: SegmentError| error.to_string();
         let mut incoming = Incoming::begin(self.segments.clone(), self.transfer.offer).map_err(failed)?;
+        let source = Some(self.transfer.source.clone());
+        incoming.repair_from(Box::new(PeerReplicas::new(self.peers.clone(), runtime.clone(), source)));
         let mut pace = Pace { rate: self.rate.clone(), next: Instant::now() };
         let mut link = None;
         let (mut still, mut told) = (Instant::now(), Instant::now());

@@ -56,6 +56,7 @@ pub mod pace;
 pub mod peers;
 pub mod raft_types;
 pub mod recovery;
+mod repair;
 pub mod retain;
 pub mod retention;
 pub mod sequencer;
@@ -439,6 +440,7 @@ impl Log {
         metrics::gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
         self.node.peers.catch_up().publish_metrics();
         self.publish_cross_check_metrics();
+        self.publish_damage_metrics();
     }
 
     /// Waits for the error after which this node must stop: a failed fsync, a failed segment writer, a failed Raft.

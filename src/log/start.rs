@@ -217,6 +217,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     // A round trip through Raft's core, after which its metrics name the members.
     let is_initialized = raft.is_initialized().await.map_err(|error| failed(&error))?;
     CrossCheck::start(&parts.peers, local);
+    tokio::spawn(super::repair::run(parts.peers.clone()));
     if let Some(listener) = listener {
         tokio::spawn(server::serve(listener, parts.peers.clone()));
     }

@@ -29,6 +29,7 @@ mod lossy;
 mod maintenance;
 mod members;
 mod moving;
+mod repair;
 mod samples;
 mod suite;
 

@@ -16,6 +16,7 @@ use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};
 impl Segments {
     /// Follows an applied entry: creates and deletes partitions, pushes batches to the tails. No I/O; not yet visible.
     pub fn apply(&self, index: LogIndex, term: Term, effects: &Effects) {
+        self.shared.damage.note_term(term);
         let (stages, epoch) = (&effects.stages, term.leader_epoch());
         let mut jobs = Vec::with_capacity(effects.appended.len() + stages.spilled.len());
         for (topic, name, partitions) in &effects.created {

@@ -7,7 +7,7 @@
 //! - It writes under names of its own. The segment writer puts a segment in place as soon as it is ready (`writer/compact.rs`),
 //!   oldest first: a reader then meets the older records of a key no more, and its newest always.
 //! - What is not finished stands in the manifest, and a restart goes on with it.
-//! - A file that cannot be read ends the compaction with a word in the log, and all stays as it is: the next one tries again. One that
+//! - At a damaged segment the compaction stops and stays pending. It goes on when the segment is repaired (`repair.rs`). A file that
 //!   cannot be written ends the node, as everywhere; without space it waits.
 
 mod pass;
@@ -25,7 +25,7 @@ use super::segment::{Segment, SegmentName};
 use super::tail::Partition;
 use crate::types::LogIndex;
 use pass::{Ended, Passes};
-pub(super) use rewriting::Draft;
+pub(super) use rewriting::{Draft, Rewriting};
 
 /// A compaction that an entry asked for and that is not finished here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,8 @@ pub(super) enum Step {
     Ready(Box<Replaced>),
     /// All segments are.
     Done,
+    /// A segment is damaged: the compaction must wait for its repair.
+    Damaged,
     /// A file cannot be read: the others stay as they are.
     Unreadable,
     /// A file cannot be written, and the node must stop.
@@ -180,6 +182,11 @@ pub(super) fn run(shared: &Shared) {
                 Step::Done
             }
             Err(Ended::Over) => continue,
+            Err(Ended::Damaged) => {
+                tracing::warn!(%topic, partition, upto, "compaction waits for the repair of a damaged segment");
+                metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);
+                Step::Damaged
+            }
             Err(Ended::Unreadable(error)) => {
                 tracing::error!(%topic, partition, %error, "a segment cannot be read: the partition is not compacted now");
                 metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);

@@ -5,7 +5,10 @@
 //! came before a restart) is compared by checksum, piece by piece, and only the rest is pulled. Nothing of the present
 //! checkpoint is touched before [`Segments::install`]: a crash leaves the old one and the pieces.
 //!
-//! This file does no network and no waiting: [`Incoming::wants`] says what to ask for, [`Incoming::got`] takes answers.
+//! Each complete log file is verified, because an older node sends its files unchecked. Damaged batches are requested from the
+//! other replicas. Otherwise there is no networking here: [`Incoming::wants`] says what to ask for, [`Incoming::got`] takes answers.
+
+mod clean;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,9 +20,11 @@ use bytes::Bytes;
 use super::checkpoint::{self, Manifest};
 use super::compaction::Hold;
 use super::index::read_exact;
+use super::repair::{Mending, Replicas};
 use super::segment::{Derived, Kind, Segment, SegmentName, file_name};
 use super::tail::Partition;
 use super::transfer::{FileRef, Name, Offer, Piece, Want};
+use super::walk::Rules;
 use super::{Checkpoint, SegmentError, Segments};
 use crate::config::limits::{
     FREE_BYTES_MIN, MANIFEST_BYTES_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFER_UNSYNCED_BYTES_MAX,
@@ -27,6 +32,7 @@ use crate::config::limits::{
 use crate::disk::{Disk, File};
 use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
+use clean::clean;
 
 /// Where pulled files wait, beside the partitions' folders.
 pub(super) const DIR: &str = "incoming";
@@ -76,7 +82,7 @@ impl Seed {
 /// A file to be made in `incoming/`.
 struct Plan {
     of: TopicPartition,
-    name: SegmentName,
+    segment: Segment,
     kind: Kind,
     path: PathBuf,
     len: u64,
@@ -135,6 +141,7 @@ pub struct Incoming {
     progress: TransferProgress,
     /// What is here already must be here still when the rest has come.
     hold: Hold,
+    replicas: Option<Box<dyn Replicas>>,
 }
 
 fn io_error(path: &Path) -> impl Fn(io::Error) -> SegmentError {
@@ -165,7 +172,13 @@ impl Incoming {
             next: 0,
             again: Vec::new(),
             progress: TransferProgress::default(),
+            replicas: None,
         })
+    }
+
+    /// Sets the replicas from which batches are requested that arrive damaged.
+    pub(crate) fn repair_from(&mut self, replicas: Box<dyn Replicas>) {
+        self.replicas = Some(replicas);
     }
 
     /// What is being pulled.
@@ -205,7 +218,7 @@ impl Incoming {
                 let whole = plan.len.min(plan.asked + TRANSFER_PIECE_BYTES_MAX as u64) <= seeded;
                 let split = if !whole && plan.asked < seeded { seeded } else { plan.len };
                 let bytes = plan.asked >= seeded;
-                let name = Name::of(plan.of, plan.name, plan.kind);
+                let name = Name::of(plan.of, plan.segment.name(), plan.kind);
                 let want = self.want(name, plan.asked, split, bytes);
                 self.plans[self.next].asked += u64::from(want.len);
                 return Some(Asked { want, plan: self.next });
@@ -248,7 +261,7 @@ impl Incoming {
         } else {
             let own = match &plan.seed {
                 // It may have been deleted meanwhile: then the bytes come from the other node.
-                Seed::Own(own, _) => Some(self.segments.shared.files.get(own, plan.name, plan.kind, false)),
+                Seed::Own(own, _) => Some(self.segments.shared.files.get(own, plan.segment.name(), plan.kind, false)),
                 Seed::Itself(_) | Seed::Nothing => None,
             };
             let mut here = vec![0; want.len as usize];
@@ -264,6 +277,12 @@ impl Incoming {
         }
         plan.done += len;
         self.progress.done += len;
+        if plan.done == plan.len && plan.kind == Kind::Log {
+            let (of, segment, rules) =
+                (plan.of, plan.segment, Rules::of(&plan.segment, self.offer.term.leader_epoch()));
+            let (shared, replicas) = (&*self.segments.shared, self.replicas.as_deref());
+            Mending { shared, replicas, of, segment, rules, log: file.clone() }.accept_received(&plan.path)?;
+        }
         let wrong = plan.done == plan.len && !plan.complete(disk, &file)?;
         if wrong {
             // An index that is not what the manifest says: once more from the start.
@@ -360,7 +379,7 @@ impl Incoming {
             }
             plans.push(Plan {
                 of,
-                name: segment.name(),
+                segment: *segment,
                 kind,
                 path,
                 len,
@@ -409,7 +428,8 @@ impl Incoming {
         disk.sync_dir(&dir).map_err(io_error(&dir))?;
         let root = self.segments.shared.files.dir();
         disk.sync_dir(root).map_err(io_error(root))?;
-        let staged = |plan: Plan| StagedFile { of: plan.of, name: plan.name, kind: plan.kind, path: plan.path };
+        let staged =
+            |plan: Plan| StagedFile { of: plan.of, name: plan.segment.name(), kind: plan.kind, path: plan.path };
         let files = self.plans.into_iter().map(staged).collect();
         Ok(Staged { manifest, files, checkpoint, _hold: self.hold })
     }
@@ -463,27 +483,4 @@ impl Plan {
         self.file = None;
         Ok(true)
     }
-}
-
-/// Removes everything in `incoming/` that no plan wants.
-fn clean(disk: &dyn Disk, dir: &Path, plans: &[Plan], marker: &Path) -> Result<(), SegmentError> {
-    let wanted: BTreeSet<&Path> = plans.iter().map(|plan| plan.path.as_path()).collect();
-    let folders: BTreeSet<&Path> = wanted.iter().filter_map(|path| path.parent()).collect();
-    for name in disk.list(dir).map_err(io_error(dir))? {
-        let path = dir.join(name);
-        if path == marker {
-            continue;
-        }
-        if !folders.contains(path.as_path()) {
-            let removed = disk.remove_dir_all(&path).or_else(|_| disk.remove_file(&path));
-            removed.map_err(io_error(&path))?;
-            continue;
-        }
-        for file in disk.list(&path).map_err(io_error(&path))?.into_iter().map(|name| path.join(name)) {
-            if !wanted.contains(file.as_path()) {
-                disk.remove_file(&file).map_err(io_error(&file))?;
-            }
-        }
-    }
-    Ok(())
 }

@@ -30,16 +30,17 @@ fn decode(entry: &[u8; ENTRY_BYTES as usize]) -> (i32, u64) {
     (i32::from_be_bytes([a, b, c, d]), u32::from_be_bytes(position).into())
 }
 
-/// Position of the greatest of the first `entries` entries whose offset is at or below `relative_offset`; 0 without one.
-pub(super) fn lookup(file: &Arc<dyn File>, entries: u32, relative_offset: i32) -> io::Result<u64> {
-    let found = bisect(file, entries, |entry| decode(entry).0 <= relative_offset)?;
-    Ok(found.map_or(0, |entry| decode(&entry).1))
-}
-
-/// Position of the last of the first `entries` entries that lies at or in front of `position`; 0 without one.
-pub(super) fn before(file: &Arc<dyn File>, entries: u32, position: u64) -> io::Result<u64> {
-    let found = bisect(file, entries, |entry| decode(entry).1 <= position)?;
-    Ok(found.map_or(0, |entry| decode(&entry).1))
+/// Returns the last of the first `entries` entries, as (relative offset, position), that satisfies `is_before`.
+pub(super) fn last_where(
+    file: &Arc<dyn File>,
+    entries: u32,
+    is_before: impl Fn(i32, u64) -> bool,
+) -> io::Result<Option<(i32, u64)>> {
+    let found = bisect(file, entries, |entry| {
+        let (offset, position) = decode(entry);
+        is_before(offset, position)
+    })?;
+    Ok(found.as_ref().map(decode))
 }
 
 /// The last of a file's first `entries` entries of `N` bytes that satisfies `is_before`, which must hold for a prefix of them.
@@ -91,8 +92,10 @@ mod tests {
         for entries in [0, 1, 512, 513, 1_026, 2_100] {
             for offset in 0..2 * entries + 4 {
                 let expected = u64::from((offset / 2).min(entries) * 10);
-                assert_eq!(lookup(&file, entries, offset as i32).unwrap(), expected, "{offset} of {entries}");
-                assert_eq!(before(&file, entries, u64::from(offset) * 5).unwrap(), expected, "{offset} of {entries}");
+                let by_offset = last_where(&file, entries, |found, _| found <= offset as i32).unwrap();
+                let by_position = last_where(&file, entries, |_, found| found <= u64::from(offset) * 5).unwrap();
+                assert_eq!(by_offset.map_or(0, |(_, position)| position), expected, "{offset} of {entries}");
+                assert_eq!(by_position, by_offset, "{offset} of {entries}");
             }
         }
     }

@@ -7,6 +7,7 @@
 mod apply;
 mod checkpoint;
 mod compaction;
+mod damage;
 mod fetcher;
 mod files;
 mod index;
@@ -17,6 +18,8 @@ mod reading;
 mod records;
 mod recovery;
 mod removal;
+mod repair;
+mod scrub;
 mod segment;
 mod staged;
 mod tail;
@@ -26,6 +29,7 @@ mod time_index;
 mod times;
 mod transfer;
 mod verify;
+mod walk;
 mod writer;
 
 use std::collections::HashMap;
@@ -43,12 +47,15 @@ use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
 use compaction::Compactor;
+use damage::Damage;
 pub use fetcher::{Asked, Incoming, Staged, TransferProgress};
 use files::Files;
 pub use pieces::{FileRange, ReadBatches, ReadPiece};
 use pins::Pins;
 use queue::{CheckpointJob, InstallJob, Job, Queue};
 use reading::Reading;
+pub(crate) use repair::{RepairRequest, Replicas};
+use scrub::Scrub;
 use segment::Roll;
 use tail::{Partition, TailRead};
 use transfer::Transfers;
@@ -96,8 +103,8 @@ pub enum SegmentError {
         /// What it said.
         source: std::io::Error,
     },
-    /// A file contradicts the manifest.
-    #[error("{path} is damaged at byte {position}: {what}; refusing to start")]
+    /// A file contradicts the manifest or its own checksums.
+    #[error("{path} is damaged at byte {position}: {what}")]
     Damaged {
         /// Which file.
         path: PathBuf,
@@ -142,6 +149,8 @@ struct Shared {
     queue: Queue,
     transfers: Transfers,
     compactor: Compactor,
+    damage: Damage,
+    scrub: Scrub,
     tail_bytes_max: usize,
     free_bytes_min: u64,
 }
@@ -149,7 +158,7 @@ struct Shared {
 /// Ends the threads when the last handle is dropped without [`Segments::close`].
 struct Closer {
     shared: Arc<Shared>,
-    /// Compaction and the writer.
+    /// Compaction, the scrub and the writer.
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -163,6 +172,7 @@ impl Closer {
 
 impl Drop for Closer {
     fn drop(&mut self) {
+        self.shared.scrub.close();
         self.shared.compactor.close();
         self.shared.queue.close();
     }
@@ -217,15 +227,19 @@ impl Segments {
             queue: Queue::new(dir.clone(), unwritten_bytes_max),
             transfers: Transfers::default(),
             compactor: Compactor::default(),
+            damage: Damage::default(),
+            scrub: Scrub::default(),
             tail_bytes_max,
             free_bytes_min: free_bytes_min.max(FREE_BYTES_MIN),
         });
         if let Some((offer, manifest)) = recovered.manifest {
+            shared.damage.note_term(offer.term);
             shared.transfers.wrote(offer, manifest);
         }
         let writer = writer::Writer::new(shared.clone(), recovered.rolls, recovered.partitions);
         let closer = Arc::new(Closer { shared: shared.clone(), threads: Mutex::default() });
-        let compacting = shared.clone();
+        let (compacting, scrubbing) = (shared.clone(), shared.clone());
+        closer.start("scrub", &dir, move || scrub::run(&scrubbing))?;
         closer.start("compaction", &dir, move || compaction::run(&compacting))?;
         closer.start("segments", &dir, move || writer.run())?;
         Ok((Self { shared, closer }, recovered.checkpoint))
@@ -270,9 +284,10 @@ impl Segments {
 
     /// Whole batches from the one that contains `from` on, up to about `bytes_max`; the first is returned whatever its
     /// size if `at_least_one`. Empty at the high watermark. May read files: call it where blocking for the page cache is fine.
+    /// The read ends before a damaged batch.
     ///
     /// # Errors
-    /// OffsetOutOfRange before the start or beyond the high watermark.
+    /// OffsetOutOfRange before the start or beyond the high watermark. Damaged or Io if the first batch cannot be read.
     pub fn read(
         &self,
         partition: TopicPartition,
@@ -306,8 +321,14 @@ impl Segments {
                 }
             };
             let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
-            let Some(reading) = Reading::open(&self.shared.files, &partition, segment)? else { continue };
-            let (more, next) = reading.read(from, until, room, at_least_one)?;
+            let opened = Reading::open(&self.shared, &partition, segment).transpose();
+            let Some(opened) = opened else { continue };
+            let (more, next) = match opened.and_then(|reading| reading.read(from, until, room, at_least_one)) {
+                Err(SegmentError::Damaged { .. } | SegmentError::Io { .. }) if read.bytes > 0 => {
+                    return Ok(ReadBatches { cut: true, ..read });
+                }
+                result => result?,
+            };
             read.extend(more);
             // The limit was reached within the segment; else go on in the next one or in the tail.
             if next < until && next < segment.next {
@@ -443,6 +464,7 @@ impl Segments {
 
     /// Ends compaction, to go on after a restart; drains and stops the writer thread.
     pub fn close(&self) {
+        self.shared.scrub.close();
         self.shared.compactor.close();
         self.shared.queue.close();
         for thread in self.closer.threads.lock().drain(..) {

@@ -1,8 +1,8 @@
 //! What a read gives: stretches of whole batches, in memory or still in a file.
 //!
-//! A large stretch of a segment stays where it is: it goes from the page cache to the socket without a copy of ours
-//! ([`crate::disk::File::send`]). What it names cannot change: readers see only what is written, and a file that is removed
-//! lives on for as long as it is open.
+//! A large stretch of a segment is verified and then stays where it is: it goes from the page cache to the socket
+//! ([`crate::disk::File::send`]). Its bytes cannot change: readers see only what is written, a repair overwrites only damaged
+//! batches, and a file that is removed lives on for as long as it is open.
 
 use std::fmt;
 use std::io;
@@ -135,7 +135,7 @@ pub struct ReadBatches {
     pub pieces: Vec<ReadPiece>,
     /// Bytes of all pieces.
     pub bytes: usize,
-    /// Records in them; in a file, the offsets they span.
+    /// Records in them.
     pub records: u64,
     /// There is more, which the bytes asked for do not hold.
     pub cut: bool,

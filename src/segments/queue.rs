@@ -18,6 +18,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::compaction::{Pending, Step};
 use super::fetcher::Staged;
+use super::repair::ReplaceJob;
 use super::segment::Roll;
 use super::staged::StagedRun;
 use super::tail::{Partition, TailBatch};
@@ -62,6 +63,8 @@ pub(super) enum Job {
     Compact(Arc<Partition>, Pending),
     /// How far the compaction with that number is.
     Compacted(u64, Step),
+    /// Put another replica's compaction result in place.
+    Replace(Box<ReplaceJob>),
     /// Make everything before this durable.
     Checkpoint(CheckpointJob),
     /// Put a received checkpoint in place.
@@ -86,7 +89,7 @@ impl Job {
 
     fn is_urgent(&self) -> bool {
         match self {
-            Job::Checkpoint(_) | Job::Install(_) => true,
+            Job::Checkpoint(_) | Job::Install(_) | Job::Replace(_) => true,
             #[cfg(test)]
             Job::Flush(_) | Job::Settle(_) => true,
             Job::Batch(..)
@@ -332,6 +335,12 @@ impl Queue {
         if self.failure.set(failure.clone()).is_ok() {
             tracing::error!(failure, "the segment writer failed");
         }
+    }
+
+    /// Stops the writer because of another thread's error. Waiting checkpoints are refused.
+    pub(super) fn fail(&self, failure: String) {
+        self.end(Some(failure), None);
+        self.wake.notify_all();
     }
 
     /// The writer ends: because of an error, or closed with work undone. Refuses what waits.

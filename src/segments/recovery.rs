@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::checkpoint::{self, Manifest};
-use super::reading::Scan;
-use super::segment::{IndexBytes, Kind, Measure, Roll, Segment, file_name, folder, set_aside};
+use super::segment::{IndexBytes, Kind, Roll, Segment, file_name, folder, set_aside};
 use super::tail::Partition;
 use super::transfer::Offer;
+use super::walk::{Rules, Walk};
 use super::{Checkpoint, SegmentError, Segments};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
@@ -229,15 +229,17 @@ fn rebuild(
 ) -> Result<(), SegmentError> {
     let log_path = folder.join(file_name(segment.name(), Kind::Log));
     tracing::warn!(path = %log_path.display(), "an index is missing or wrong: making it again");
-    let mut scan = Scan::new(&**log, 0, segment.len);
+    // Only headers are needed. Damage elsewhere must not stop the start, because a running node can repair it.
+    let rules = Rules::of(segment, i32::MAX);
+    let mut walk = Walk::new(log.clone(), rules, rules.start());
     let mut again = Segment::new(segment.base);
     let mut out = IndexBytes::default();
-    while let Some(found) = scan.next().map_err(|source| {
-        let (path, position) = (log_path.clone(), scan.position());
-        SegmentError::Damaged { path, position, what: source.to_string() }
-    })? {
-        let (size_bytes, max_timestamp) = (found.size, found.header.max_timestamp());
-        again.note(Measure { size_bytes, last: found.last(), max_timestamp, entry_ms: 0 }, &mut out);
+    while let Some(header) = walk.peek_unchecked().map_err(|fault| fault.into_error(log_path.clone()))? {
+        if !(segment.base..segment.next).contains(&header.last) {
+            return Err(walk.fault("the offset is out of order").into_error(log_path));
+        }
+        again.note(header.measure(), &mut out);
+        walk.skip(&header);
     }
     if !active {
         again.seal(&mut out);

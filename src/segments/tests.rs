@@ -2,9 +2,11 @@
 
 mod compaction;
 mod crash;
+mod damage;
 mod deletion;
 mod hostile;
 mod model;
+mod repair;
 mod roll;
 mod space;
 mod staged;

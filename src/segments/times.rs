@@ -36,7 +36,7 @@ impl Segments {
                 // One after another: what was looked at stays so, whatever is compacted or deleted meanwhile.
                 // What was deleted is passed over: the log starts behind it by now.
                 while let Some(segment) = partition.segment_from(from).filter(|segment| segment.base < until) {
-                    if let Some(reading) = Reading::open(&self.shared.files, partition, segment)? {
+                    if let Some(reading) = Reading::open(&self.shared, partition, segment)? {
                         if let Some(answer) = in_segment(&reading, start, until)? {
                             return Ok(Some(answer));
                         }
@@ -133,7 +133,7 @@ impl Segments {
             let mut latest_ms = segment.entries_ms.1;
             // Records are removed from the front, so nothing after the first young segment needs a scan.
             if all_older && aged.greatest_ms < cutoff_ms && latest_ms >= cutoff_ms {
-                let reading = Reading::open(&self.shared.files, &partition, segment);
+                let reading = Reading::open(&self.shared, &partition, segment);
                 match reading.and_then(|reading| reading.map(|reading| reading.unstamped_max()).transpose()) {
                     Ok(Some(unstamped)) => latest_ms = unstamped.unwrap_or(i64::MIN),
                     Ok(None) => {}

@@ -4,17 +4,18 @@
 //! (`Segments::held`). A hold ends when nobody has asked for a while, and in any case after a bound, so that a node that
 //! pulls without ever finishing cannot fill this one's disk. Files of one name only ever grow, so a piece below the length in
 //! the manifest is the same whenever it is read; the manifest itself stays readable through its open handle.
+//!
+//! Every batch that a piece overlaps is verified first, and so is an index. A damaged piece is refused until it is repaired.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::index::read_exact;
-use super::segment::{Kind, SegmentName};
+use super::reading::{self, Reading};
+use super::segment::{Kind, Segment, SegmentName};
 use super::{SegmentError, Segments};
 use crate::config::limits::{TRANSFER_HOLD_MS_MAX, TRANSFER_IDLE_MS_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFERS_MAX};
 use crate::disk::File;
@@ -198,34 +199,55 @@ impl Segments {
     /// A piece of a held checkpoint. Reads files: call it where blocking is fine.
     ///
     /// # Errors
-    /// If the checkpoint is not held any more, or a file cannot be read.
+    /// If the checkpoint is not held any more, or a file is damaged or cannot be read.
     pub fn piece(&self, want: &Want) -> Result<Piece, TransferError> {
         let manifest = self.shared.transfers.manifest(want.checkpoint, Instant::now()).ok_or(TransferError::Gone)?;
         let len = want.len as usize;
         if len > TRANSFER_PIECE_BYTES_MAX {
             return Err(TransferError::Gone);
         }
-        let (file, path) = match want.file.0 {
-            Name::Manifest => (manifest, self.shared.files.dir().join(super::checkpoint::NAME)),
-            Name::Segment(of, base, kind) => self.file(of, SegmentName::appended(base), kind)?,
-            Name::Compacted(of, name, kind) => self.file(of, name, kind)?,
+        let bytes = match want.file.0 {
+            Name::Manifest => reading::read(&*manifest, want.position, len)
+                .map_err(|source| SegmentError::Io { path: self.dir().join(super::checkpoint::NAME), source })?,
+            Name::Segment(of, base, kind) => self.verified_piece(of, SegmentName::appended(base), kind, want)?,
+            Name::Compacted(of, name, kind) => self.verified_piece(of, name, kind, want)?,
         };
-        let mut bytes = BytesMut::zeroed(len);
-        read_exact(&file, &mut bytes, want.position).map_err(|source| SegmentError::Io { path, source })?;
-        let crc = crc32c(&bytes);
-        Ok(Piece { crc, bytes: if want.bytes { bytes.freeze() } else { Bytes::new() } })
+        Ok(Piece { crc: crc32c(&bytes), bytes: if want.bytes { bytes } else { Bytes::new() } })
     }
 
-    fn file(
+    fn verified_piece(
         &self,
         of: TopicPartition,
         name: SegmentName,
         kind: Kind,
-    ) -> Result<(Arc<dyn File>, PathBuf), TransferError> {
-        let partition = self.shared.table.read().get(&of).cloned().ok_or(TransferError::Gone)?;
-        let path = self.shared.files.path(&partition, name, kind);
-        let file = self.shared.files.get(&partition, name, kind, false);
-        Ok((file.map_err(|source| SegmentError::Io { path: path.clone(), source })?, path))
+        want: &Want,
+    ) -> Result<Bytes, TransferError> {
+        let (shared, len) = (&*self.shared, want.len as usize);
+        let partition = shared.table.read().get(&of).cloned().ok_or(TransferError::Gone)?;
+        let failed = |source| SegmentError::Io { path: shared.files.path(&partition, name, kind), source };
+        let open = |kind| shared.files.get(&partition, name, kind, false);
+        // Compaction may have replaced the segment since the checkpoint was taken.
+        let listed = partition.segment_at(name.base).filter(|segment| segment.name() == name);
+        if kind != Kind::Log {
+            listed.map_or(Ok(()), |segment| shared.check_index(&partition, &segment, kind))?;
+            return Ok(open(kind).and_then(|file| reading::read(&*file, want.position, len)).map_err(failed)?);
+        }
+        let reading = match listed {
+            Some(segment) => Reading::open(shared, &partition, segment)?.ok_or(TransferError::Gone)?,
+            None => {
+                let (log, mut segment) = (open(Kind::Log).map_err(failed)?, Segment::new(name.base));
+                let index_len = open(Kind::Index).and_then(|index| index.len()).unwrap_or(0);
+                segment.index.entries = u32::try_from(index_len / super::index::ENTRY_BYTES).unwrap_or(0);
+                (segment.len, segment.compacted.written_by) = (log.len().map_err(failed)?, name.written_by);
+                Reading::of_leftover(shared, &partition, segment, log)
+            }
+        };
+        let bytes = reading.intact_bytes(want.position..want.position.saturating_add(len as u64))?;
+        if bytes.len() < len {
+            let (path, position) = (shared.files.path(&partition, name, kind), want.position + bytes.len() as u64);
+            return Err(SegmentError::Damaged { path, position, what: "no intact record batch here".to_owned() }.into());
+        }
+        Ok(bytes)
     }
 }
 

@@ -1,22 +1,15 @@
 //! Reads every batch that the newest manifest names: `katomic check`. Changes nothing. What stands behind is not looked at: a
 //! restart makes it again from the log.
 
-use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use super::SegmentError;
 use super::checkpoint;
-use super::index::read_exact;
-use super::segment::{Kind, Segment, file_name, folder, set_aside};
+use super::segment::{Kind, file_name, folder, set_aside};
 use super::staged::is_hidden;
-use crate::disk::{Disk, File};
+use super::walk::{Rules, Walk};
+use crate::disk::Disk;
 use crate::types::LogIndex;
-use crate::types::checksum::crc32c;
-use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
-
-/// Where the checksum of a batch stands, and from where on it covers the batch.
-const CRC: std::ops::Range<usize> = 17..21;
 
 /// What was read.
 #[derive(Debug, Default)]
@@ -39,6 +32,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
     let mut verified = Verified::default();
     let Some(loaded) = checkpoint::load(disk, dir)? else { return Ok(verified) };
     let applied = loaded.checkpoint.applied.map_or(LogIndex(0), |(index, _)| index);
+    let epoch_max = loaded.checkpoint.applied.map_or(i32::MAX, |(_, term)| term.leader_epoch());
     for topic in &loaded.manifest.topics {
         for partition in topic.partitions.iter().filter(|partition| !partition.segments.is_empty()) {
             verified.partitions += u64::from(!is_hidden(topic.id));
@@ -57,7 +51,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
                 let name = file_name(segment.name(), Kind::Log);
                 let aside = names.iter().find(|path| is_aside(path, &name)).and_then(|path| path.file_name());
                 let path = aside.map_or_else(|| folder.join(&name), |aside| folder.join(aside));
-                if let Err(fault) = file(disk, &path, segment, &mut verified) {
+                if let Err(fault) = file(disk, &path, Rules::of(segment, epoch_max), &mut verified) {
                     verified.faults.push(fault);
                 }
                 progress(&verified);
@@ -67,33 +61,12 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
     Ok(verified)
 }
 
-fn file(disk: &dyn Disk, path: &Path, segment: &Segment, verified: &mut Verified) -> Result<(), SegmentError> {
+fn file(disk: &dyn Disk, path: &Path, rules: Rules, verified: &mut Verified) -> Result<(), SegmentError> {
     let file = disk.open(path, false).map_err(|source| SegmentError::Io { path: path.to_owned(), source })?;
-    let (mut position, mut next) = (0, i64::MIN);
-    while position < segment.len {
-        let damaged = |what: &str| SegmentError::Damaged { path: path.to_owned(), position, what: what.to_owned() };
-        let batch = batch(&file, position, segment.len).map_err(|error| damaged(&error.to_string()))?;
-        let base = i64::from_be_bytes(batch[..8].try_into().expect("eight bytes"));
-        if base < next.max(segment.base) || base >= segment.next {
-            return Err(damaged("the offset is out of order"));
-        }
-        next = base + 1;
-        position += batch.len() as u64;
+    let mut walk = Walk::whole(file, rules);
+    while let Some(header) = walk.next().map_err(|fault| fault.into_error(path.to_owned()))? {
         verified.batches += 1;
-        verified.bytes += batch.len() as u64;
+        verified.bytes += header.size as u64;
     }
     Ok(())
-}
-
-fn batch(file: &Arc<dyn File>, position: u64, end: u64) -> io::Result<Vec<u8>> {
-    let bad = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-    let mut head = [0; LENGTH_PREFIX_BYTES];
-    read_exact(file, &mut head, position)?;
-    let length = i32::from_be_bytes(head[8..].try_into().expect("four bytes"));
-    let whole = usize::try_from(length).ok().map(|length| length + LENGTH_PREFIX_BYTES);
-    let whole = whole.filter(|whole| *whole >= HEADER_BYTES && position + *whole as u64 <= end);
-    let mut batch = vec![0; whole.ok_or_else(|| bad("the length of the batch cannot be right"))?];
-    read_exact(file, &mut batch, position)?;
-    let crc = u32::from_be_bytes(batch[CRC].try_into().expect("four bytes"));
-    if crc32c(&batch[CRC.end..]) == crc { Ok(batch) } else { Err(bad("the checksum does not match")) }
 }

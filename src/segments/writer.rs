@@ -171,6 +171,7 @@ impl Writer {
                     self.compact(&partition, pending);
                 }
                 Job::Compacted(number, step) => self.compacted(number, step)?,
+                Job::Replace(job) => self.replace_for_repair(*job)?,
                 Job::Delete(topic, index) => {
                     self.write(&mut runs)?;
                     self.delete_after_copies(topic, index)?;

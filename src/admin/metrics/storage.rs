@@ -31,6 +31,13 @@ pub(super) fn describe() {
     describe_counter!("katomic_compactions_total", "Compactions of partitions that ended, by result");
     describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes that compaction went over");
     describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes that compaction left out");
+    describe_gauge!("katomic_segments_damaged", "Segments with damage that is not repaired yet");
+    describe_counter!("katomic_segments_damage_found_total", "Segments that were found damaged");
+    describe_counter!("katomic_segments_repaired_total", "Damaged segments that are intact again");
+    describe_counter!("katomic_scrub_read_bytes_total", Unit::Bytes, "Segment bytes that the scrub verified");
+    describe_counter!("katomic_scrub_passes_total", "Completed passes of the scrub over all segments");
+    describe_gauge!("katomic_scrub_pass_bytes", Unit::Bytes, "Segment bytes in the scrub's current pass");
+    describe_gauge!("katomic_scrub_pass_done_bytes", Unit::Bytes, "Segment bytes that the current pass has covered");
 }
 
 pub(super) fn describe_sizes() {

@@ -19,7 +19,7 @@ use super::super::entry::{EntryError, Node};
 use super::super::membership::{Change, Changed, MembershipError};
 use super::super::overview::Overview;
 use super::super::raft_types::{self, LogId, TypeConfig, Vote, index_and_term, log_id};
-use crate::segments::{Offer, Want};
+use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};
 
 /// The lowest protocol version that this build speaks. Each connection negotiates its own in the handshake.
@@ -125,6 +125,8 @@ pub enum Ask {
     Removed,
     /// Asks for the peer's report in exchange for the caller's. From protocol version 3 on.
     CrossCheck(Report),
+    /// Requests data to repair a segment, from version 3 on. The answers are those to [`Ask::Piece`].
+    Repair(RepairRequest),
 }
 
 /// What is answered.

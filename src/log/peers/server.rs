@@ -312,6 +312,7 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
             Some(vote) => Answer::Offered(peers.catch_up.offered(peers, raft, vote, offer, (from, address))),
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
+        Ask::Repair(request) => return crate::log::repair::answer(peers, request).await,
         Ask::Piece(_) => Answer::No("answered above".to_owned()),
         Ask::Change(_) | Ask::Overview => match peers.membership.get().and_then(std::sync::Weak::upgrade) {
             Some(membership) => operate(&membership, ask).await,

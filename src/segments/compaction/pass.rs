@@ -3,25 +3,20 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-use bytes::Bytes;
 
 use super::rewriting::{Draft, Rewriting, Rewritten};
 use super::{Replaced, Step, Work};
 use crate::config::limits::{COMPACTION_BYTES_PER_SECOND, COMPACTION_KEYS_MAX, COMPACTION_UNPACKED_BYTES_MAX};
-use crate::disk::File;
 use crate::segments::Shared;
 use crate::segments::checkpoint::is_no_space;
+use crate::segments::damage::is_damage;
 use crate::segments::queue::Job;
-use crate::segments::reading::{header_of, read};
 use crate::segments::segment::{Compacted, Kind, Segment};
+use crate::segments::walk::{Fault, Rules, Walk};
 use crate::types::records::{Keyed, Sifted, each_key, sift};
 use crate::types::{Key, RecordBatch, keys::KEY_BYTES};
 
-/// Bytes that are read at once.
-const READ_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// How long to wait for space, or for the segment writer to catch up.
 const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 500 });
 /// Shorter waits are added up.
@@ -36,6 +31,8 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 pub(super) enum Ended {
     /// Its partition is gone, the node stops, or a received checkpoint says more.
     Over,
+    /// A segment is damaged, and listed for repair.
+    Damaged,
     /// A file cannot be read, or holds what cannot be.
     Unreadable(String),
     /// A file cannot be written.
@@ -191,7 +188,7 @@ impl<'a> Passes<'a> {
         };
         let mut out: Option<Rewriting> = None;
         loop {
-            let position = batches.position;
+            let position = batches.place().position;
             let Some(batch) = self.next(at, &mut batches)? else { break };
             let left = self.left_of(at, &batch, until);
             if out.is_none() && left == Sifted::Whole {
@@ -199,7 +196,7 @@ impl<'a> Passes<'a> {
             }
             let out = match &mut out {
                 Some(out) => out,
-                none => none.insert(self.begin_anew(at, batches.up_to(position))?),
+                none => none.insert(self.begin_anew(at, position)?),
             };
             let left = match &left {
                 Sifted::Whole => &batch,
@@ -237,8 +234,8 @@ impl<'a> Passes<'a> {
         self.shared.compactor.pause(self.work.number, PAUSE)
     }
 
-    /// A new file for a segment, with the batches that stay as they are.
-    fn begin_anew(&mut self, at: usize, mut before: Batches) -> Result<Rewriting, Stopped> {
+    /// A new file for a segment, with the batches before `position`, which stay as they are.
+    fn begin_anew(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
         let Segment { base, len, .. } = self.sources[at].segment;
         let files = &self.shared.files;
         let draft = Draft::new(files.folder(&self.work.partition), self.work.pending.index.0, self.drafts);
@@ -246,7 +243,11 @@ impl<'a> Passes<'a> {
         self.draft = Some(draft.clone());
         let out = Rewriting::begin(files.disk().clone(), files.dir(), draft, base, len);
         let mut out = out.map_err(Stopped::Write)?;
-        while let Some(batch) = self.next(at, &mut before)? {
+        // A segment that retention has removed meanwhile is discarded by the writer, whatever the draft holds.
+        let Some(mut before) = self.open(at)? else { return Ok(out) };
+        while before.place().position < position
+            && let Some(batch) = self.next(at, &mut before)?
+        {
             out.push(&batch).map_err(Stopped::Write)?;
         }
         Ok(out)
@@ -301,14 +302,16 @@ impl<'a> Passes<'a> {
     }
 
     /// The batches of a segment as it is by now; None if it is gone.
-    fn open(&self, at: usize) -> Result<Option<Batches>, Ended> {
+    fn open(&self, at: usize) -> Result<Option<Walk>, Ended> {
         let source = &self.sources[at];
-        if let Some(Rewritten { log, segment, .. }) = &source.rewritten {
-            return Ok(Some(Batches::new(log.clone(), segment.len)));
+        let rules = self.shared.damage.rules(&source.segment);
+        if let Some(Rewritten { log, segment, crc, .. }) = &source.rewritten {
+            let rules = Rules { len: segment.len, has_gaps: true, file_crc: Some(*crc), ..rules };
+            return Ok(Some(Walk::whole(log.clone(), rules)));
         }
         let (partition, name) = (&self.work.partition, source.segment.name());
         match self.shared.files.disk().open(&self.shared.files.path(partition, name, Kind::Log), false) {
-            Ok(log) => Ok(Some(Batches::new(log, source.segment.len))),
+            Ok(log) => Ok(Some(Walk::whole(log, rules))),
             Err(error) => {
                 let list = partition.files.lock();
                 let is_there = !list.deleted && list.segments.iter().any(|segment| segment.name() == name);
@@ -316,24 +319,31 @@ impl<'a> Passes<'a> {
                 match is_there {
                     false => Ok(None),
                     true if error.kind() == io::ErrorKind::NotFound && self.is_over_soon() => Err(Ended::Over),
-                    true => Err(self.unreadable(at, 0, &error)),
+                    true => Err(self.unreadable(at, Fault::of_file(&rules, error))),
                 }
             }
         }
     }
 
     /// The next batch, at its time.
-    fn next(&mut self, at: usize, batches: &mut Batches) -> Result<Option<RecordBatch>, Ended> {
-        let position = batches.position;
-        let batch = batches.next().map_err(|error| self.unreadable(at, position, &error))?;
+    fn next(&mut self, at: usize, batches: &mut Walk) -> Result<Option<RecordBatch>, Ended> {
+        let batch = batches.next_batch().map_err(|fault| self.unreadable(at, fault))?;
         self.moved += batch.as_ref().map_or(0, |batch| batch.size_bytes() as u64);
         self.keep_pace()?;
         Ok(batch)
     }
 
-    fn unreadable(&self, at: usize, position: u64, error: &io::Error) -> Ended {
-        let path = self.shared.files.path(&self.work.partition, self.sources[at].segment.name(), Kind::Log);
-        Ended::Unreadable(format!("{} at byte {position}: {error}", path.display()))
+    fn unreadable(&self, at: usize, fault: Fault) -> Ended {
+        let (partition, source) = (&self.work.partition, &self.sources[at]);
+        let path = match &source.rewritten {
+            Some(rewritten) => rewritten.draft.path(Kind::Log),
+            None if is_damage(&fault.error) => {
+                let _ = self.shared.report(partition, &source.segment, fault);
+                return Ended::Damaged;
+            }
+            None => self.shared.files.path(partition, source.segment.name(), Kind::Log),
+        };
+        Ended::Unreadable(fault.into_error(path).to_string())
     }
 
     /// Waits for as long as it was faster than it may be, and while the segment writer is behind or may replace nothing.
@@ -380,50 +390,4 @@ fn hash(key: &[u8]) -> Key {
     let mut half = Key::default();
     half.copy_from_slice(&blake3::hash(key).as_bytes()[..KEY_BYTES]);
     half
-}
-
-/// The whole batches of a log file, each with its checksum looked at: what is written anew gets another.
-struct Batches {
-    log: Arc<dyn File>,
-    position: u64,
-    end: u64,
-    buffer: Bytes,
-}
-
-impl Batches {
-    fn new(log: Arc<dyn File>, end: u64) -> Self {
-        Self { log, position: 0, end, buffer: Bytes::new() }
-    }
-
-    /// The same file from its start to a batch.
-    fn up_to(&self, end: u64) -> Self {
-        Self::new(self.log.clone(), end)
-    }
-
-    fn next(&mut self) -> io::Result<Option<RecordBatch>> {
-        if self.position >= self.end {
-            return Ok(None);
-        }
-        let size = |buffer: &Bytes| header_of(buffer).map(|(size, _)| usize::try_from(size).unwrap_or(usize::MAX));
-        if size(&self.buffer).is_none_or(|size| size > self.buffer.len()) {
-            self.fill(READ_BYTES)?;
-        }
-        let invalid = |what| io::Error::new(io::ErrorKind::InvalidData, what);
-        let size = size(&self.buffer).ok_or_else(|| invalid("no record batch here"))?;
-        if size > self.buffer.len() {
-            self.fill(size)?;
-        }
-        if size > self.buffer.len() {
-            return Err(invalid("the record batch is cut short"));
-        }
-        let batch = RecordBatch::stored(self.buffer.split_to(size));
-        self.position += size as u64;
-        if batch.is_whole() { Ok(Some(batch)) } else { Err(invalid("the checksum of the batch does not match")) }
-    }
-
-    fn fill(&mut self, bytes: usize) -> io::Result<()> {
-        let left = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
-        self.buffer = read(&*self.log, self.position, bytes.min(left))?;
-        Ok(())
-    }
 }

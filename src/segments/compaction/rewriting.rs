@@ -25,7 +25,7 @@ pub(in crate::segments) struct Draft {
 }
 
 impl Draft {
-    pub(super) fn new(folder: PathBuf, index: u64, number: u32) -> Self {
+    pub(in crate::segments) fn new(folder: PathBuf, index: u64, number: u32) -> Self {
         Self { folder, index, number }
     }
 
@@ -43,7 +43,7 @@ impl Draft {
 }
 
 /// A segment that is being written.
-pub(super) struct Rewriting {
+pub(in crate::segments) struct Rewriting {
     disk: Arc<dyn Disk>,
     draft: Draft,
     log: Arc<dyn File>,
@@ -56,7 +56,7 @@ pub(super) struct Rewriting {
 }
 
 /// A segment that was written, and synced.
-pub(super) struct Rewritten {
+pub(in crate::segments) struct Rewritten {
     pub draft: Draft,
     pub log: Arc<dyn File>,
     /// What was counted; nothing is known of what was there before.
@@ -66,7 +66,13 @@ pub(super) struct Rewritten {
 
 impl Rewriting {
     /// Begins; there is room for `bytes` more.
-    pub(super) fn begin(disk: Arc<dyn Disk>, dir: &Path, draft: Draft, base: i64, bytes: u64) -> io::Result<Self> {
+    pub(in crate::segments) fn begin(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        draft: Draft,
+        base: i64,
+        bytes: u64,
+    ) -> io::Result<Self> {
         // Not the last bytes of the disk: what clients write comes first.
         if disk.free_bytes(dir)? < bytes.saturating_add(2 * FREE_BYTES_MIN) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -86,7 +92,7 @@ impl Rewriting {
     }
 
     /// Appends a batch as it is.
-    pub(super) fn push(&mut self, batch: &RecordBatch) -> io::Result<()> {
+    pub(in crate::segments) fn push(&mut self, batch: &RecordBatch) -> io::Result<()> {
         let size_bytes = batch.size_bytes() as u64;
         if self.segment.len + size_bytes > i32::MAX as u64 {
             // What is packed again may grow, if the client packed harder.
@@ -112,7 +118,7 @@ impl Rewriting {
     }
 
     /// Ends the segment, and makes it durable but for its names.
-    pub(super) fn finish(mut self) -> io::Result<Rewritten> {
+    pub(in crate::segments) fn finish(mut self) -> io::Result<Rewritten> {
         self.write()?;
         self.log.sync_data()?;
         if self.segment.len > 0 {

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Found, Reading, Scan};
+use super::Reading;
 use crate::segments::SegmentError;
 use crate::segments::times::{first_record_at, greatest_from};
+use crate::segments::walk::{Fault, Place, Walk};
 use crate::types::Offset;
 
 /// A time query scans a segment up to this size without any sign of unstamped batches.
@@ -22,11 +23,11 @@ struct Greatest {
     last: i64,
 }
 
-/// The result of scanning the first `len` bytes of a segment.
+/// The result of scanning a segment up to `end`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Scanned {
     written_by: u64,
-    len: u64,
+    end: Option<Place>,
     greatest: Option<Greatest>,
 }
 
@@ -46,14 +47,12 @@ impl Reading<'_> {
         {
             return Ok(None);
         }
-        let mut scan = self.scan_for(from.max(self.segment.base));
-        while let Some(found) = self.next_unstamped(&mut scan, from, until)? {
-            let first = first_record_at(&self.load(&found)?, found.header.base_offset(), from, timestamp_ms);
-            if first.is_some() {
-                return Ok(first);
+        self.search(from.max(self.segment.base), until, |walk, header| {
+            if !header.is_unstamped {
+                return walk.verify(header).map(|()| None);
             }
-        }
-        Ok(None)
+            Ok(first_record_at(&walk.load(header)?, header.base, from, timestamp_ms))
+        })
     }
 
     /// Returns the greatest timestamp in the unstamped batches from `from` on and below `until`, and its batch's last offset.
@@ -67,7 +66,9 @@ impl Reading<'_> {
         }
         let greatest = match self.scan_whole()? {
             Some(of_all) if of_all.base < from || of_all.base >= until => {
-                self.greatest_unstamped(self.scan_for(from.max(self.segment.base)), from, until, None)?
+                let walk = self.walk_to(from.max(self.segment.base));
+                let greatest = walk.and_then(|mut walk| greatest_unstamped(&mut walk, from, until, None));
+                greatest.map_err(|fault| self.report(fault))?
             }
             of_all => of_all,
         };
@@ -88,8 +89,10 @@ impl Reading<'_> {
             return Ok(true);
         }
         let indexed = self.last_time_where(|timestamp, _| timestamp < timestamp_ms);
-        let mut scan = indexed.map_or_else(|| self.scan_from(0), |(_, offset)| self.scan_for(offset));
-        Ok(self.next_unstamped(&mut scan, self.segment.base, until)?.is_some())
+        let from = indexed.map_or(self.segment.base, |(_, offset)| offset);
+        let found =
+            self.search(from, until, |walk, header| walk.verify(header).map(|()| header.is_unstamped.then_some(())));
+        Ok(found?.is_some())
     }
 
     fn scanned(&self) -> Scanned {
@@ -101,40 +104,37 @@ impl Reading<'_> {
     /// Scans the part of the segment that no earlier call has scanned.
     fn scan_whole(&self) -> Result<Option<Greatest>, SegmentError> {
         let before = self.scanned();
-        if before.len >= self.segment.len {
+        let start = before.end.unwrap_or(self.rules.start());
+        if start.position >= self.segment.len {
             return Ok(before.greatest);
         }
-        let greatest = self.greatest_unstamped(self.scan_from(before.len), 0, i64::MAX, before.greatest)?;
+        let mut walk = Walk::rest(self.log.clone(), self.rules, start);
+        let greatest =
+            greatest_unstamped(&mut walk, 0, i64::MAX, before.greatest).map_err(|fault| self.report(fault))?;
         let first_base = self.partition.segment_from(0).map_or(0, |first| first.base);
         let scans = &mut self.partition.unstamped.lock().0;
         *scans = scans.split_off(&first_base);
-        scans.insert(self.segment.base, Scanned { len: self.segment.len, greatest, ..before });
+        scans.insert(self.segment.base, Scanned { end: Some(walk.place()), greatest, ..before });
         Ok(greatest)
     }
+}
 
-    fn greatest_unstamped(
-        &self,
-        mut scan: Scan<'_>,
-        from: i64,
-        until: i64,
-        mut greatest: Option<Greatest>,
-    ) -> Result<Option<Greatest>, SegmentError> {
-        while let Some(found) = self.next_unstamped(&mut scan, from, until)? {
-            let base = found.header.base_offset();
-            let timestamp = greatest_from(&self.load(&found)?, base, from);
-            if greatest.is_none_or(|greatest| timestamp > greatest.timestamp) {
-                greatest = Some(Greatest { timestamp, base, last: found.last() });
-            }
+/// Returns the greater of `greatest` and the unstamped records from `from` on, in the batches below `until`.
+fn greatest_unstamped(
+    walk: &mut Walk,
+    from: i64,
+    until: i64,
+    mut greatest: Option<Greatest>,
+) -> Result<Option<Greatest>, Fault> {
+    while let Some(header) = walk.peek()?.filter(|header| header.base < until) {
+        if !header.is_unstamped {
+            walk.verify(&header)?;
+            continue;
         }
-        Ok(greatest)
-    }
-
-    fn next_unstamped(&self, scan: &mut Scan<'_>, from: i64, until: i64) -> Result<Option<Found>, SegmentError> {
-        while let Some(found) = self.next(scan)?.filter(|found| found.header.base_offset() < until) {
-            if found.header.is_unstamped() && found.last() >= from {
-                return Ok(Some(found));
-            }
+        let timestamp = greatest_from(&walk.load(&header)?, header.base, from);
+        if greatest.is_none_or(|greatest| timestamp > greatest.timestamp) {
+            greatest = Some(Greatest { timestamp, base: header.base, last: header.last });
         }
-        Ok(None)
     }
+    Ok(greatest)
 }

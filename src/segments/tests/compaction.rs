@@ -15,14 +15,14 @@ type Line = (i64, String, String);
 
 impl World {
     /// An entry of that time that compacts what ends at `upto` or in front of it.
-    fn compact(&mut self, upto: i64, now_ms: i64) {
+    pub(super) fn compact(&mut self, upto: i64, now_ms: i64) {
         let compacted = vec![Compact { of: OF, upto: Offset(upto), delete_retention_ms: DAY_MS }];
         self.apply(Effects { now_ms, compacted, ..Effects::default() });
         self.publish();
     }
 
     /// Waits until nothing is left to compact; false if the writer failed.
-    fn settle(&self) -> bool {
+    pub(super) fn settle(&self) -> bool {
         let (done, waiting) = mpsc::channel();
         self.segments.shared.queue.push(vec![Job::Settle(done)]);
         waiting.recv().is_ok()

@@ -1,7 +1,7 @@
 //! Partition logs whose files were damaged while nobody looked.
 //!
-//! A manifest is refused, and a wrong index costs time only. Segment files are not read through at a start, and who reads them
-//! checks the batches, as Kafka's clients do: so what is read is what was written, an error, or a batch whose checksum is wrong.
+//! A manifest is refused, and a wrong index costs time only. Segment files are not read through at a start, but every read
+//! verifies its batches: it returns what was written, or an error.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -87,20 +87,6 @@ fn read_all(segments: &Segments) -> Vec<Result<Vec<u8>, SegmentError>> {
     (0..end).map(one).collect()
 }
 
-/// The batches in what was read, as far as their lengths can be followed.
-fn batches(mut bytes: &[u8]) -> Vec<RecordBatch> {
-    let mut found = Vec::new();
-    while let Some(length) = bytes.get(8..12) {
-        let length = i32::from_be_bytes(length.try_into().unwrap());
-        let Some((batch, rest)) = usize::try_from(length).ok().and_then(|n| bytes.split_at_checked(n + 12)) else {
-            break;
-        };
-        found.extend(RecordBatch::check(Bytes::copy_from_slice(batch)));
-        bytes = rest;
-    }
-    found
-}
-
 proptest! {
     #![proptest_config(cases(100))]
 
@@ -141,18 +127,23 @@ proptest! {
     }
 
     #[test]
-    fn damage_in_a_segment_is_an_error_or_a_wrong_checksum(
+    fn damage_in_a_segment_is_an_error_and_is_never_served(
         kind in select(vec!["log", "log", "timeindex"]),
         which in any::<Index>(),
         damage in prop_oneof![decay(), damage()],
     ) {
         let files = with_extension(&GOOD.files, kind);
         let Ok(segments) = open_with(files[which.index(files.len())], &damage) else { return Ok(()) };
-        for read in read_all(&segments).into_iter().flatten() {
-            for batch in batches(&read) {
-                let is_good = |(_, good): &(i64, Vec<u8>)| good[PATCHED_BYTES..] == batch.bytes()[PATCHED_BYTES..];
-                prop_assert!(GOOD.batches.iter().any(is_good));
+        for (from, read) in (0_i64..).zip(read_all(&segments)) {
+            let Ok(read) = read else { continue };
+            let mut rest = &read[..];
+            for (_, good) in &GOOD.batches[GOOD.batches.partition_point(|(base, _)| *base <= from) - 1..] {
+                let Some((batch, more)) = rest.split_at_checked(good.len()) else { break };
+                // A wrong leader epoch that fits between its neighbours cannot be detected.
+                prop_assert!(batch[..12] == good[..12] && batch[PATCHED_BYTES..] == good[PATCHED_BYTES..]);
+                rest = more;
             }
+            prop_assert!(!read.is_empty() && rest.is_empty(), "from {}", from);
         }
     }
 }
@@ -162,7 +153,7 @@ fn a_header_that_claims_more_than_any_batch_has_is_none() {
     let with = |at: usize, number: &[u8]| {
         let mut bytes = opaque(3, 10, 1).bytes().to_vec();
         bytes[at..at + number.len()].copy_from_slice(number);
-        reading::header_of(&bytes.into()).map(|(size, _)| size)
+        walk::Header::parse(&bytes, 0).map(|header| header.size)
     };
     assert_eq!(with(8, &1_000_i32.to_be_bytes()), Some(1_012));
     assert_eq!(with(8, &i32::MAX.to_be_bytes()), None);

@@ -354,12 +354,17 @@ fn an_index_that_stays_wrong_ends_the_transfer() {
     leader.checkpoint().unwrap();
     let target = World::new(23);
     let index = files(&leader.disk).into_keys().find(|path| path.ends_with(".timeindex")).expect("one was sealed");
-    leader.disk.damage(Path::new(&index), 3, 0xff);
+    let good = content(&leader.disk, Path::new(&index));
     let mut incoming = Incoming::begin(target.segments.clone(), leader.segments.offer().unwrap()).unwrap();
     let mut ended = None;
     for _ in 0..1_000 {
         let Some(asked) = incoming.wants() else { break };
-        let piece = leader.segments.piece(&asked.want).expect("it is held");
+        let mut piece = leader.segments.piece(&asked.want).expect("it is held");
+        if piece.bytes == good {
+            // As from an older node, which sends a damaged index unchecked.
+            piece.bytes = vec![7; good.len()].into();
+            piece.crc = crc32c::crc32c(&piece.bytes);
+        }
         ended = incoming.got(&asked, &piece).err();
         if ended.is_some() {
             break;

@@ -3,12 +3,13 @@
 //! A segment's new files bear another name than the old ones, which stay until the next manifest is durable. A power cut leaves
 //! either, and what the manifest says is still to be done is done again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
 use crate::segments::compaction::{Pending, Replaced, Step};
+use crate::segments::repair::ReplaceJob;
 use crate::segments::segment::{Kind, Segment};
 use crate::segments::tail::{Partition, SegmentList};
 use crate::types::{TopicId, TopicPartition};
@@ -16,8 +17,10 @@ use crate::types::{TopicId, TopicPartition};
 /// What is to be compacted.
 #[derive(Default)]
 pub(super) struct Compactions {
-    /// Partitions whose [`SegmentList::pending`] is not empty, each once.
+    /// Partitions whose [`SegmentList::pending`] is not empty, each once, unless they are parked.
     waiting: VecDeque<TopicPartition>,
+    /// Partitions whose first pending compaction waits for the repair of a segment.
+    parked: BTreeSet<TopicPartition>,
     /// The number of the compaction that runs, of the first of these.
     running: Option<u64>,
     /// What is done of it and not taken yet.
@@ -67,9 +70,10 @@ impl Writer {
     pub(super) fn compact(&mut self, partition: &Arc<Partition>, pending: Pending) {
         {
             let mut list = partition.files.lock();
-            if list.pending.is_empty() {
+            if self.compactions.parked.remove(&partition.id) || list.pending.is_empty() {
                 self.compactions.waiting.push_back(partition.id);
-            } else if list.pending.len() >= COMPACTIONS_WAITING_MAX {
+            }
+            if list.pending.len() >= COMPACTIONS_WAITING_MAX {
                 list.pending.pop_back();
             }
             list.pending.push_back(pending);
@@ -116,6 +120,7 @@ impl Writer {
 
     /// Takes what compaction has done, unless segments must stay as they are.
     pub(super) fn follow_compaction(&mut self) -> Result<(), Stop> {
+        self.resume_repaired();
         if self.compactions.steps.is_empty() {
             return Ok(());
         }
@@ -127,7 +132,7 @@ impl Writer {
             match step {
                 step if self.compactions.running == Some(number) => self.take_step(step)?,
                 Step::Ready(replaced) => self.discard(&replaced),
-                Step::Done | Step::Unreadable | Step::Failed(_) => {}
+                Step::Done | Step::Damaged | Step::Unreadable | Step::Failed(_) => {}
             }
         }
         Ok(())
@@ -139,12 +144,47 @@ impl Writer {
         match step {
             Step::Ready(replaced) => return self.replace(&partition, &replaced),
             Step::Failed(failure) => return Err(Stop::Failed(failure)),
-            Step::Unreadable => partition.files.lock().unreadable = true,
-            Step::Done => {}
+            Step::Damaged => {
+                self.compactions.waiting.pop_front();
+                self.compactions.parked.insert(id);
+            }
+            Step::Unreadable | Step::Done => {
+                let mut list = partition.files.lock();
+                list.unreadable |= matches!(step, Step::Unreadable);
+                list.pending.pop_front();
+            }
         }
-        partition.files.lock().pending.pop_front();
         self.compactions.running = None;
         self.compact_next();
+        Ok(())
+    }
+
+    /// Resumes the compactions of partitions that have no damaged segment any more.
+    fn resume_repaired(&mut self) {
+        let Compactions { parked, waiting, .. } = &mut self.compactions;
+        let before = waiting.len();
+        waiting.extend(parked.extract_if(.., |id| !self.shared.damage.concerns(*id)));
+        if waiting.len() > before {
+            self.compact_next();
+        }
+    }
+
+    /// Puts another replica's compaction result in place, unless the local segment has changed or is in use by a compaction.
+    pub(super) fn replace_for_repair(&mut self, job: ReplaceJob) -> Result<(), Stop> {
+        let ReplaceJob { partition, before, replaced, done } = job;
+        let shared = self.shared.clone();
+        let held = shared.compactor.held.lock();
+        let is_compacting =
+            self.compactions.running.is_some() && self.compactions.waiting.front() == Some(&partition.id);
+        let is_unchanged = self.partitions.get(&partition.id).is_some_and(|now| Arc::ptr_eq(now, &partition))
+            && partition.files.lock().live().split_last().is_some_and(|(_, sealed)| sealed.contains(&before));
+        let is_accepted = *held == 0 && !is_compacting && is_unchanged;
+        if is_accepted {
+            self.replace(&partition, &replaced)?;
+        } else {
+            self.discard(&replaced);
+        }
+        let _ = done.send(is_accepted);
         Ok(())
     }
 
@@ -207,6 +247,7 @@ impl Writer {
             self.shared.compactor.cancel();
         }
         compactions.waiting.retain(|id| id.topic != topic);
+        compactions.parked.retain(|id| id.topic != topic);
         compactions.tails.retain(|id, _| id.topic != topic);
         self.compact_next();
     }
@@ -214,6 +255,7 @@ impl Writer {
     #[cfg(test)]
     pub(super) fn settle(&mut self, done: std::sync::mpsc::Sender<()>) {
         self.compactions.settling.push(done);
+        self.resume_repaired();
         self.compact_next();
     }
 }

@@ -94,6 +94,7 @@ impl Writer {
         let file = disk.open(&path, false).map_err(failed)?;
         if let Some((index, term)) = staged.checkpoint().applied {
             let offer = Offer { index, term, manifest_bytes: file.len().map_err(failed)? };
+            self.shared.damage.note_term(term);
             self.shared.transfers.wrote(offer, file);
         }
         self.remove_incoming()?;

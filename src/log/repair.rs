@@ -1,0 +1,158 @@
+//! Connects the repair of damaged segments to the other nodes: runs due repairs, sends their requests, and answers those of others.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use super::Log;
+use super::peers::link::Link;
+use super::peers::message::{Answer, Ask, Class, Standing};
+use super::peers::{ANSWER_WITHIN, Peers};
+use crate::segments::{RepairRequest, Replicas};
+use crate::types::checksum::crc32c;
+
+/// How often the list of damaged segments is checked.
+const POLL: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 250 });
+/// How long a peer may take to answer. It may throttle the request, and its disk may be busy.
+const REPAIR_ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// The first peer protocol version with [`Ask::Repair`].
+const VERSION_WITH_REPAIR: u16 = 3;
+
+impl Log {
+    /// Returns the number of this node's segments with damage that is not repaired yet.
+    pub(crate) fn damaged_segments(&self) -> usize {
+        self.node.replica.segments().damaged_segments()
+    }
+
+    /// Sets how many bytes per second the scrub reads. 0 turns it off.
+    pub(crate) fn set_scrub_rate(&self, bytes_per_second: u64) {
+        self.node.replica.segments().set_scrub_rate(bytes_per_second);
+    }
+
+    /// Publishes the metrics of damage, repair and the scrub.
+    pub(super) fn publish_damage_metrics(&self) {
+        metrics::gauge!("katomic_segments_damaged").set(self.damaged_segments() as f64);
+        self.node.replica.segments().publish_damage_metrics();
+    }
+}
+
+/// Repairs damaged segments until the runtime ends.
+pub(super) async fn run(peers: Arc<Peers>) {
+    loop {
+        tokio::time::sleep(POLL).await;
+        let segments = peers.catch_up().segments().clone();
+        if segments.is_repair_due() {
+            let replicas = PeerReplicas::new(peers.clone(), Handle::current(), None);
+            if let Err(error) = tokio::task::spawn_blocking(move || segments.repair(&replicas)).await
+                && error.is_panic()
+            {
+                tracing::error!(%error, "the repair of a segment panicked");
+            }
+        }
+    }
+}
+
+/// Answers another node's repair request, within the rate for catching up.
+pub(super) async fn answer(peers: &Peers, request: RepairRequest) -> (Answer, Option<Bytes>) {
+    let segments = peers.catch_up().segments().clone();
+    peers.catch_up().giver().give(request.bytes_max()).await;
+    match tokio::task::spawn_blocking(move || segments.answer_repair(request)).await {
+        Ok(Ok(Some(bytes))) => (Answer::Piece { crc: crc32c(&bytes) }, Some(bytes)),
+        Ok(Ok(None)) => (Answer::NotHeld, None),
+        Ok(Err(error)) => (Answer::No(error.to_string()), None),
+        Err(panic) => (Answer::No(panic.to_string()), None),
+    }
+}
+
+/// The other members, for the duration of one round of repairs or one checkpoint transfer.
+pub(super) struct PeerReplicas {
+    peers: Arc<Peers>,
+    runtime: Handle,
+    /// The id and address of a node that knows the members. A node that pulls a checkpoint may not know them yet.
+    informant: Option<(u64, String)>,
+    addresses: Mutex<BTreeMap<u64, String>>,
+    /// Open connections, and the errors of nodes that are not tried again: each attempt might wait for a timeout.
+    links: Mutex<BTreeMap<u64, Result<Link, String>>>,
+}
+
+impl PeerReplicas {
+    pub(super) fn new(peers: Arc<Peers>, runtime: Handle, informant: Option<(u64, String)>) -> Self {
+        Self { peers, runtime, informant, addresses: Mutex::default(), links: Mutex::default() }
+    }
+
+    /// Runs a future on Raft's runtime. Unlike `block_on`, this fails without a panic when the runtime shuts down.
+    fn wait_for<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> io::Result<T> {
+        let (sender, result) = std::sync::mpsc::sync_channel(1);
+        self.runtime.spawn(async move { drop(sender.send(future.await)) });
+        result.recv().unwrap_or_else(|_| Err(io::Error::other("this node is stopping")))
+    }
+
+    fn members_known_to(&self, node: u64, address: String) -> io::Result<BTreeMap<u64, String>> {
+        let peers = self.peers.clone();
+        self.wait_for(async move {
+            let mut link = Link::open(peers, Some(node), &address, Class::Control).await?;
+            if let Answer::Discovered(discovered) = link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0
+                && let Standing::Formed(_, members) = discovered.standing
+            {
+                return Ok(members.nodes);
+            }
+            Err(io::Error::other("it did not name the members"))
+        })
+    }
+
+    fn exchange(&self, node: u64, link: Option<Link>, request: RepairRequest) -> io::Result<(Link, Answer, Bytes)> {
+        let (peers, address) = (self.peers.clone(), self.addresses.lock().get(&node).cloned().unwrap_or_default());
+        self.wait_for(async move {
+            let mut link = match link {
+                Some(link) => link,
+                None => Link::open(peers, Some(node), &address, Class::Bulk).await?,
+            };
+            if link.agreement().version < VERSION_WITH_REPAIR {
+                return Err(io::Error::other("its version of Katomic does not support repair"));
+            }
+            let (answer, bytes) = link.ask(&Ask::Repair(request), None, REPAIR_ANSWER_WITHIN).await?;
+            Ok((link, answer, bytes))
+        })
+    }
+}
+
+impl Replicas for PeerReplicas {
+    fn nodes(&self) -> Vec<u64> {
+        let named = self.peers.named().into_iter();
+        let mut addresses: BTreeMap<_, _> =
+            named.map(|(id, node)| (id, self.peers.whereabouts(id, &node).rpc)).collect();
+        if let Some((node, address)) = self.informant.clone() {
+            match self.members_known_to(node, address) {
+                Ok(members) => addresses.extend(members),
+                Err(error) => tracing::debug!(node, %error, "the members are not known for a repair"),
+            }
+        }
+        addresses.remove(&self.peers.identity().node_id);
+        let nodes = addresses.keys().copied().collect();
+        *self.addresses.lock() = addresses;
+        nodes
+    }
+
+    fn request(&self, node: u64, request: RepairRequest) -> io::Result<Option<Bytes>> {
+        let known = self.links.lock().remove(&node).transpose().map_err(io::Error::other);
+        let (link, answer, bytes) = known.and_then(|link| self.exchange(node, link, request)).inspect_err(|error| {
+            self.links.lock().insert(node, Err(error.to_string()));
+        })?;
+        self.links.lock().insert(node, Ok(link));
+        match answer {
+            Answer::Piece { crc } if crc32c(&bytes) == crc => Ok(Some(bytes)),
+            Answer::Piece { .. } => Err(io::Error::other("the answer was damaged in transit")),
+            Answer::NotHeld => Ok(None),
+            Answer::No(why) => Err(io::Error::other(why)),
+            other => Err(io::Error::other(format!("{other:?} in answer to a repair request"))),
+        }
+    }
+}

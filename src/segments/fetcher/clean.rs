@@ -1,0 +1,31 @@
+//! Removes what an earlier transfer left in `incoming/` and the present one does not need.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::{Plan, io_error};
+use crate::disk::Disk;
+use crate::segments::SegmentError;
+
+/// Removes everything in `incoming/` that no plan wants.
+pub(super) fn clean(disk: &dyn Disk, dir: &Path, plans: &[Plan], marker: &Path) -> Result<(), SegmentError> {
+    let wanted: BTreeSet<&Path> = plans.iter().map(|plan| plan.path.as_path()).collect();
+    let folders: BTreeSet<&Path> = wanted.iter().filter_map(|path| path.parent()).collect();
+    for name in disk.list(dir).map_err(io_error(dir))? {
+        let path = dir.join(name);
+        if path == marker {
+            continue;
+        }
+        if !folders.contains(path.as_path()) {
+            let removed = disk.remove_dir_all(&path).or_else(|_| disk.remove_file(&path));
+            removed.map_err(io_error(&path))?;
+            continue;
+        }
+        for file in disk.list(&path).map_err(io_error(&path))?.into_iter().map(|name| path.join(name)) {
+            if !wanted.contains(file.as_path()) {
+                disk.remove_file(&file).map_err(io_error(&file))?;
+            }
+        }
+    }
+    Ok(())
+}
