@@ -3,7 +3,8 @@
 # too early, in the manner of the Jepsen Kafka workload.
 #
 #   scripts/faults.sh [--seconds N] [--seed S] [--faults LIST] [--binary PATH] [--nodes N] [--pace MS]
-#                     [--patience N] [--target katomic|kafka] [--dir DIR] [--keep] [-- ARGUMENTS OF cluster.sh up]
+#                     [--patience N] [--target katomic|kafka] [--dir DIR] [--keep] [--lasting [--progress-bound N]]
+#                     [-- ARGUMENTS OF cluster.sh up]
 #
 #   --seconds   how long faults go on (default 120, which makes about three minutes in all)
 #   --seed      of the faults and the load (default 1)
@@ -14,6 +15,10 @@
 #   --patience  seconds that a client may stand still once all is well again (default 60): more on a busy machine
 #   --target    kafka holds the checker against Apache Kafka (which does not show a transaction in one step)
 #   --dir       where the run lives; kept on failure, or with --keep
+#   --lasting   holds one fault at a time for 20 s or more, and demands acknowledged writes meanwhile. Adds latency, slow
+#               syncs, a partial partition, damaged disks and clocks that are days off. Runs every chosen fault at least
+#               once, even if that takes longer than --seconds. See compat-tests/python/faults/README.md
+#   --progress-bound   with --lasting: the seconds that may pass without an acknowledged write (default 15)
 #
 # Load: Java 4.4.0 (transactions v2), Java 3.7.2 and librdkafka (v1), each with a producer of transactions over three
 # topics and a group's offset, a consume-transform-produce pipe in a common group, a plain idempotent producer, a member
@@ -26,6 +31,7 @@ set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
 seconds=120 seed=1 faults= binary=${KATOMIC_BIN:-} nodes=3 pace=25 patience=60 target=katomic dir= keep= more=()
+lasting= bound=
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
@@ -38,15 +44,27 @@ while [ $# -gt 0 ]; do
     --target) target=${2:?}; shift ;;
     --dir) dir=${2:?}; shift ;;
     --keep) keep=yes ;;
+    --lasting) lasting=yes ;;
+    --progress-bound) bound=${2:?}; shift ;;
     --) shift; more=("$@"); break ;;
     *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
   esac
   shift
 done
+driver=drive.py
+if [ -n "$lasting" ]; then
+  { [ "$target" = katomic ] && [ "$nodes" -ge 3 ]; } || die "--lasting needs --target katomic and at least three nodes"
+  [[ ${bound:-1} =~ ^[1-9][0-9]*$ ]] || die "--progress-bound takes a positive whole number of seconds"
+  driver=drive_lasting.py
+  # A leader with a wrong clock must get to apply retention while the fault lasts.
+  more=(--set log.retention.check.interval.ms=1000 ${more[@]+"${more[@]}"})
+elif [ -n "$bound" ]; then
+  die "--progress-bound needs --lasting"
+fi
 need_java
 need curl "apt-get install curl"
 python=$(python_venv)
-(cd "$COMPAT/python/faults" && "$python" -B -m unittest -q test_checker) || die "the checker fails its own tests"
+(cd "$COMPAT/python/faults" && "$python" -B -m unittest -q test_checker test_lasting) || die "the checker fails its own tests"
 
 own_cluster faults "seed $seed, with the nodes' disks"
 
@@ -72,5 +90,6 @@ echo "faults: target $target, $nodes nodes, $seconds s, seed $seed, in $dir"
 "$cluster" --dir "$dir" up --nodes "$nodes" --target "$target" ${binary:+--binary "$binary"} \
   --set replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector ${more[@]+"${more[@]}"}
 # -B keeps byte code out of the tree. Not exec: the trap above takes the cluster down.
-"$python" -B "$COMPAT/python/faults/drive.py" --cluster "$dir" --script "$cluster" --nodes "$nodes" \
-  --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" "${workloads[@]}"
+"$python" -B "$COMPAT/python/faults/$driver" --cluster "$dir" --script "$cluster" --nodes "$nodes" \
+  --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" \
+  ${bound:+--progress-bound "$bound"} "${workloads[@]}"

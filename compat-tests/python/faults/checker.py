@@ -29,6 +29,10 @@ KINDS = {
     "not exactly once": "a record of the source was processed twice, or never",
     "not finished": "what had to be done when all was well again was not",
     "node ended": "a node ended by itself",
+    "no progress": "a connected majority acknowledged no write within the bound",
+    "not repaired": "a node did not catch up, or kept a damaged segment",
+    "changed value": "a client read a value that was damaged on disk",
+    "vote without a log": "a node that had lost its log helped to elect a leader",
 }
 
 

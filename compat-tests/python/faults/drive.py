@@ -60,7 +60,7 @@ class Run:
         self.leader_kills, self.done, self.workloads = [], collections.Counter(), []
         self.commands, self.began = commands, 0
         self.bootstrap = self.cluster.call("bootstrap")
-        self.not_finished = []
+        self.not_finished, self.violations = [], []
 
     def note(self, *words):
         now = time.monotonic_ns()
@@ -200,6 +200,9 @@ class Run:
             ("faults-out-a", "faults-out-b"),
         )
 
+    def read_stored(self):
+        return FinalReader(self.bootstrap, TOPICS).read()
+
     def read_from(self, reader, node):
         """Everything as this node has it: it is made the leader, by a transfer or by killing who leads before it."""
         for _ in range(8):
@@ -266,6 +269,7 @@ def parse():
     parser.add_argument("--faults", default="", help="names, parted by commas; all if none")
     parser.add_argument("--atomic", action=argparse.BooleanOptionalAction, default=True)
     parser.add_argument("--patience", type=float, default=60, help="how long a client may stand still once all is well")
+    parser.add_argument("--progress-bound", type=float, default=15, help="seconds; only for drive_lasting.py")
     parser.add_argument("--again", action="store_true", help="only check what a kept run left in DIR")
     return parser.parse_args(groups[0]), groups[1:]
 
@@ -292,11 +296,11 @@ def tell(run, faults, checker, report):
     return 1 if kinds else 0
 
 
-def main():
+def main(run_class=Run):
     options, commands = parse()
     if options.again:
         return again(options)
-    run, final, broken, stored = Run(options, commands), None, None, None
+    run, final, broken, stored = run_class(options, commands), None, None, None
     try:
         run.create_topics()
         run.start_workloads()
@@ -313,12 +317,14 @@ def main():
     if broken:
         # Clients may stand still because something is lost: so that is looked for.
         with contextlib.suppress(KafkaException, RuntimeError):
-            stored = FinalReader(run.bootstrap, TOPICS).read()
+            stored = run.read_stored()
     if final:
         (run.state / "final.json").write_text(json.dumps(final.to_json()))
     faults, checker, report = verdict(options.cluster, final, options.atomic, stored)
     for what in filter(None, [broken, *run.not_finished]):
         faults.add("not finished", what)
+    for kind, what in run.violations:
+        faults.add(kind, what)
     for what in run.cluster.deaths:
         faults.add("node ended", what)
     return tell(run, faults, checker, report)
