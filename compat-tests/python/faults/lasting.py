@@ -241,7 +241,7 @@ class LastingNemesis(Nemesis):
         self.cluster.call("clock", node.number, f"{seconds:+d}")
         if restart:
             self.cluster.start(node.number)
-        if not wait_until(lambda: abs(node.clock_offset() - seconds) < 60, self.patience):
+        if not wait_until(lambda: abs(node.clock_offset() - seconds) < 10, self.patience):
             raise RuntimeError(f"node {node.number} does not show a clock that is {seconds:+d} s off")
         role = self.try_to_lead(node.number) if restart else "it led at the jump"
         yield f"node {node.number} shows {seconds // DAY_SECONDS:+d} days, {role}"

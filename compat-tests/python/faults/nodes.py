@@ -1,6 +1,6 @@
 """Reads the addresses, files and admin pages of a cluster's nodes, and waits for their states."""
 
-import email.utils
+import datetime
 import http.client
 import pathlib
 import re
@@ -43,26 +43,31 @@ class Node:
         """Returns the id of the node's latest process."""
         return int((self.directory / "pid").read_text())
 
-    def get(self, path: str) -> str | None:
+    def request(self, path: str, method: str = "GET") -> str | None:
         """Returns an admin page, or None unless the node answers with success."""
+        request = urllib.request.Request(self.admin_url + path, method=method)
         try:
-            with urllib.request.urlopen(self.admin_url + path, timeout=2) as response:
+            with urllib.request.urlopen(request, timeout=2) as response:
                 return str(response.read().decode())
         except (OSError, http.client.HTTPException):
             return None
 
     def applied_index(self) -> int:
         """Returns the last log index that the node itself has applied, or -1 if it does not answer."""
-        match = re.search(r"^katomic_raft_applied_index(?:\{.*\})? (\S+)$", self.get("/metrics") or "", re.MULTILINE)
+        metrics = self.request("/metrics") or ""
+        match = re.search(r"^katomic_raft_applied_index(?:\{.*\})? (\S+)$", metrics, re.MULTILINE)
         return int(float(match[1])) if match else -1
 
     def clock_offset(self) -> float:
-        """Returns by how many seconds the node's clock is ahead, by its HTTP Date header; 0 if it does not answer."""
-        try:
-            with urllib.request.urlopen(self.admin_url + "/v1/status/live", timeout=2) as response:
-                return email.utils.parsedate_to_datetime(response.headers["Date"]).timestamp() - time.time()
-        except (OSError, http.client.HTTPException):
+        """Returns by how many seconds the node's clock is ahead, or 0 if the node does not answer.
+
+        Makes the node write a log line, and reads its time. The HTTP Date header would not follow a jump back.
+        """
+        if self.request("/v1/config/log_level/clock_check?level=info&expires=1", "PUT") is None:
             return 0.0
+        log = (self.directory / "out.log").read_text(errors="replace")
+        times = re.findall(r"^(\S+) .*the log filter was changed", log, re.MULTILINE)
+        return datetime.datetime.fromisoformat(times[-1]).timestamp() - time.time() if times else 0.0
 
 
 def lagging_nodes(cluster: Cluster, nodes: list[Node], seconds: float) -> list[str]:
@@ -78,7 +83,7 @@ def lagging_nodes(cluster: Cluster, nodes: list[Node], seconds: float) -> list[s
         cluster.check_alive()
         lagging.clear()
         for node in nodes:
-            applied, ready = node.applied_index(), node.get("/v1/status/ready") is not None
+            applied, ready = node.applied_index(), node.request("/v1/status/ready") is not None
             overview = cluster.page(node.number, "cluster/health_overview")
             healthy = bool(overview and overview[0]["is_healthy"])
             if applied < target or not ready or not healthy:

@@ -155,8 +155,8 @@ class BitFlips(WithSegment):
 
 class CatchingUp(unittest.TestCase):
     def lagging(self, applied=90, ready="ready", healthy=True):
-        first = types.SimpleNamespace(number=1, applied_index=lambda: 90, get=lambda _: "ready")
-        second = types.SimpleNamespace(number=2, applied_index=lambda: applied, get=lambda _: ready)
+        first = types.SimpleNamespace(number=1, applied_index=lambda: 90, request=lambda _: "ready")
+        second = types.SimpleNamespace(number=2, applied_index=lambda: applied, request=lambda _: ready)
         cluster = types.SimpleNamespace(
             check_alive=lambda: None, page=lambda node, _: [{"is_healthy": healthy or node == 1}]
         )
