@@ -18,9 +18,9 @@ from schedule import Choice, Schedule
 THROTTLED_SYNC_SECONDS = 2.0
 
 
-def sync_seconds(choice: Choice) -> float:
-    """Returns how long a sync can take, under this fault, on a node that the majority needs."""
-    if choice.name == "slow-syncs-kill-leader":
+def step_seconds(choice: Choice) -> float:
+    """Returns how long a sync or a round trip can take in the election that this fault forces."""
+    if choice.name in ("slow-syncs-kill-leader", "latency-kill-leader"):
         return (choice.milliseconds or 0) / 1000
     return THROTTLED_SYNC_SECONDS if choice.name == "kill-leader-slow-disks" else 0.0
 
@@ -87,9 +87,9 @@ class LastingRun(drive.Run):
 
     def inject(self, choice: Choice, draws: random.Random) -> None:
         """Holds one fault, applies the progress rule, and heals the cluster."""
-        bound = progress.bound_seconds(choice.name, self.options.progress_bound, sync_seconds(choice))
+        bound = progress.bound_seconds(choice.name, self.options.progress_bound, step_seconds(choice))
         # A write can wait behind one sync and then needs its own; the probe allows twice that.
-        self.probe.timeout = probe.TIMEOUT_SECONDS + 4 * sync_seconds(choice)
+        self.probe.timeout = probe.TIMEOUT_SECONDS + 4 * step_seconds(choice)
         self.probe.take_errors()
         self.nemesis.milliseconds, self.nemesis.window_start = choice.milliseconds or 0, time.monotonic()
         injected: list[str] = []

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-# An election and the first write after it need about six syncs in a row. This leaves time for a split vote.
-SYNCS_PER_ELECTION = 15
+# An election and the first write after it need about six syncs, or round trips, in a row.
+# This leaves time for a split vote.
+STEPS_PER_ELECTION = 15
 # A fault outlasts its bound by this much, so a cluster that stops when the fault begins exceeds the bound.
 HOLD_MARGIN_SECONDS = 5.0
 HOLD_WITHOUT_BOUND_SECONDS = 10.0
@@ -30,9 +31,9 @@ class Ack(NamedTuple):
     received: float
 
 
-def bound_seconds(fault: str, base: float, sync_seconds: float = 0.0) -> float | None:
+def bound_seconds(fault: str, base: float, step_seconds: float = 0.0) -> float | None:
     """Returns the longest time without an acknowledged write that a fault permits, or None if it is exempt."""
-    return None if fault in EXEMPT else base + SYNCS_PER_ELECTION * sync_seconds
+    return None if fault in EXEMPT else base + STEPS_PER_ELECTION * step_seconds
 
 
 def hold_seconds(bound: float | None) -> float:

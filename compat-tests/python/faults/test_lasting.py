@@ -15,7 +15,7 @@ import history
 import nodes
 import probe
 import progress
-from drive_lasting import sync_seconds
+from drive_lasting import step_seconds
 from kafka.record.default_records import DefaultRecordBatch
 from lasting import LastingNemesis, Violation
 from nemesis import Nemesis
@@ -60,12 +60,12 @@ class ProgressRule(unittest.TestCase):
 
     def test_a_cluster_that_stops_fails_under_every_other_fault(self):
         for name in set(ALL_FAULTS) - progress.EXEMPT.keys():
-            bound = progress.bound_seconds(name, 15, sync_seconds(Choice(name, 2000)))
+            bound = progress.bound_seconds(name, 15, step_seconds(Choice(name, 2000)))
             self.assertTrue(progress.violation(acks_at(1), 0, progress.hold_seconds(bound), bound), name)
 
-    def test_only_slow_syncs_extend_the_bound(self):
-        for name, bound in (("slow-syncs-kill-leader", 45), ("latency", 15)):
-            self.assertEqual(progress.bound_seconds(name, 15, sync_seconds(Choice(name, 2000))), bound)
+    def test_only_slow_elections_extend_the_bound(self):
+        for name, bound in (("slow-syncs-kill-leader", 45), ("latency-kill-leader", 45), ("latency", 15)):
+            self.assertEqual(progress.bound_seconds(name, 15, step_seconds(Choice(name, 2000))), bound)
 
 
 class Scheduling(unittest.TestCase):
