@@ -30,6 +30,7 @@ need python3 "apt-get install python3 python3-venv"
 need node "your Node.js, 20 or later"
 need npm "it comes with Node.js"
 need shellcheck "apt-get install shellcheck"
+[ -z "$full" ] || need strace "apt-get install strace"
 [ -z "$full" ] || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
   { echo "missing: PostgreSQL. Install it with: apt-get install postgresql" >&2; exit 1; }
 python3 -c 'import ensurepip, venv' 2>/dev/null || { echo "missing: Python's venv. Install it with: apt-get install python3-venv" >&2; exit 1; }
@@ -96,6 +97,8 @@ stage "real faults, seed 5"      scripts/faults.sh --seconds 720 --seed 5 --pace
 stage "real faults, five nodes"  scripts/faults.sh --nodes 5 --seconds 300 --seed 7 --pace 60 --patience 150
 stage "real faults, replicated staging" scripts/faults.sh --seconds 300 --seed 6 --pace 60 --patience 150 -- --set katomic.txn.staging=replicated
 stage "real faults, memory staging" scripts/faults.sh --seconds 300 --seed 8 --pace 60 --patience 150 -- --set katomic.txn.staging=memory
+stage "lasting faults"           scripts/faults.sh --lasting --seconds 0 --seed 1 --pace 60 --patience 150
+stage "lasting faults, five nodes" scripts/faults.sh --lasting --nodes 5 --seconds 0 --seed 2 --pace 60 --patience 150
 stage "crash proof, 10 min"      scripts/crash.sh --seconds 600 --seed 7
 stage "fan-out worker, 30 min"   compat-tests/outbox/run.sh --seconds 1800 --seed 7 --patience 300
 stage "Flink, 10 restarts"       compat-tests/apps/run.sh flink flink-commit --restarts 10
