@@ -22,8 +22,6 @@ PARTITION = 0
 INTERVAL_SECONDS = 0.2
 CONNECT_TIMEOUT_SECONDS = 2.0
 TIMEOUT_SECONDS = 5.0
-# A leader whose clock is hours behind rightly refuses a true timestamp with INVALID_TIMESTAMP.
-NO_TIMESTAMP = -1
 
 
 def string(text: str) -> bytes:
@@ -34,7 +32,7 @@ def string(text: str) -> bytes:
 def record_batch(value: str) -> bytes:
     """Encodes an uncompressed batch of one record, without a producer id."""
     builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, batch_size=1024)
-    builder.append(0, NO_TIMESTAMP, None, value.encode(), [])
+    builder.append(0, int(time.time() * 1000), None, value.encode(), [])
     return bytes(builder.build())
 
 

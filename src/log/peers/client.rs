@@ -176,8 +176,6 @@ impl Client {
             });
             return Ok(Box::pin(one));
         }
-        // A stream has a connection to itself, so that nothing of an earlier one can be taken for an answer.
-        self.link = None;
         let mut first = None;
         if self.link(Class::Append).await.is_err() {
             // openraft pauses before the next request after an error, not before the next stream: without that pause a leader
@@ -190,13 +188,18 @@ impl Client {
             }
         }
         let input = stream::iter(first).chain(input);
+        // The connection comes back only if every append on it was answered, so that no answer is left for the next stream.
+        // A new leader searches each follower's log with many short streams, and a new connection costs two round trips.
         let Some(link) = self.link.take() else { return Err(odd("no connection")) };
         let appends = Appends::new(link, input, self.target, self.what(), &mut self.answer_within);
-        Ok(Box::pin(stream::unfold(Some(appends), |appends| async move {
-            let mut appends = appends?;
-            let item = appends.next().await?;
+        Ok(Box::pin(stream::unfold(Some((appends, &mut self.link)), |state| async move {
+            let (mut appends, idle) = state?;
+            let Some(item) = appends.next().await else {
+                *idle = Some(appends.link);
+                return None;
+            };
             let goes_on = matches!(item, Ok(Ok(_)));
-            Some((item, goes_on.then_some(appends)))
+            Some((item, goes_on.then_some((appends, idle))))
         })))
     }
 }

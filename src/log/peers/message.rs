@@ -43,7 +43,7 @@ pub const ANSWER: u8 = 7;
 /// What a connection is for: a large transfer must not stand in front of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Class {
-    /// One stream of entries, pipelined; ends with the stream.
+    /// Streams of entries, pipelined, one after another.
     Append,
     /// Heartbeats.
     Heartbeat,
