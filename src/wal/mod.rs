@@ -19,8 +19,10 @@ mod file;
 pub mod format;
 mod index;
 mod queue;
+mod read_only;
 mod reader;
 mod recovery;
+mod replacement;
 mod spares;
 #[cfg(test)]
 mod tests;
@@ -28,6 +30,8 @@ mod writer;
 
 pub use dump::{Dump, DumpedFrame, dump};
 pub use format::{OPAQUE_BYTES_MAX, PAYLOAD_BYTES_MAX};
+pub(crate) use read_only::ReadOnlyWal;
+pub(crate) use replacement::{replacement_dir, settle_replacement};
 
 use queue::{Action, Shared};
 use spares::Spares;

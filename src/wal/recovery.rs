@@ -16,9 +16,10 @@ use super::file::LogFile;
 use super::format::{Carried, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind, file_name, file_sequence};
 use super::index::Index;
 use super::reader::{End, Window, look_behind, walk};
+use super::replacement::Files;
 use super::spares::is_spare;
 use super::{Recovered, WalError, WalOptions};
-use crate::disk::Disk;
+use crate::disk::{Disk, File};
 use crate::types::LogIndex;
 
 /// How much is zeroed or written again at once.
@@ -112,7 +113,43 @@ pub(super) fn random_salt() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().0
 }
 
-fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> Result<Opened, WalError> {
+/// What the files of a log hold, before a torn tail is cut.
+pub(super) struct Scanned {
+    files: Vec<Arc<LogFile>>,
+    pub index: Index,
+    carried: Carried,
+    end: End,
+    /// The end of the torn frames after `end`.
+    whole_to: u64,
+}
+
+impl Scanned {
+    pub fn recovered(&self) -> Recovered {
+        Recovered {
+            vote: self.carried.vote.clone(),
+            committed: self.carried.committed.clone(),
+            purged: self.carried.purged.clone(),
+            first: self.index.first(),
+            last: self.index.last(),
+            torn_bytes: self.whole_to - self.end.position,
+        }
+    }
+}
+
+fn replay(disk: &dyn Disk, options: &WalOptions, paths: Files) -> Result<Opened, WalError> {
+    let scanned = scan(disk, &options.dir, options.cluster_id, paths)?;
+    let recovered = scanned.recovered();
+    let Scanned { files, index, carried, end, whole_to } = scanned;
+    let active = files.last().expect("at least one file was found");
+    let io_error = |source| WalError::Io { path: active.path.clone(), source };
+    cut(active, end, whole_to, &mut Window::walking(Arc::clone(&active.file))).map_err(io_error)?;
+    let last_block = LastBlock::read(active, end.position).map_err(io_error)?;
+    let (position, crc) = (end.position, end.crc);
+    Ok(Opened { files, index, carried, position, last_block, crc, recovered, spares: Vec::new() })
+}
+
+/// Reads and checks every frame of at least one file. Writes nothing.
+pub(super) fn scan(disk: &dyn Disk, dir: &Path, cluster_id: [u8; 16], paths: Files) -> Result<Scanned, WalError> {
     let mut files: Vec<Arc<LogFile>> = Vec::with_capacity(paths.len());
     let mut index = Index::default();
     let mut carried = Carried::default();
@@ -121,11 +158,11 @@ fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> 
     for (sequence, path) in paths {
         // From the disk, after a mere kill too: the log is written past the page cache.
         tracing::info!(file = files.len() + 1, of = count, "reading the log");
-        let (file, header, header_crc) = open_file(disk, options, sequence, &path)?;
+        let (file, header, header_crc) = open_file(disk, cluster_id, sequence, &path)?;
         match files.last() {
             None => index = Index::new(header.previous, header.carried.purged.as_ref().map(|(index, _)| *index)),
             Some(before) if before.sequence + 1 != sequence => {
-                let path = options.dir.join(file_name(before.sequence + 1));
+                let path = dir.join(file_name(before.sequence + 1));
                 return Err(damaged(path, 0, "the file is missing, older and newer ones are there"));
             }
             Some(before) if (header.previous_end, header.previous_crc) != (end.position, end.crc) => {
@@ -150,51 +187,38 @@ fn replay(disk: &dyn Disk, options: &WalOptions, paths: Vec<(u64, PathBuf)>) -> 
         files.push(file);
     }
     if let Some(missing) = index.lacks() {
-        let path = options.dir.join(file_name(files[0].sequence - 1));
+        let path = dir.join(file_name(files[0].sequence - 1));
         return Err(damaged(path, 0, format!("the file is missing, and with it entries up to {}", missing.0)));
     }
     let active = files.last().expect("at least one file was found");
-    let torn_bytes = repair_end(active, end)?;
-    let last_block =
-        LastBlock::read(active, end.position).map_err(|source| WalError::Io { path: active.path.clone(), source })?;
-    let recovered = Recovered {
-        vote: carried.vote.clone(),
-        committed: carried.committed.clone(),
-        purged: carried.purged.clone(),
-        first: index.first(),
-        last: index.last(),
-        torn_bytes,
-    };
-    Ok(Opened {
-        files,
-        index,
-        carried,
-        position: end.position,
-        last_block,
-        crc: end.crc,
-        recovered,
-        spares: Vec::new(),
-    })
+    let whole_to = torn_end(active, end)?;
+    Ok(Scanned { files, index, carried, end, whole_to })
 }
 
 fn damaged(path: PathBuf, position: u64, what: impl Into<String>) -> WalError {
     WalError::Damaged { path, position, what: what.into() }
 }
 
-fn open_file(
-    disk: &dyn Disk,
-    options: &WalOptions,
-    sequence: u64,
-    path: &Path,
-) -> Result<(LogFile, FileHeader, u32), WalError> {
+/// Opens a log file, and returns it with its header and the header's CRC.
+pub(super) fn read_header(disk: &dyn Disk, path: &Path) -> Result<(Arc<dyn File>, FileHeader, u32), WalError> {
     let io_error = |source| WalError::Io { path: path.to_owned(), source };
     let file = disk.open(path, false).map_err(io_error)?;
-    let len = file.len().map_err(io_error)?;
     let mut bytes = vec![0; FILE_HEADER_BYTES as usize];
     let count = file.read_at(&mut bytes, 0).map_err(io_error)?;
     let (header, crc) =
         FileHeader::decode(&bytes[..count]).map_err(|bad| damaged(path.to_owned(), 0, bad.to_string()))?;
-    if header.cluster_id != options.cluster_id {
+    Ok((file, header, crc))
+}
+
+fn open_file(
+    disk: &dyn Disk,
+    cluster_id: [u8; 16],
+    sequence: u64,
+    path: &Path,
+) -> Result<(LogFile, FileHeader, u32), WalError> {
+    let (file, header, crc) = read_header(disk, path)?;
+    let len = file.len().map_err(|source| WalError::Io { path: path.to_owned(), source })?;
+    if header.cluster_id != cluster_id {
         return Err(WalError::OtherCluster { path: path.to_owned() });
     }
     if header.sequence != sequence {
@@ -231,8 +255,8 @@ fn replay_frame(
     Ok(())
 }
 
-/// Cuts a torn tail off the active file and makes all before it durable. Returns the bytes cut.
-fn repair_end(file: &LogFile, end: End) -> Result<u64, WalError> {
+/// Returns where the torn tail of the active file ends, or an error if the bad frame had been synced.
+fn torn_end(file: &LogFile, end: End) -> Result<u64, WalError> {
     let io_error = |source| WalError::Io { path: file.path.clone(), source };
     let mut window = Window::walking(Arc::clone(&file.file));
     let rest = look_behind(&mut window, file.salt, end.position).map_err(io_error)?;
@@ -241,10 +265,10 @@ fn repair_end(file: &LogFile, end: End) -> Result<u64, WalError> {
         let what = format!("{}, though the file was synced up to byte {synced_to}", end.why);
         return Err(damaged(file.path.clone(), end.position, what));
     }
-    cut(file, end, rest.whole_to, &mut window).map_err(io_error)?;
-    Ok(rest.whole_to - end.position)
+    Ok(rest.whole_to)
 }
 
+/// Cuts a torn tail off the active file and makes all before it durable.
 fn cut(file: &LogFile, end: End, whole_to: u64, window: &mut Window) -> io::Result<()> {
     // The frames that may never have been synced are written again: if a sync of them failed before this process,
     // the kernel took their pages for clean, and syncing once more would prove nothing.
