@@ -8,6 +8,7 @@ pub mod health;
 pub mod http;
 pub mod offline;
 mod records;
+mod recover;
 pub mod redpanda;
 pub mod serve;
 mod shown;
@@ -46,7 +47,7 @@ pub enum Command {
     Txn(txn::TxnArgs),
     /// Measures writes, as a client sees them that waits for each.
     Bench(bench::BenchArgs),
-    /// Reads the log of a stopped node from end to end and tells what is damaged.
+    /// Reads the data directory of a stopped node and reports what is missing or damaged. Writes nothing.
     Check(offline::CheckArgs),
     /// Prints a file of a node's log.
     Dump(offline::DumpArgs),
@@ -57,6 +58,17 @@ pub enum Command {
     },
     /// Prints the manual page (troff): `katomic man | man -l -`.
     Man,
+}
+
+// The whole command line. `Command` is public and exhaustive, so further commands are added here.
+/// A Kafka-wire-compatible broker: every write of a cluster is an entry of one Raft log.
+#[derive(Debug, Parser)]
+#[command(name = "katomic", version, about)]
+enum CommandLine {
+    #[command(flatten)]
+    Public(Command),
+    #[command(flatten)]
+    Recover(recover::RecoverCommand),
 }
 
 /// Which brokers to ask, and how to answer.
@@ -73,7 +85,11 @@ struct Broker {
 /// Runs what was typed; the return value is the exit code.
 pub fn run() -> std::process::ExitCode {
     let line = redpanda::understood(std::env::args_os().collect());
-    match Cli::parse_from(line.words).command {
+    let command = match CommandLine::parse_from(line.words) {
+        CommandLine::Public(command) => command,
+        CommandLine::Recover(command) => return recover::run(&command),
+    };
+    match command {
         Command::Serve(args) => serve::run(&args, &line.ignored),
         Command::Cluster(args) => cluster::run(&args),
         Command::Health(args) => health::run(&args),
@@ -86,12 +102,13 @@ pub fn run() -> std::process::ExitCode {
         Command::Dump(args) => offline::dump(&args),
         Command::Completions { shell } => {
             let mut out = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "katomic", &mut out);
+            clap_complete::generate(shell, &mut CommandLine::command(), "katomic", &mut out);
             shown::end(Ok(shown::Shown::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
         Command::Man => {
             let mut out = Vec::new();
-            let page = clap_mangen::Man::new(Cli::command()).render(&mut out).map_err(|error| error.to_string());
+            let page =
+                clap_mangen::Man::new(CommandLine::command()).render(&mut out).map_err(|error| error.to_string());
             shown::end(page.map(|()| shown::Shown::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
     }

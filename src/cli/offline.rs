@@ -7,15 +7,16 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::shown::{Shown, end, tell};
-use crate::disk::{Disk, RealDisk, lock_dir};
+use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
+use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};
 use crate::wal;
 
 /// How often progress is shown.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
 /// What to check.
 #[derive(Debug, Args)]
@@ -40,7 +41,7 @@ pub fn dump(args: &DumpArgs) -> ExitCode {
     end(dump.map(|dump| Shown::Text(dump.to_string())).map_err(|error| error.to_string()), false)
 }
 
-/// Checks the log and the partitions of a node.
+/// Checks the identity, the log and the partitions of a node. Writes nothing.
 pub fn check(args: &CheckArgs) -> ExitCode {
     match checked(&args.directory) {
         Ok((shown, is_whole)) => {
@@ -51,21 +52,41 @@ pub fn check(args: &CheckArgs) -> ExitCode {
     }
 }
 
+/// Takes the lock of a directory without creating its lock file. No node runs in a directory that has none.
+pub(super) fn lock_if_used(directory: &Path) -> std::io::Result<Option<DirLock>> {
+    directory.join("LOCK").try_exists()?.then(|| lock_dir(directory)).transpose()
+}
+
+fn row(what: &str, found: Result<String, String>) -> Value {
+    json!({ "what": what, "ok": found.is_ok(), "found": found.unwrap_or_else(|fault| fault) })
+}
+
 fn checked(directory: &Path) -> Result<(Shown, bool), String> {
-    let of = |error: &dyn std::fmt::Display| format!("{}: {error}", directory.display());
-    let _lock = match lock_dir(directory) {
-        Ok(lock) => Some(lock),
-        // A copy without one, that cannot be written: no node runs on it.
-        Err(error)
-            if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied)
-                && !directory.join("LOCK").exists() =>
-        {
-            None
-        }
-        Err(error) => return Err(of(&error)),
-    };
+    let of = |error: std::io::Error| format!("{}: {error}", directory.display());
     let disk = RealDisk { read_only: true, ..RealDisk::default() };
-    let mut rows = log(&disk, &directory.join("log"))?;
+    disk.list(directory).map_err(of)?;
+    let _lock = lock_if_used(directory).map_err(of)?;
+    let node = NodeFile::read(&disk, directory).map_err(|error| error.to_string());
+    let found = node.map(|node| format!("node {} of cluster {}", node.node_id, node.kafka_cluster_id()));
+    let mut rows = vec![row("node.json", found)];
+    rows.extend(log(&disk, &directory.join("log")).unwrap_or_else(|fault| vec![row("log", Err(fault))]));
+    if rows.iter().all(|row| row["ok"] == true) {
+        rows.push(row("entries", entries(&disk, directory)));
+    }
+    rows.extend(partitions(&disk, &directory.join("topics")));
+    let is_whole = rows.iter().all(|row| row["ok"] == true);
+    Ok((Shown::Rows(&["ok", "what", "found"], rows), is_whole))
+}
+
+/// Checks that the log files belong to this node's cluster, have no gaps, and continue the checkpoint.
+fn entries(disk: &dyn Disk, directory: &Path) -> Result<String, String> {
+    let dir = DataDir::read(disk, directory, &directory.join("topics")).map_err(|error| error.to_string())?;
+    let checkpoint = dir.checkpoint_index().map_or("none".to_owned(), |index| index.to_string());
+    Ok(format!("last index {} (term {}), checkpoint {checkpoint}", dir.last_index(), dir.last_term()))
+}
+
+/// Returns a summary of the segments, and a row for each damaged or missing one.
+fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
     let mut said = Instant::now();
     let mut progress = |so_far: &Verified| {
         if said.elapsed() > PROGRESS_EVERY {
@@ -73,24 +94,27 @@ fn checked(directory: &Path) -> Result<(Shown, bool), String> {
             tell(&format!("{} partitions, {} MiB read\n", so_far.partitions, so_far.bytes >> 20));
         }
     };
-    let verified =
-        segments::verify(&disk, &directory.join("topics"), &mut progress).map_err(|error| error.to_string())?;
-    rows.push(json!({
-        "what": "partitions", "found": format!("{} with {} batches, {} MiB", verified.partitions, verified.batches, verified.bytes >> 20),
-        "ok": verified.faults.is_empty(),
-    }));
-    rows.extend(
-        verified.faults.iter().map(|fault| json!({ "what": "partition", "found": fault.to_string(), "ok": false })),
-    );
-    let is_whole = rows.iter().all(|row| row["ok"] == true);
-    Ok((Shown::Rows(&["ok", "what", "found"], rows), is_whole))
+    let verified = match segments::verify(disk, dir, &mut progress) {
+        Ok(verified) => verified,
+        Err(error) => return vec![row("partitions", Err(error.to_string()))],
+    };
+    let found = format!("{} with {} batches, {} MiB", verified.partitions, verified.batches, verified.bytes >> 20);
+    let summary = row("partitions", if verified.faults.is_empty() { Ok(found) } else { Err(found) });
+    let faults = verified.faults.iter().map(|fault| row("partition", Err(fault.to_string())));
+    std::iter::once(summary).chain(faults).collect()
 }
 
 /// One row for each file. Only the last may end within a frame: the node was killed while it wrote, and acknowledged nothing of that. Where
 /// what follows tells that it was synced it is damage there, too.
-fn log(disk: &dyn Disk, dir: &Path) -> Result<Vec<serde_json::Value>, String> {
-    let names = disk.list(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+fn log(disk: &dyn Disk, dir: &Path) -> Result<Vec<Value>, String> {
+    let names = match disk.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(|error| format!("{}: {error}", dir.display()))?,
+    };
     let files: Vec<_> = names.into_iter().filter(|name| name.extension().is_some_and(|kind| kind == "wal")).collect();
+    if files.is_empty() {
+        return Err(OfflineError::NoLog(dir.to_owned()).to_string());
+    }
     let rows = files.iter().enumerate().map(|(at, name)| {
         let (found, ok) = match wal::dump(disk, &dir.join(name)) {
             Err(error) => (error.to_string(), false),

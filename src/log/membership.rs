@@ -140,11 +140,13 @@ impl Membership {
     }
 
     async fn pass_on(&self, leader: u64, node: &Node, change: &Change) -> Result<Changed, MembershipError> {
-        let asked = async {
-            let mut link = Link::to(self.peers.clone(), leader, node, Class::Control).await?;
-            link.ask(&Ask::Change(change.clone()), None, PASSED_ON_WITHIN).await
+        let asked = match Link::to(self.peers.clone(), leader, node, Class::Control).await {
+            Ok(mut link) => link.ask(&Ask::Change(change.clone()), None, PASSED_ON_WITHIN).await,
+            // Nothing was sent. Without a majority, Raft goes on naming the last leader.
+            Err(_) if self.peers.is_leader_gone() => return Err(MembershipError::NoLeader),
+            Err(error) => Err(error),
         };
-        match asked.await {
+        match asked {
             Ok((Answer::Changed(changed), _)) => changed,
             Ok((Answer::No(why), _)) => Err(MembershipError::Unknown(format!("node {leader}: {why}"))),
             Ok((other, _)) => Err(MembershipError::Unknown(format!("node {leader} answers {other:?}"))),
@@ -263,6 +265,9 @@ impl Membership {
             match self.removal(id) {
                 Err(MembershipError::NoMajority { .. }) if began.elapsed() < IN_SYNC_WITHIN => {
                     tokio::time::sleep(TEND_EVERY).await;
+                }
+                Err(MembershipError::NoMajority { .. }) if self.transfer.sequencer.is_alone() => {
+                    return Err(MembershipError::NoLeader);
                 }
                 decided => return decided,
             }

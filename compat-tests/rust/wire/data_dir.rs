@@ -88,3 +88,60 @@ fn collect(dir: &Path, files: &mut Vec<std::path::PathBuf>) {
         if path.is_dir() { collect(&path, files) } else { files.push(path) }
     }
 }
+
+/// Runs the binary, and returns whether it succeeded and all that it printed.
+pub fn katomic(args: &[&str]) -> (bool, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_katomic")).args(args).stdin(Stdio::null()).output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+}
+
+/// Returns the name, length and modification time of every file below a directory.
+fn listing(dir: &Path) -> Vec<(std::path::PathBuf, u64, SystemTime)> {
+    let mut files = Vec::new();
+    collect(dir, &mut files);
+    files.sort();
+    let described = |file: std::path::PathBuf| {
+        let metadata = file.metadata().unwrap();
+        (file, metadata.len(), metadata.modified().unwrap())
+    };
+    files.into_iter().map(described).collect()
+}
+
+#[test]
+fn an_incomplete_copy_is_reported_by_name_and_nothing_is_written_into_it() {
+    let mut broker = Broker::start();
+    let Some(dir) = broker.data_dir() else { return };
+    let topic = broker.topic(1);
+    let record = super::client::batch(super::client::NOBODY, -1, &["kept"]);
+    assert_eq!(super::producing::produce(&mut broker.connect(), &topic, vec![(0, record)], 9)[0].error_code, 0);
+    for command in ["fork", "unsafe-recover"] {
+        let (ok, said) = katomic(&[command, dir.to_str().unwrap(), "--execute"]);
+        assert!(!ok && said.contains("in use by another process"), "{said}");
+    }
+    until("a checkpoint is written at the stop", || {
+        broker.terminate();
+        dir.join("topics/manifest").exists() || !broker.restart()
+    });
+    let other_cluster = r#"{"version": 2, "cluster_id": "00000000-0000-0000-0000-000000000001", "node_id": 1}"#;
+    let cases = [
+        ("true", "last index"),
+        ("rm node.json", "node.json is missing"),
+        ("echo '{' >node.json", "node.json cannot be read"),
+        (&format!("echo '{other_cluster}' >node.json"), "belongs to another cluster"),
+        ("rm -r log", "log is missing"),
+        ("rm log/*", "has no .wal file"),
+        ("rm -r topics", "manifest is missing"),
+        ("rm -r ./*", "node.json is missing"),
+    ];
+    for (damage, expected) in cases {
+        let copy = tempfile::tempdir().unwrap();
+        let script = format!("cp -R \"$0\"/. . && rm LOCK && {damage}");
+        assert!(Command::new("sh").args(["-c", &script]).arg(&dir).current_dir(&copy).status().unwrap().success());
+        let (path, before) = (copy.path().to_str().unwrap(), listing(copy.path()));
+        let (ok, said) = katomic(&["check", path]);
+        assert!(ok == (damage == "true") && said.contains(expected), "{damage}: {said}");
+        let (ok, said) = katomic(&["unsafe-recover", path]);
+        assert!(!ok && said.contains(expected), "{damage}: {said}");
+        assert_eq!(listing(copy.path()), before, "{damage}");
+    }
+}

@@ -11,7 +11,10 @@ use crate::log::raft_types::TypeConfig;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MembershipError {
     /// There is no leader, or it changed meanwhile.
-    #[error("no node leads the cluster at the moment; ask again")]
+    #[error(
+        "no node leads the cluster at the moment; ask again. If a majority of the disks is lost for good, see \
+         `katomic unsafe-recover --help`"
+    )]
     NoLeader,
     /// One change at a time.
     #[error("another change of members is under way; ask again when it has ended")]

@@ -1,0 +1,110 @@
+//! `katomic unsafe-recover` and `katomic fork`: turn the data directory of a stopped node into a new cluster of one node.
+//!
+//! Both commands make the same change. They differ in what they tell the operator.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+use clap::{Args, Subcommand};
+
+use super::offline::{PROGRESS_EVERY, lock_if_used};
+use super::shown::{Shown, end, say, tell};
+use crate::disk::{Disk, RealDisk, lock_dir};
+use crate::log::offline::{DataDir, NodeFile};
+
+/// The commands that give a data directory a new cluster id.
+#[derive(Debug, Subcommand)]
+pub(super) enum RecoverCommand {
+    /// Makes a surviving node a new cluster of one after a majority of the disks was lost. May lose acknowledged writes.
+    ///
+    /// Use it only when the other nodes cannot come back. Writes that had not reached this node are lost. The node gets a
+    /// new cluster id and refuses its old peers; add new nodes with empty directories afterwards. Without --execute it
+    /// prints what would be kept, changes nothing and exits with 1.
+    UnsafeRecover(RecoverArgs),
+    /// Makes a copy of a data directory a separate cluster of one, so that it can run beside the original.
+    ///
+    /// A copy that is started as it is claims to be the node that it was copied from. After this command it has a new
+    /// cluster id, and the original cluster refuses it. Without --execute it prints what would be kept, changes nothing
+    /// and exits with 1.
+    Fork(RecoverArgs),
+}
+
+/// Which directory to change.
+#[derive(Debug, Args)]
+pub(super) struct RecoverArgs {
+    /// The data directory of a stopped node, or a copy of it.
+    directory: PathBuf,
+    /// Makes the change. It cannot be undone.
+    #[arg(long)]
+    execute: bool,
+}
+
+/// Runs the command.
+pub(super) fn run(command: &RecoverCommand) -> ExitCode {
+    let (RecoverCommand::UnsafeRecover(args) | RecoverCommand::Fork(args)) = command;
+    end(recover(command, args).map(Shown::Text).map_err(|error| error.to_string()), false)
+}
+
+fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<dyn std::error::Error>> {
+    let in_directory = |error| format!("{}: {error}", args.directory.display());
+    let path = args.directory.canonicalize().map_err(in_directory)?;
+    let read_only = RealDisk { read_only: true, ..RealDisk::default() };
+    // Read first, so that no lock file is created in a directory that is not a node's.
+    NodeFile::read(&read_only, &path)?;
+    let _lock = if args.execute { lock_dir(&path).map(Some) } else { lock_if_used(&path) }.map_err(in_directory)?;
+    tell("reading the log\n");
+    let dir = DataDir::read(&read_only, &path, &path.join("topics"))?;
+    say(plan(command, &dir))?;
+    if !args.execute {
+        return Err("nothing was changed; add --execute to make this change".into());
+    }
+    let (last, mut shown) = (dir.last_index(), Instant::now());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::default());
+    let node = dir.rebuild(&disk, &mut |index| {
+        if shown.elapsed() >= PROGRESS_EVERY {
+            shown = Instant::now();
+            tell(&format!("copied the log up to entry {index} of {last}\n"));
+        }
+    });
+    let node = node.map_err(|error| format!("{error}. No data was removed; fix the cause and run this again"))?;
+    Ok(next_steps(&node, &args.directory))
+}
+
+/// Describes the directory, what is kept and what may be lost.
+fn plan(command: &RecoverCommand, dir: &DataDir) -> String {
+    let (id, last) = (dir.node.node_id, dir.last_index());
+    let index = |index: Option<u64>| index.map_or("none".to_owned(), |index| index.to_string());
+    let members: Vec<String> = dir.members.iter().map(u64::to_string).collect();
+    let uncertain = dir.commit_index.map_or(last + 1, |committed| last.saturating_sub(committed));
+    let mut text = format!(
+        "node {id} of cluster {}, members {}\nlast index {last} (term {}), commit index {}, checkpoint {}\n\
+         kept: all entries up to {last}, with their topics, records, offsets and settings\n",
+        dir.node.kafka_cluster_id(),
+        members.join(", "),
+        dir.last_term(),
+        index(dir.commit_index),
+        index(dir.checkpoint_index()),
+    );
+    if uncertain > 0 {
+        text +=
+            &format!("  the last {uncertain} were not known to be committed: their clients may have got an error\n");
+    }
+    text += &match command {
+        RecoverCommand::UnsafeRecover(_) => {
+            format!("may be lost: writes that the other nodes acknowledged after entry {last}\n")
+        }
+        RecoverCommand::Fork(_) => format!("not included: whatever the original cluster wrote after entry {last}\n"),
+    };
+    text + &format!("result: node {id} is the only member of a cluster with a new id, and cannot rejoin the old one\n")
+}
+
+fn next_steps(node: &NodeFile, directory: &Path) -> String {
+    let (id, cluster) = (node.node_id, node.kafka_cluster_id());
+    format!(
+        "done: node {id} is now the only member of cluster {cluster}\n\
+         start it with `katomic serve --node-id {id} --data-dir {}`, and with --rpc-addr if more nodes will join\n",
+        directory.display()
+    )
+}
