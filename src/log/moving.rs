@@ -9,7 +9,8 @@
 //!   no other process answers as that node where it was.
 //! - What is in the book is used at once, before the membership names it: when all nodes move at the same time there is no
 //!   leader to write anything before they have found each other.
-//! - The later of two processes with one id and copies of one directory is refused, and ends.
+//! - Of two processes with copies of one directory, one exits with the reason, and never both. The leader refuses a move
+//!   to a directory that lacks entries which the member has acknowledged, so an outdated copy cannot take its place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -47,14 +48,23 @@ enum Touch {
     Settled,
 }
 
-/// Another process runs as this node.
+/// The leader's reason for refusing a move. The moved node recognises it, so it must not change between builds.
+const OUTDATED: &str = "its log lacks entries that the member has acknowledged";
+
+/// Why this process must not run as its node.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "another process runs as node {id}, at {address}: every node needs an id and a data directory of its own (--node-id, --data-dir)"
-)]
-struct Twice {
-    id: u64,
-    address: String,
+enum Duplicate {
+    #[error(
+        "another process runs as node {id}, at {address}, with a copy of this data directory or its original. Stop that \
+         one first if this one should be the member. To run a copy beside its cluster, give it a new cluster id with \
+         `katomic fork`"
+    )]
+    Running { id: u64, address: String },
+    #[error(
+        "this data directory is an outdated copy of node {id}, started at other addresses: {OUTDATED}. To run it as a \
+         separate cluster, use `katomic fork`. If the original is lost, replace the node (`katomic cluster remove {id}`)"
+    )]
+    Outdated { id: u64 },
 }
 
 impl Membership {
@@ -67,8 +77,8 @@ impl Membership {
             let due = last.is_none_or(|(what, at)| what != touch || at.elapsed() >= every);
             if touch != Touch::Settled && due {
                 last = Some((touch, Instant::now()));
-                if let Err(twice) = self.get_in_touch(touch).await {
-                    return fatal.report(twice.to_string());
+                if let Err(duplicate) = self.get_in_touch(touch).await {
+                    return fatal.report(duplicate.to_string());
                 }
             }
             tokio::time::sleep(TEND_EVERY).await;
@@ -95,12 +105,12 @@ impl Membership {
         })
     }
 
-    async fn get_in_touch(&self, touch: Touch) -> Result<(), Twice> {
+    async fn get_in_touch(&self, touch: Touch) -> Result<(), Duplicate> {
         if touch != Touch::Rename {
             return self.look_around(touch == Touch::Tell).await;
         }
         match self.moved(self.me(), self.peers.me()).await {
-            Err(MembershipError::Taken { id, address }) => return Err(Twice { id, address }),
+            Err(MembershipError::Taken { id, address }) => return Err(Duplicate::Running { id, address }),
             Err(error) => tracing::debug!(%error, "this node's own addresses are not written yet"),
             Ok(_) => {}
         }
@@ -108,7 +118,7 @@ impl Membership {
     }
 
     /// Asks seeds and members, and those that they name, who they are; tells them where this node is, if it should.
-    async fn look_around(&self, tell: bool) -> Result<(), Twice> {
+    async fn look_around(&self, tell: bool) -> Result<(), Duplicate> {
         let members = self.peers.named();
         let members = members.iter().map(|(id, node)| self.peers.whereabouts(*id, node).rpc);
         let mut called = BTreeSet::from([self.peers.me().rpc.clone(), String::new()]);
@@ -123,7 +133,7 @@ impl Membership {
     }
 
     /// Asks who is there; the addresses that it knows of others.
-    async fn call(&self, address: &str, tell: bool) -> Result<Vec<String>, Twice> {
+    async fn call(&self, address: &str, tell: bool) -> Result<Vec<String>, Duplicate> {
         match self.talk(address, tell).await {
             Ok(told) => told,
             Err(error) => {
@@ -133,7 +143,7 @@ impl Membership {
         }
     }
 
-    async fn talk(&self, address: &str, tell: bool) -> io::Result<Result<Vec<String>, Twice>> {
+    async fn talk(&self, address: &str, tell: bool) -> io::Result<Result<Vec<String>, Duplicate>> {
         let mut link = Link::open(self.peers.clone(), None, address, Class::Control).await?;
         let Answer::Discovered(found) = link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0 else {
             return Err(io::ErrorKind::InvalidData.into());
@@ -148,7 +158,7 @@ impl Membership {
         if id == me {
             // Of two that have both moved, the leader will name one.
             let second = !self.peers.is_me(&found) && *named == found.node && found.node != *self.peers.me();
-            return Ok(if second { Err(Twice { id, address: found.node.rpc }) } else { Ok(Vec::new()) });
+            return Ok(if second { Err(Duplicate::Running { id, address: found.node.rpc }) } else { Ok(Vec::new()) });
         }
         if self.peers.whereabouts(id, named) != found.node
             && let Err(error) = self.moved(id, &found.node).await
@@ -158,14 +168,36 @@ impl Membership {
         if tell {
             let told = Ask::Change(Change::Move { id: me, node: self.peers.me().clone() });
             match link.ask(&told, None, TOLD_WITHIN).await?.0 {
-                Answer::Changed(Err(MembershipError::Taken { id, address })) if id == me => {
-                    return Ok(Err(Twice { id, address }));
+                Answer::Changed(Err(MembershipError::Taken { id, address }))
+                    if id == me && self.yields_to(&address).await =>
+                {
+                    return Ok(Err(Duplicate::Running { id, address }));
+                }
+                Answer::Changed(Err(MembershipError::NotMoved { id, why, .. })) if id == me && why == OUTDATED => {
+                    return Ok(Err(Duplicate::Outdated { id }));
                 }
                 Answer::Changed(Err(error)) => tracing::debug!(address, %error, "told where this node is"),
                 _ => {}
             }
         }
         Ok(Ok(others))
+    }
+
+    /// Returns whether this node's own log names it at another peer address than it has.
+    fn has_moved(&self) -> bool {
+        self.peers.named().get(&self.me()).is_some_and(|named| named.rpc != self.peers.me().rpc)
+    }
+
+    /// Returns whether this process must exit for the one that a peer knows at `address`. It stays if both logs still
+    /// name this one as the member, because the other one then exits as soon as the two meet.
+    async fn yields_to(&self, address: &str) -> bool {
+        let me = self.me();
+        match self.discover(Some(me), address).await {
+            Ok(Discovered { standing: Standing::Formed(_, members), .. }) => {
+                self.has_moved() || members.nodes.get(&me) != Some(&self.peers.me().rpc)
+            }
+            Ok(_) | Err(_) => false,
+        }
     }
 
     /// Node `id` has these addresses now, as somebody says. If that is true it counts here from now on, and the leader
@@ -178,6 +210,11 @@ impl Membership {
         let Some(named) = members.get(&id) else { return Err(not_moved(id, node, "it is no member")) };
         let known = self.peers.whereabouts(id, named);
         if known != *node {
+            // Only the leader can recognise an outdated copy. Its followers learn the addresses from the log.
+            let leader = self.look(|metrics| metrics.current_leader);
+            if leader.is_some_and(|leader| leader != self.me() && leader != id) && self.peers.heard_within(LOST_AFTER) {
+                return Err(MembershipError::NoLeader);
+            }
             self.verify(id, &known, node).await?;
             self.peers.book().note(&members, id, node.clone());
         }
@@ -206,7 +243,26 @@ impl Membership {
             }
             // No answer is no proof while it is heard there.
             Err(error) if error.kind() == io::ErrorKind::TimedOut && self.hears(id) => Err(MembershipError::Busy),
-            Ok(_) | Err(_) => Ok(()),
+            Ok(_) | Err(_) => self.check_log(id, claimed).await,
+        }
+    }
+
+    /// Checks that a moved node has every entry that the member acknowledged to this leader. A node at the address
+    /// that its own log names passes anyway: it is the original, back after a copy had taken its place.
+    async fn check_log(&self, id: u64, claimed: &Node) -> Result<(), MembershipError> {
+        let matched = self.look(|metrics| seen_by_leader(metrics).matched.get(&id).copied());
+        let Some(matched) = matched.filter(|_| id != self.me()) else { return Ok(()) };
+        let asked = async {
+            let mut link = Link::open(self.peers.clone(), Some(id), &claimed.rpc, Class::Control).await?;
+            link.ask(&Ask::Overview, None, ANSWER_WITHIN).await
+        };
+        match asked.await {
+            Ok((Answer::Overview(seen), _)) => {
+                let is_original = seen.members.iter().any(|member| member.node_id == id && member.rpc == claimed.rpc);
+                let is_current = seen.last.max(seen.checkpoint) >= Some(matched.0);
+                if is_original || is_current { Ok(()) } else { Err(not_moved(id, claimed, OUTDATED)) }
+            }
+            Ok(_) | Err(_) => Err(MembershipError::Busy),
         }
     }
 

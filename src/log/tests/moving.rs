@@ -16,7 +16,7 @@ fn listener() -> (TcpListener, String) {
 }
 
 /// All that is on a disk whose node writes nothing meanwhile.
-fn copied(from: &FaultyDisk) -> FaultyDisk {
+pub(super) fn copied(from: &FaultyDisk) -> FaultyDisk {
     fn copy(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, at: &Path) {
         to.create_dir_all(at).unwrap();
         for name in from.list(at).unwrap() {
@@ -29,7 +29,9 @@ fn copied(from: &FaultyDisk) -> FaultyDisk {
             let mut bytes = vec![0; usize::try_from(old.len().unwrap()).unwrap()];
             assert_eq!(old.read_at(&mut bytes, 0).unwrap(), bytes.len());
             new.write_all_at(&[&bytes], 0).unwrap();
+            new.sync_data().unwrap();
         }
+        to.sync_dir(at).unwrap();
     }
     let to = FaultyDisk::new(1_000);
     copy(&disk(from), &disk(&to), Path::new(DIR));
@@ -205,5 +207,82 @@ async fn an_address_is_taken_from_nobody_who_is_not_the_member() {
     let refused = Link::to(peers, id, &at_its_address, Class::Control).await.err().expect("another directory");
     assert!(refused.to_string().contains("has the directory"), "{refused}");
     node.log.shutdown().await;
+    cluster.stop().await;
+}
+
+/// Returns a copy of a follower's disk that lacks an entry which the follower then acknowledged. The follower is down.
+async fn outdated_copy(cluster: &mut Cluster, leader: usize, at: usize) -> FaultyDisk {
+    let copy = copied(&cluster.disks[at]);
+    cluster.produce(b"after the copy").await;
+    let written = Some(cluster.node(leader).log.written());
+    cluster
+        .until("it has acknowledged", |cluster| cluster.node(leader).log.status().members[at].matched >= written)
+        .await;
+    cluster.gone(at).await;
+    copy
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_copy_does_not_take_the_place_of_a_member_that_is_down() {
+    let (mut cluster, leader) = filled(46).await;
+    let at = (leader + 1) % 3;
+    let copy = outdated_copy(&mut cluster, leader, at).await;
+    let copy = cluster.elsewhere(at, &copy, listener().0, &cluster.addresses).await;
+    let error = tokio::time::timeout(LONG, copy.log.failed()).await.expect("it exits");
+    assert!(error.contains("outdated copy of node") && error.contains("katomic fork"), "{error}");
+    for node in cluster.nodes.iter().flatten() {
+        assert_eq!(node.log.status().members[at].rpc, cluster.addresses[at], "clients are not sent to the copy");
+    }
+    cluster.restart(at).await;
+    cluster.produce(b"after").await;
+    cluster.agree(leader).await;
+    assert_eq!(cluster.node(at).log.node.fatal.error(), None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_original_survives_an_outdated_copy_that_a_peer_took_for_the_member() {
+    let (mut cluster, leader) = filled(47).await;
+    let (at, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let copy = outdated_copy(&mut cluster, leader, at).await;
+    // Without a leader nobody knows what the member has acknowledged, so the remaining node accepts the copy.
+    cluster.gone(leader).await;
+    cluster.gone(other).await;
+    cluster.restart(other).await;
+    cluster.node(other).log.node.raft.runtime_config().tick(false);
+    let (listener, address) = listener();
+    let copy = cluster.elsewhere(at, &copy, listener, &cluster.addresses).await;
+    cluster.until("the copy is accepted", |cluster| cluster.node(other).log.status().members[at].rpc == address).await;
+
+    cluster.restart(at).await;
+    let error = tokio::time::timeout(LONG, copy.log.failed()).await.expect("the copy exits");
+    assert!(error.contains(&cluster.addresses[at]) && error.contains("katomic fork"), "{error}");
+    drop(copy);
+    let is_back = |cluster: &Cluster| cluster.node(other).log.status().members[at].rpc == cluster.addresses[at];
+    cluster.until("the original is the member again", is_back).await;
+    cluster.node(other).log.node.raft.runtime_config().tick(true);
+    cluster.produce(b"after").await;
+    assert_eq!(cluster.node(at).log.node.fatal.error(), None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_moved_with_all_its_data_stays_when_its_old_directory_is_started() {
+    let (mut cluster, leader) = filled(48).await;
+    let at = (leader + 1) % 3;
+    cluster.gone(at).await;
+    let (listener, address) = listener();
+    let moved = cluster.elsewhere(at, &copied(&cluster.disks[at]), listener, &cluster.addresses).await;
+    cluster.nodes[at] = Some(moved);
+    cluster.until("all name it", |cluster| cluster.all_name(at, &address, &format!("moved-{}", at + 1))).await;
+    let moved = cluster.nodes[at].take();
+    cluster.restart(at).await;
+    let old = std::mem::replace(&mut cluster.nodes[at], moved).unwrap();
+    let error = tokio::time::timeout(LONG, old.log.failed()).await.expect("it exits");
+    assert!(error.contains(&address) && error.contains("Stop that one first"), "{error}");
+    drop(old);
+    cluster.produce(b"after").await;
+    cluster.agree(leader).await;
+    assert_eq!(cluster.node(at).log.node.fatal.error(), None);
     cluster.stop().await;
 }
