@@ -2,13 +2,15 @@
 //!
 //! | | |
 //! |---|---|
-//! | `GET /v1/cluster/status` | leader, members, how far each is, and this node's feature levels |
+//! | `GET /v1/cluster/status` | leader, members, how far each is, whether it `is_down`, its `disk`, and this node's feature levels |
 //! | `POST /v1/cluster/nodes` | `{"address": "host:port", "node_id": 4}` adds a node; the id is optional |
 //! | `DELETE /v1/cluster/nodes/{id}`, `PUT` or `POST /v1/brokers/{id}/decommission` | removes one |
 //! | `POST /v1/cluster/transfer_leadership` | `{"to": 2}` moves leadership; the target is optional |
 //! | `PUT`, `DELETE /v1/brokers/{id}/maintenance` | begins or ends maintenance: that node gives leadership away, and does not take it |
 //!
 //! 200: done; 202: it follows and will vote; 4xx: refused, in words; 503: no leader; 504: asked for, and its end is unknown.
+
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
@@ -20,6 +22,9 @@ use serde_json::{Value, json};
 use super::{AdminState, Rooms};
 use crate::log::maintenance::Maintenance;
 use crate::log::membership::{Change, Changed, MembershipError};
+
+/// How long a member may take to answer before it counts as down.
+const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 type Answer = (StatusCode, Json<Value>);
 
@@ -46,7 +51,8 @@ pub async fn status(State(state): State<AdminState>) -> Answer {
 
 /// How the cluster stands, and which node is in maintenance.
 pub(super) async fn overview(rooms: &Rooms) -> Value {
-    let overview = rooms.log.overview().await;
+    let (overview, reached) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
+    let is_from_leader = overview.leader == Some(overview.seen_by);
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));
     let levels = rooms.log.feature_levels();
     value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
@@ -54,6 +60,10 @@ pub(super) async fn overview(rooms: &Rooms) -> Value {
     for member in value["members"].as_array_mut().into_iter().flatten() {
         let of_it = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);
         member["maintenance_status"] = maintenance_status(of_it);
+        let answer = member["node_id"].as_u64().and_then(|id| reached.get(&id));
+        // A member that the leader hears is up, even if this node cannot reach it.
+        member["is_down"] = json!(answer.is_none() && !(is_from_leader && member["in_sync"] == true));
+        member["disk"] = json!(answer);
     }
     value
 }

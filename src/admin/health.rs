@@ -2,6 +2,7 @@
 //! as far as `rpk` and Console read it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -12,18 +13,22 @@ use super::AdminState;
 use super::cluster::{maintenance_status, refused};
 use crate::config::address::Address;
 use crate::log::maintenance::Maintenance;
+use crate::log::probe::Reached;
 use crate::log::{LogStatus, Member};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 
 /// Partitions that an answer names; the rest is counted.
 const NAMED_MAX: usize = 128;
+/// How long the health overview waits for the disk status of another node.
+const PROBE_WITHIN: Duration = Duration::from_millis(500);
 
 fn status(state: &AdminState) -> Option<LogStatus> {
     state.rooms.get().map(|rooms| rooms.log.status())
 }
 
-/// `/v1/status/ready`
+/// `/v1/status/ready`. A full disk is reported but does not fail it: taking the node out of service would also stop the
+/// reads and the deletions that free space.
 pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>) {
     let (code, word) = match status(&state) {
         Some(status) if status.leader_there().is_none() => (StatusCode::SERVICE_UNAVAILABLE, "no leader"),
@@ -31,7 +36,11 @@ pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>)
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "catching up"),
         None => (StatusCode::SERVICE_UNAVAILABLE, "starting: it waits for its seeds, or replays its log"),
     };
-    (code, Json(json!({ "status": word })))
+    let mut answer = json!({ "status": word });
+    if let Some(disk) = state.rooms.get().map(|rooms| rooms.log.disk_status()).filter(|disk| disk.is_full) {
+        answer["disk"] = json!(disk);
+    }
+    (code, Json(answer))
 }
 
 /// `/v1/status/live`
@@ -46,7 +55,14 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     if state.rooms.get().is_some_and(|rooms| rooms.log.damaged_segments() > 0) {
         reasons.push("segments_damaged");
     }
-    let mut health = health(&status(&state).unwrap_or_default(), partitions);
+    let status = status(&state).unwrap_or_default();
+    // Nodes that are out of sync are reported anyway, and may not answer.
+    let in_sync = |id| status.members.iter().any(|member| member.node_id == id && member.in_sync);
+    let disks = match state.rooms.get() {
+        Some(rooms) => rooms.log.probe(in_sync, PROBE_WITHIN).await,
+        None => Reached::new(),
+    };
+    let mut health = health(&status, partitions, &disks);
     for reason in reasons {
         health["is_healthy"] = json!(false);
         health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));
@@ -79,7 +95,7 @@ impl Partitions {
 }
 
 /// What this node knows: the leader sees who follows closely, and tells the others.
-fn health(status: &LogStatus, partitions: Partitions) -> Value {
+fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value {
     let nodes: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
     let behind: Vec<u64> =
         status.members.iter().filter(|member| member.voter && !member.in_sync).map(|member| member.node_id).collect();
@@ -90,6 +106,11 @@ fn health(status: &LogStatus, partitions: Partitions) -> Value {
     if !behind.is_empty() {
         reasons.extend(["nodes_down", "under_replicated_partitions"]);
     }
+    let full = disks.iter().filter(|(_, disk)| disk.is_some_and(|disk| disk.is_full));
+    let full: Vec<Value> = full.map(|(id, disk)| json!({ "node_id": id, "disk": disk })).collect();
+    if !full.is_empty() {
+        reasons.push("disk_full");
+    }
     let leaderless = partitions.where_so(status.leader_there().is_none());
     let under_replicated = partitions.where_so(!behind.is_empty());
     json!({
@@ -98,6 +119,7 @@ fn health(status: &LogStatus, partitions: Partitions) -> Value {
         "controller_id": status.leader_there().map_or(-1, |id| id as i64),
         "all_nodes": nodes,
         "nodes_down": behind,
+        "nodes_with_full_disk": full,
         "leaderless_count": leaderless.0,
         "leaderless_partitions": leaderless.1,
         "under_replicated_count": under_replicated.0,
@@ -165,7 +187,9 @@ mod tests {
     #[test]
     fn health_names_what_is_wrong() {
         let member = |node_id, in_sync| Member { node_id, voter: true, in_sync, ..Member::default() };
-        let health = |status: &LogStatus| health(status, Partitions { count: 200, named: vec!["kafka/t/0".into()] });
+        let health = |status: &LogStatus| {
+            health(status, Partitions { count: 200, named: vec!["kafka/t/0".into()] }, &Reached::new())
+        };
         let mut status =
             LogStatus { leader: Some(1), members: vec![member(1, true), member(2, true)], ..LogStatus::default() };
         assert_eq!(health(&status)["is_healthy"], json!(true));

@@ -31,7 +31,7 @@ pub struct ClusterArgs {
 /// What can be done.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the leader and the members, and how far each is.
+    /// Shows the leader and the members. Exits with 1 if there is no leader, or a voter is down or has a full disk.
     Status {
         /// As JSON.
         #[arg(long)]
@@ -83,7 +83,7 @@ pub enum Maintenance {
 pub fn run(args: &ClusterArgs) -> ExitCode {
     let admin = args.admin_addr.as_str();
     let result = match &args.command {
-        ClusterCommand::Status { json } => status(admin, *json),
+        ClusterCommand::Status { json } => return status(admin, *json),
         ClusterCommand::Add { address, node_id, no_wait } => add(admin, address, *node_id, !no_wait),
         ClusterCommand::Remove { id } => ask(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None)
             .map(|_| format!("node {id} is not a member\n")),
@@ -109,13 +109,42 @@ fn ask(admin: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Va
     Err(answer["message"].as_str().map_or_else(|| format!("{status} {answer}"), str::to_owned))
 }
 
-fn status(admin: &str, json: bool) -> Result<String, String> {
-    let overview = ask(admin, "GET", "/v1/cluster/status", None)?;
-    if json {
-        serde_json::to_string_pretty(&overview).map(|text| text + "\n").map_err(|error| error.to_string())
-    } else {
-        Ok(table(&overview))
+fn status(admin: &str, json: bool) -> ExitCode {
+    let overview = match ask(admin, "GET", "/v1/cluster/status", None) {
+        Ok(overview) => overview,
+        Err(error) => return end(Err(error), false),
+    };
+    let code = end(Ok(Shown::Text(if json { format!("{overview:#}\n") } else { table(&overview) })), false);
+    let problems = problems(&overview);
+    if problems.is_empty() { code } else { end(Err(problems.join("; ")), false) }
+}
+
+/// Lists what makes `cluster status` fail.
+fn problems(overview: &Value) -> Vec<String> {
+    let mut problems = Vec::new();
+    let voters = || overview["members"].as_array().into_iter().flatten().filter(|member| member["voter"] == true);
+    for voter in voters() {
+        if voter["is_down"] == true {
+            problems.push(format!("node {} is down", voter["node_id"]));
+        } else if voter["disk"]["is_full"] == true {
+            problems.push(format!("node {} has a full disk", voter["node_id"]));
+        }
     }
+    if overview["leader"].is_null() {
+        problems.insert(0, "the cluster has no leader".to_owned());
+        let down = voters().filter(|voter| voter["is_down"] == true).count();
+        if down > 0 && 2 * down >= voters().count() {
+            problems.push("bring them back, or see `katomic unsafe-recover --help` if their disks are lost".to_owned());
+        }
+    }
+    problems
+}
+
+/// Describes a full disk from its figures in the admin API.
+pub(super) fn full_disk(disk: &Value) -> String {
+    let mib = |name: &str| disk[name].as_u64().map_or("?".to_owned(), |bytes| (bytes >> 20).to_string());
+    let (free, total, least) = (mib("free_bytes"), mib("total_bytes"), mib("min_free_bytes"));
+    format!("the disk is full: {free} of {total} MiB are free, and {least} MiB must stay free")
 }
 
 fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<String, String> {
@@ -184,6 +213,7 @@ pub fn table(overview: &Value) -> String {
         text(&overview["checkpoint"]),
         if overview["changing"] == true { ", members are changing" } else { "" },
     );
+    let mut disks = String::new();
     let mut rows =
         vec![["NODE", "ROLE", "FOLLOWS", "MATCHED", "BEHIND", "RPC", "KAFKA", "RACK"].map(str::to_owned).to_vec()];
     for member in overview["members"].as_array().into_iter().flatten() {
@@ -193,7 +223,15 @@ pub fn table(overview: &Value) -> String {
             (false, true) => "voter",
             (false, false) => "learner",
         };
-        let follows = if member["in_sync"] == true { "closely" } else { "behind" };
+        let follows = match (member["is_down"] == true, member["in_sync"] == true) {
+            (true, _) => "down",
+            (false, _) if overview["leader"].is_null() => "no leader",
+            (false, true) => "closely",
+            (false, false) => "behind",
+        };
+        if member["disk"]["is_full"] == true {
+            disks += &format!("node {}: {}\n", member["node_id"], full_disk(&member["disk"]));
+        }
         rows.push(vec![
             text(&member["node_id"]),
             format!("{role}{maintained}"),
@@ -205,7 +243,7 @@ pub fn table(overview: &Value) -> String {
             text(&member["rack"]),
         ]);
     }
-    out + &aligned(rows)
+    out + &aligned(rows) + &disks
 }
 
 #[cfg(test)]

@@ -18,6 +18,10 @@ pub struct HealthArgs {
 /// Asks `/v1/status/ready`: success while the node has caught up and knows a leader. Says what is the matter otherwise.
 pub fn run(args: &HealthArgs) -> ExitCode {
     let (code, said) = match http::look(&args.admin_addr, "/v1/status/ready") {
+        // A node with a full disk still serves reads and deletions, so it stays ready.
+        Ok((200, answer)) if answer["disk"]["is_full"] == true => {
+            (ExitCode::SUCCESS, format!("ready, but {}", super::cluster::full_disk(&answer["disk"])))
+        }
         Ok((200, _)) => (ExitCode::SUCCESS, "ready".to_owned()),
         Ok((status, answer)) => {
             let why = answer["status"].as_str().map_or_else(|| status.to_string(), str::to_owned);

@@ -5,10 +5,11 @@
 //! long nor fill memory.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Log;
 use super::apply::Replica;
+use super::probe::DiskStatus;
 use super::sequencer::Sequencer;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::leader::windows::{self, Found, Only};
@@ -16,10 +17,46 @@ use crate::state::Machine;
 use crate::types::TopicPartition;
 use crate::types::settings::TopicSettings;
 
-/// Looks every `every`, for as long as the node runs.
+/// How often the disk and the retention settings are checked.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How often retention runs while the disk is full.
+const WHILE_FULL_EVERY: Duration = Duration::from_secs(2);
+/// The least time between two warnings about a full disk.
+const WARN_EVERY: Duration = Duration::from_secs(30);
+
+/// Logs when the disk becomes full, while it stays full, and when it has space again.
+#[derive(Default)]
+struct DiskLog {
+    warned_at: Option<Instant>,
+    /// The last line was a warning.
+    is_warning: bool,
+}
+
+impl DiskLog {
+    fn write(&mut self, disk: DiskStatus) {
+        let DiskStatus { is_full, free_bytes, total_bytes, min_free_bytes } = disk;
+        if is_full && self.warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+            (self.warned_at, self.is_warning) = (Some(Instant::now()), true);
+            let remedy = "add space, delete topics or shorten retention; the minimum is katomic.disk.free.bytes.min";
+            tracing::warn!(free_bytes, total_bytes, min_free_bytes, remedy, "the disk is full: no records are stored");
+        } else if !is_full && std::mem::take(&mut self.is_warning) {
+            tracing::info!(free_bytes, total_bytes, "the disk has space again");
+        }
+    }
+}
+
+/// Applies retention every `every`, at once after a retention setting changed, and every few seconds on a full disk.
 pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Duration) {
+    let (mut ran, mut disk_log) = (Instant::now(), DiskLog::default());
     loop {
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(every.min(POLL_EVERY)).await;
+        let disk = sequencer.disk_status();
+        disk_log.write(disk);
+        let interval = if disk.is_full { every.min(WHILE_FULL_EVERY) } else { every };
+        if !sequencer.take_retention_change() && ran.elapsed() < interval {
+            continue;
+        }
+        ran = Instant::now();
         if let Some(ahead_ms) = sequencer.look_at_clock() {
             tracing::warn!(
                 ahead_ms,

@@ -29,8 +29,10 @@ mod lossy;
 mod maintenance;
 mod members;
 mod moving;
+mod rebuild;
 mod repair;
 mod samples;
+mod space;
 mod suite;
 
 use gate::GateDisk;
@@ -377,7 +379,8 @@ async fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
 async fn a_disk_that_fills_up_refuses_writes_in_time_for_the_log() {
     const ROOM: u64 = 20 << 20;
     let faulty = FaultyDisk::new(12);
-    let node = start(&disk(&faulty)).await;
+    // Zeros ahead of the log would be room for one more batch, which a slow run gets to use once the disk is measured again.
+    let node = start_with(&disk(&faulty), LogOptions { log_prefill_bytes: 0, ..options() }).await;
     node.create_topic().await;
     let used = u64::MAX - faulty.free_bytes(Path::new(DIR)).unwrap();
     faulty.set_capacity(used + segment_options().free_bytes_min + ROOM);
@@ -397,7 +400,9 @@ async fn a_disk_that_fills_up_refuses_writes_in_time_for_the_log() {
             response => written = acked(response) + 1,
         }
     }
-    assert!((5..=10).contains(&written), "{written}");
+    // After five seconds with little space, a checkpoint frees the log's copy of each batch.
+    let most = if node.log.node.checkpoints.current().is_some() { 20 } else { 10 };
+    assert!((5..=most).contains(&written), "{written}");
     assert_eq!(node.log.node.fatal.error(), None);
     assert_eq!(node.records().len() as i64, written, "reads go on");
     faulty.set_capacity(u64::MAX);

@@ -1,7 +1,7 @@
 //! A node whose disk fills up, by what it is sent or by others: it refuses writes in time, reads go on, nothing that it acknowledged is
 //! lost, and it goes on by itself once there is space.
 //!
-//! Needs a file system of some 300 MiB that nobody else uses: `scripts/full_disk.sh` makes one and runs this.
+//! The first test needs a file system of some 300 MiB that nobody else uses: `scripts/full_disk.sh` makes one and runs this.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 
-use super::client::{Broker, Client, NOBODY, batch, records_of, until};
+use super::client::{Broker, Client, NOBODY, asked, batch, port, records_of, until};
+use super::data_dir::katomic;
 use super::fetching;
 use super::members::{commit, group};
 use super::offsets::list;
@@ -151,4 +152,53 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     let written = records_of(fetching::fetch_bytes(&mut client, &topic, 0, end));
     assert!(written.iter().any(|(_, value)| value == "of a transaction"), "{written:?}");
     assert_kept(&mut client, &topic, &acknowledged);
+}
+
+/// A process that is killed with its test.
+struct Running(std::process::Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A minimum that no disk has free makes any disk a full one.
+#[test]
+fn a_full_disk_is_reported_with_figures_and_the_node_stays_ready() {
+    const MINIMUM: u64 = 1 << 50;
+    let mut broker = Broker::start();
+    let Some(dir) = broker.data_dir() else { return };
+    let topic = broker.topic(1);
+    broker.kill();
+    let (kafka, admin, log) = (port(), port(), dir.with_file_name("full.log"));
+    let node = std::process::Command::new(env!("CARGO_BIN_EXE_katomic"))
+        .args(["serve", "--kafka-addr", &kafka, "--admin-addr", &admin, "--set"])
+        .args([&format!("katomic.disk.free.bytes.min={MINIMUM}"), "--data-dir", dir.to_str().unwrap()])
+        .stderr(std::fs::File::create(&log).unwrap())
+        .spawn();
+    let _node = Running(node.unwrap());
+    let figures = format!("MiB are free, and {} MiB must stay free", MINIMUM >> 20);
+    until("it is ready and says that its disk is full", || {
+        let (ok, said) = katomic(&["health", "--admin-addr", &admin]);
+        ok && said.contains(&figures)
+    });
+    let (ok, said) = katomic(&["cluster", "status", "--admin-addr", &admin]);
+    assert!(!ok && said.contains(&figures) && said.contains("node 0 has a full disk"), "{said}");
+
+    let (_, health) = asked(&admin, "GET", "/v1/cluster/health_overview").expect("it runs");
+    let health: serde_json::Value = serde_json::from_str(&health).unwrap();
+    assert!(health["is_healthy"] == false && health["unhealthy_reasons"][0] == "disk_full", "{health}");
+    let disk = &health["nodes_with_full_disk"][0]["disk"];
+    assert!(disk["min_free_bytes"] == MINIMUM && disk["free_bytes"].as_u64() <= disk["total_bytes"].as_u64(), "{disk}");
+
+    let mut client = Client::over(std::net::TcpStream::connect(&kafka).unwrap());
+    let refused = produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["more"]))], 9).remove(0);
+    assert_eq!(refused.error_code, STORAGE_ERROR);
+    assert!(refused.error_message.is_some_and(|message| message.contains("disk is full")));
+    until("it is logged", || {
+        let log = std::fs::read_to_string(&log).unwrap();
+        log.lines().any(|line| line.contains("the disk is full") && line.contains(&format!("min_free_bytes={MINIMUM}")))
+    });
 }

@@ -1,10 +1,28 @@
 //! Which requests a disk that is nearly full refuses: the log must be written whatever comes, and a node whose log has no space
 //! stops.
 
+use std::sync::atomic::Ordering;
+
 use super::Sequencer;
 use crate::leader::request::Request;
+use crate::log::probe::DiskStatus;
 
 impl Sequencer {
+    /// Returns how full the disk is. It counts as full while a write that was refused would be refused again:
+    /// writes stop shortly before the free space reaches its minimum, so that alone would never show it.
+    pub(crate) fn disk_status(&self) -> DiskStatus {
+        let segments = self.replica.segments();
+        let room = segments.room_bytes();
+        let fits = |refused| (refused <= room).then_some(0);
+        let still_refused = self.refused_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
+        DiskStatus {
+            is_full: still_refused || segments.is_out_of_space(),
+            free_bytes: segments.free_bytes().ok(),
+            total_bytes: segments.total_bytes().ok(),
+            min_free_bytes: segments.min_free_bytes(),
+        }
+    }
+
     /// Whether there may be no space left when the request is carried out. Waiting for some may take for ever, so its client is
     /// told; what is read or frees space goes on.
     pub(super) fn lacks_space(&self, request: &Request) -> bool {
@@ -23,7 +41,13 @@ impl Sequencer {
             }
             _ => 0,
         };
-        let is_full = segments.is_out_of_space() || segments.room_bytes() < (2 * self.in_flight.bytes() + asked) as u64;
+        // Read in this order: apply takes an entry's bytes off the room before it leaves the bytes in flight. The other
+        // order would miss an entry that is applied between the two reads.
+        let needed = (2 * self.in_flight.bytes() + asked) as u64;
+        let is_full = segments.is_out_of_space() || segments.room_bytes() < needed;
+        if is_full && asked > 0 {
+            self.refused_bytes.fetch_max(asked as u64, Ordering::Relaxed);
+        }
         is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
     }
 
