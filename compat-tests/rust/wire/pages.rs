@@ -2,10 +2,14 @@
 
 use std::process::{Command, Stdio};
 
+use kafka_protocol::messages as m;
 use serde_json::{Value, json};
 
 use super::cli::open_transaction;
 use super::client::{Broker, asked, fresh, port, until};
+use super::cluster::Cluster;
+use super::data_dir::katomic;
+use super::members;
 
 fn json_of(broker: &Broker, path: &str) -> Value {
     let (code, body) = broker.page(path).expect("ours");
@@ -99,4 +103,67 @@ fn a_node_whose_log_nobody_reads_any_more_goes_on() {
     let _ = node.kill();
     node.wait().expect("it ends");
     assert_eq!(ended, None);
+}
+
+#[test]
+fn dead_nodes_are_shown_as_down_and_fail_the_cluster_status() {
+    let Some(mut cluster) = Cluster::start(&[]) else { return };
+    let leader = cluster.await_leader();
+    let (first, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let admin = cluster.admin[last - 1].clone();
+    let status = || katomic(&["cluster", "status", "--admin-addr", &admin]);
+    let is_down = |said: &str, node: usize| {
+        let row = said.lines().find(|line| line.starts_with(&format!("{node} "))).expect("every member has a row");
+        row.split_whitespace().nth(2) == Some("down") && said.contains(&format!("node {node} is down"))
+    };
+    until("a healthy cluster passes", || status().0);
+    cluster.kill(first);
+    until("one voter is down", || {
+        let (ok, said) = status();
+        !ok && is_down(&said, first) && !is_down(&said, leader) && !said.contains("no leader")
+    });
+    cluster.kill(leader);
+    until("there is no leader", || {
+        let (ok, said) = status();
+        !ok && is_down(&said, first) && is_down(&said, leader) && said.contains("the cluster has no leader")
+    });
+    assert!(status().1.contains("katomic unsafe-recover"));
+    assert!(!katomic(&["cluster", "status", "--json", "--admin-addr", &admin]).0);
+    let (ok, said) = katomic(&["cluster", "remove", &first.to_string(), "--admin-addr", &admin]);
+    assert!(!ok && said.contains("katomic unsafe-recover"), "{said}");
+    let page: Value = serde_json::from_str(&asked(&admin, "GET", "/v1/overview").expect("it runs").1).expect("JSON");
+    let down = |node: usize| page["cluster"]["members"][node - 1]["is_down"].clone();
+    assert_eq!([leader, first, last].map(down), [true, true, false].map(Value::from));
+}
+
+#[test]
+fn topic_changes_timeouts_and_expired_members_are_logged_once() {
+    if std::env::var("BOOTSTRAP").is_ok() {
+        return;
+    }
+    let mut broker = Broker::start_with(&["group.min.session.timeout.ms=100", "group.initial.rebalance.delay.ms=0"]);
+    let (topic, group, mut client) = (broker.topic(2), members::group(), broker.connect());
+    let join = members::join(&group, "consumer", &members::subscription(&[&topic]), &Default::default());
+    assert_eq!(client.ask(&join.with_session_timeout_ms(100), 3).expect("an answer").error_code, 0);
+    let id = m::TransactionalId(fresh("slow"));
+    let init = m::InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+    let producer = client.ask(&init.with_transaction_timeout_ms(100), 4).expect("an answer");
+    let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(id.clone()).with_group_id(group.clone());
+    let add = add.with_producer_id(producer.producer_id).with_producer_epoch(producer.producer_epoch);
+    assert_eq!(client.ask(&add, 3).expect("an answer").error_code, 0);
+    assert!(!katomic(&["topic", "create", &topic, "--bootstrap", broker.addr()]).0, "it exists");
+    assert!(katomic(&["topic", "delete", &topic, "--bootstrap", broker.addr()]).0);
+    let expected = [
+        format!("created a topic topic=\"{}\" partitions=2", topic.as_str()),
+        format!("deleted a topic topic=\"{}\"", topic.as_str()),
+        format!("a group member expired group=\"{}\"", group.as_str()),
+        format!("aborted a transaction transactional_id=\"{}\" cause=\"timeout\"", id.as_str()),
+    ];
+    until("all are logged", || expected.iter().all(|line| broker.log().contains(line)));
+    let log = broker.log();
+    assert!(expected.iter().all(|line| log.matches(line).count() == 1), "{log}");
+    assert_eq!(log.matches("created a topic").count(), 1, "{log}");
+    assert!(log.contains("no heartbeat within the session timeout"), "{log}");
+    broker.restart();
+    assert!(!broker.log().contains("created a topic"), "a replay logs nothing");
 }

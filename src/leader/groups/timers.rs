@@ -5,6 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::leader::Leader;
+
+/// The most expired members that are kept until the log takes them.
+const EXPIRED_MAX: usize = 10_000;
+
 /// What becomes due.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::leader) enum Timer {
@@ -21,14 +26,49 @@ pub(in crate::leader) enum Timer {
     Write(Arc<str>),
 }
 
+impl Timer {
+    /// Returns why a member that this timer removes has expired.
+    pub(super) fn cause(&self) -> &'static str {
+        match self {
+            Self::Session(..) => "no heartbeat within the session timeout",
+            Self::Join(_) => "no JoinGroup within the rebalance timeout",
+            Self::Sync(_) => "no SyncGroup within the rebalance timeout",
+            Self::Rebalance(..) | Self::Write(_) => "did not finish a rebalance within the rebalance timeout",
+        }
+    }
+}
+
+/// A member that a timer removed from its group.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ExpiredMember {
+    pub group: Arc<str>,
+    pub member_id: Arc<str>,
+    pub cause: &'static str,
+}
+
+impl Leader {
+    /// Takes the members that expired since the last call.
+    pub(crate) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
+        std::mem::take(&mut self.groups.shared.timers.expired)
+    }
+}
+
 /// All deadlines, monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(in crate::leader) struct Timers {
     by_time: BTreeSet<(u64, Timer)>,
     due: BTreeMap<Timer, u64>,
+    expired: Vec<ExpiredMember>,
 }
 
 impl Timers {
+    /// Keeps the (group, member id) pairs that a timer removed, for the log.
+    pub(super) fn note_expired(&mut self, members: &[(Arc<str>, Arc<str>)], cause: &'static str) {
+        for (group, member_id) in members.iter().take(EXPIRED_MAX - self.expired.len()).cloned() {
+            self.expired.push(ExpiredMember { group, member_id, cause });
+        }
+    }
+
     /// Sets the deadline, replacing an earlier one.
     pub(in crate::leader) fn set(&mut self, timer: Timer, due_ms: u64) {
         if let Some(old) = self.due.insert(timer.clone(), due_ms) {

@@ -5,44 +5,55 @@ use metrics::{counter, gauge};
 use super::Sequencer;
 use crate::leader::AbortCause;
 
-/// Warnings within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
-const WARNINGS_PER_WINDOW: u32 = 200;
+/// Lines within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
+const LINES_PER_WINDOW: u32 = 200;
 const WINDOW_MS: u64 = 10_000;
 
-/// The rate limit of abort warnings.
+/// The rate limit of one kind of log line.
 #[derive(Debug, Default)]
-pub(super) struct AbortLog {
+pub(super) struct LogBudget {
     window_ends_ms: u64,
     logged: u32,
     suppressed: u64,
 }
 
+impl LogBudget {
+    /// Returns whether a line may be logged now, and counts it as suppressed if not.
+    pub fn admits(&mut self, now_ms: u64) -> bool {
+        if now_ms >= self.window_ends_ms {
+            (self.window_ends_ms, self.logged) = (now_ms + WINDOW_MS, 0);
+        }
+        let admitted = self.logged < LINES_PER_WINDOW;
+        self.logged += u32::from(admitted);
+        self.suppressed += u64::from(!admitted);
+        admitted
+    }
+
+    /// Takes the number of suppressed lines, once their window has ended.
+    pub fn take_suppressed(&mut self, now_ms: u64) -> Option<u64> {
+        (self.suppressed > 0 && now_ms >= self.window_ends_ms).then(|| std::mem::take(&mut self.suppressed))
+    }
+}
+
+/// The log of aborted transactions.
+#[derive(Debug, Default)]
+pub(super) struct AbortLog(LogBudget);
+
 impl AbortLog {
     /// Logs these aborts. Once a window has ended, also logs how many of its warnings were left out.
     pub fn write(&mut self, now_ms: u64, aborts: &[(std::sync::Arc<str>, AbortCause)]) {
-        if self.suppressed > 0 && now_ms >= self.window_ends_ms {
-            let suppressed = std::mem::take(&mut self.suppressed);
+        if let Some(suppressed) = self.0.take_suppressed(now_ms) {
             tracing::warn!(
                 suppressed,
                 "more transactions were aborted; katomic_txn_broker_aborts_total has the causes"
             );
         }
         for (id, cause) in aborts {
-            if self.admits(now_ms) {
+            if self.0.admits(now_ms) {
                 let (cause, remedy) = (cause.name(), cause.remedy());
                 tracing::warn!(transactional_id = ?id, cause, remedy, "the broker aborted a transaction");
             }
         }
-    }
-
-    fn admits(&mut self, now_ms: u64) -> bool {
-        if now_ms >= self.window_ends_ms {
-            (self.window_ends_ms, self.logged) = (now_ms + WINDOW_MS, 0);
-        }
-        let admitted = self.logged < WARNINGS_PER_WINDOW;
-        self.logged += u32::from(admitted);
-        self.suppressed += u64::from(!admitted);
-        admitted
     }
 }
 
@@ -67,9 +78,9 @@ mod tests {
     #[test]
     fn a_burst_is_logged_up_to_the_limit_and_the_rest_is_counted() {
         let mut log = AbortLog::default();
-        let admitted = (0..WARNINGS_PER_WINDOW + 7).filter(|_| log.admits(1_000)).count();
-        assert_eq!((admitted, log.suppressed), (WARNINGS_PER_WINDOW as usize, 7));
+        let admitted = (0..LINES_PER_WINDOW + 7).filter(|_| log.0.admits(1_000)).count();
+        assert_eq!((admitted, log.0.suppressed), (LINES_PER_WINDOW as usize, 7));
         log.write(1_000 + WINDOW_MS, &[("t".into(), AbortCause::TimedOut)]);
-        assert_eq!((log.logged, log.suppressed), (1, 0));
+        assert_eq!((log.0.logged, log.0.suppressed), (1, 0));
     }
 }
