@@ -8,7 +8,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::client::{Broker, port, until};
+use super::client::{Broker, asked, port, until};
+use super::cluster::{Cluster, produce_somewhere};
+
+/// The sections of `operations.md` whose commands need a stopped member of a cluster, and have a test of their own.
+const PROCEDURES: [&str; 2] = ["Open a copy", "Recover from a lost majority"];
 
 /// Lines of blocks that are not run, and why.
 const NOT_RUN: &[(&str, &str)] = &[
@@ -57,13 +61,19 @@ fn pages() -> Vec<PathBuf> {
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }
 
-/// The commands of the blocks of all pages, each as one line of a shell without its comment.
+/// Returns the commands outside [`PROCEDURES`].
 fn commands() -> Vec<Line> {
+    all_commands().into_iter().filter(|(section, _)| !PROCEDURES.contains(&section.as_str())).map(|it| it.1).collect()
+}
+
+/// The commands of the blocks of all pages, each as one line of a shell without its comment, and their sections' titles.
+fn all_commands() -> Vec<(String, Line)> {
     let mut found = Vec::new();
     for page in pages() {
         let text = std::fs::read_to_string(&page).expect("it is there");
-        let (mut fenced, mut command) = (false, String::new());
+        let (mut fenced, mut command, mut section) = (false, String::new(), "");
         for line in text.lines() {
+            section = line.strip_prefix("## ").unwrap_or(section);
             if line.starts_with("```") {
                 fenced = !fenced;
                 continue;
@@ -74,7 +84,7 @@ fn commands() -> Vec<Line> {
             command = format!("{command} {}", typed.trim_end_matches('\\').trim()).trim().to_owned();
             let open = typed.ends_with('\\') || (command.starts_with("for ") && !command.ends_with("done"));
             if !open {
-                found.push(Line { page: page.clone(), text: std::mem::take(&mut command) });
+                found.push((section.to_owned(), Line { page: page.clone(), text: std::mem::take(&mut command) }));
             } else if !typed.ends_with('\\') && !typed.ends_with("do") && !typed.ends_with('&') {
                 command.push(';');
             }
@@ -317,4 +327,73 @@ fn programs_and_flags_that_the_pages_name_exist() {
         seen += 1;
     }
     assert!(seen > 20, "the pages name commands");
+}
+
+/// Runs the commands of one procedure in [`PROCEDURES`] on `from`, a stopped member of a cluster. Returns the terminal, in
+/// which the first node that the procedure started still runs.
+fn follow_procedure(section: &str, from: &Path, name: &str) -> Terminal {
+    let mut terminal = Terminal::new(&port(), &port());
+    std::os::unix::fs::symlink(from, terminal.dir.path().join(name)).expect("there is room");
+    let (rpc, new_rpc) = (port(), port());
+    let lines = all_commands().into_iter().filter(|(of, _)| of == section);
+    for (_, Line { page, text }) in lines {
+        let command = text.replace("NEW-HOST:33145", &new_rpc).replace("HOST:33145", &rpc);
+        if let Some(serve) = command.strip_suffix('…') {
+            let is_first = terminal.running.is_empty();
+            let (kafka, admin) =
+                if is_first { (terminal.kafka.clone(), terminal.admin.clone()) } else { (port(), port()) };
+            terminal.running.push(terminal.start(&format!("{serve} --kafka-addr {kafka} --admin-addr {admin}")));
+            let ask = format!("curl http://{admin}/v1/status/{}", if is_first { "ready" } else { "live" });
+            until(&format!("`{command}` has started"), || terminal.works(&ask));
+        } else if command.starts_with("katomic cluster") {
+            until(&format!("`{command}` works"), || terminal.works(&command));
+        } else if ["katomic unsafe-recover", "katomic fork"].iter().any(|it| command.starts_with(it))
+            && !command.contains("--execute")
+        {
+            assert!(!terminal.works(&command), "{}", terminal.said());
+            let said = terminal.said();
+            assert!(
+                ["members 1, 2, 3", "commit index", "nothing was changed"].iter().all(|it| said.contains(it)),
+                "{said}"
+            );
+        } else {
+            terminal.must_work(&command, &page);
+        }
+    }
+    assert!(!terminal.running.is_empty(), "`{section}` starts a node");
+    terminal
+}
+
+#[test]
+fn a_copy_is_forked_and_a_lost_majority_is_recovered_as_the_page_says() {
+    let Some(mut cluster) = Cluster::start(&[]) else { return };
+    let topic = cluster.topic_by(1);
+    produce_somewhere(&cluster, &topic, "acknowledged");
+    let status = |admin: &str| {
+        let (_, status) = asked(admin, "GET", "/v1/cluster/status").expect("it runs");
+        serde_json::from_str::<serde_json::Value>(&status).expect("JSON")
+    };
+    until("node 1 has everything", || status(&cluster.admin[0])["members"][0]["lag"] == 0);
+    let old_id = status(&cluster.admin[0])["cluster_id"].clone();
+    cluster.kill(1);
+    let has_the_record = |terminal: &Terminal| {
+        let consume = format!("katomic topic consume {}", topic.as_str());
+        until("the record is read", || terminal.works(&consume) && terminal.said().contains("acknowledged"));
+        assert_ne!(status(&terminal.admin)["cluster_id"], old_id);
+    };
+
+    let fork = follow_procedure(PROCEDURES[0], &cluster.data_dir(1), "original");
+    has_the_record(&fork);
+    produce_somewhere(&cluster, &topic, "the original cluster goes on");
+    assert_eq!(status(&cluster.admin[1])["members"][0]["rpc"], cluster.rpc[0].as_str());
+    drop(fork);
+
+    cluster.kill(2);
+    cluster.kill(3);
+    let recovered = follow_procedure(PROCEDURES[1], &cluster.data_dir(1), "survivor");
+    has_the_record(&recovered);
+    until("the new node votes and has everything", || {
+        let members = status(&recovered.admin)["members"].clone();
+        members[1]["voter"] == true && members[1]["lag"] == 0 && members[2].is_null()
+    });
 }
