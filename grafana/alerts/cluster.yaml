@@ -25,6 +25,7 @@ groups:
             An election takes a second, so a majority of the nodes does not run or they cannot reach each other. Bring nodes
             back, and check that each reaches the others' peer port (33145 unless it was set). Clients ask again by themselves.
             If another alert says that a node is down, it may be the leader, and only Prometheus may be cut off from it.
+            If a majority of the disks is lost for good, `katomic unsafe-recover` makes a surviving node a cluster of one.
       - alert: KatomicPartitionsUnavailable
         # Min: a node that is cut off from the others reports all partitions, and they serve without it.
         expr: min by (job) (redpanda_cluster_unavailable_partitions) > 0

@@ -254,6 +254,9 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
     if version >= 13 { TopicRef::Id(TopicId(*topic.topic_id.as_bytes())) } else { TopicRef::Name(&topic.name) }
 }
 
+const DISK_FULL: &str =
+    "the leader's disk is full: free space or shorten retention; `katomic cluster status` has the figures";
+
 type Results = Vec<Result<Acked, Refusal>>;
 
 /// Joins what was refused here with what the leader said, in the order of the request.
@@ -287,7 +290,11 @@ fn respond(
                     }
                     acknowledge(response, acked, caller)
                 }
-                Err(refusal) => response.with_error_code(errors::code(refusal, ApiKey::Produce, version, caller)),
+                Err(refusal) => response
+                    .with_error_code(errors::code(refusal, ApiKey::Produce, version, caller))
+                    .with_error_message(
+                        (refusal == Refusal::StorageError).then(|| StrBytes::from_static_str(DISK_FULL)),
+                    ),
             },
         }
     };

@@ -217,7 +217,7 @@ impl Seeker<'_> {
                 return Some(Verdict::Refuse(format!(
                     "cluster {name} has a node {id} already, as {seed} says, and this one's directory is empty. If it lost \
                      its disk: remove node {id} from the cluster (katomic cluster remove {id}), and start this one with a \
-                     new id",
+                     new id. If a majority of the disks is lost, no node can be removed: see `katomic unsafe-recover --help`",
                     id = self.node_id
                 )));
             }

@@ -15,7 +15,7 @@ use super::entry::Node;
 use crate::disk::Disk;
 
 const FILE: &str = "node.json";
-const VERSION: u32 = 2;
+pub(super) const VERSION: u32 = 2;
 /// The version without [`Role`]: every node was alone.
 const VERSION_ALONE: u32 = 1;
 /// Far more than the file ever has; a longer one is not ours.

@@ -33,7 +33,7 @@ use crate::config::limits::{
     ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
 };
 use crate::leader::request::{Caller, Request, Response, Token};
-use crate::leader::{Action, Leader, LeaderSettings, Ticket};
+use crate::leader::{Action, Leader, Ticket};
 use crate::state::Machine;
 use crate::state::command::Entry;
 use crate::traces::Trail;
@@ -41,6 +41,7 @@ use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 
 mod aborts;
 mod answers;
+mod events;
 mod features;
 mod looks;
 mod parting;
@@ -90,6 +91,8 @@ pub struct Sequencer {
     proposal_timeout: Duration,
     /// Notified when the start of a term waits for a check of the members' feature levels.
     feature_check: Notify,
+    /// The disk space that the largest refused write needed; 0 once there is that much.
+    refused_bytes: AtomicU64,
 }
 
 struct State {
@@ -120,6 +123,7 @@ struct State {
     proposals: BTreeMap<Ticket, bool>,
     deadlines: Deadlines,
     aborts: aborts::AbortLog,
+    events: events::EventLog,
     /// Rung when the end of this term would abort no transaction, for a planned stop or transfer.
     draining: Option<Arc<Notify>>,
     /// Leadership is about to move: nothing more is decided, whoever asks is parked.
@@ -156,6 +160,7 @@ impl Sequencer {
             proposals: BTreeMap::new(),
             deadlines: Deadlines::new(),
             aborts: aborts::AbortLog::default(),
+            events: events::EventLog::default(),
             draining: None,
             handing_over: false,
             parked: Vec::new(),
@@ -177,6 +182,7 @@ impl Sequencer {
             meters,
             proposal_timeout,
             feature_check: Notify::new(),
+            refused_bytes: AtomicU64::new(0),
         })
     }
 
@@ -292,6 +298,7 @@ impl Sequencer {
         drop(machine);
         self.release(state, now);
         state.aborts.write(now.mono_ms, &state.leader.take_aborts());
+        state.events.write(now.mono_ms, &state.leader.take_expired_members());
         if let Some(drained) = state.draining.as_ref().filter(|_| state.leader.is_drained()) {
             drained.notify_one();
         }
@@ -304,6 +311,7 @@ impl Sequencer {
                 continue;
             }
             let Some(unknown) = state.proposals.remove(&ticket) else { continue };
+            state.events.ended(now.mono_ms, ticket, &fate);
             let actions = match fate {
                 Fate::Applied(index, outcome) => state.leader.applied(machine, now, ticket, index, outcome),
                 Fate::Discarded => state.leader.discarded(machine, now, ticket),
@@ -337,6 +345,7 @@ impl Sequencer {
         tracing::info!(term = term.0, "this node no longer leads");
         self.show_serving(state);
         state.proposals.clear();
+        state.events.end_term();
         state.deadlines.clear();
         self.refuse_held(state);
         if let Some(drained) = state.draining.take() {
@@ -368,7 +377,9 @@ impl Sequencer {
                     Action::Reply(token, response) => self.reply(state, now, token, response),
                     Action::ReplyApplied(token, response) => self.send(state, token, response),
                     Action::Propose(ticket, entry) => {
+                        state.events.proposed(ticket, &entry.command, machine);
                         if !self.propose(state, now, ticket, entry) {
+                            state.events.ended(now.mono_ms, ticket, &Fate::Discarded);
                             unsent.push(ticket);
                         }
                     }
@@ -438,11 +449,6 @@ impl Sequencer {
     /// The term that this node serves.
     pub fn serving(&self) -> Option<Term> {
         Some(self.serving.load(Ordering::Acquire)).filter(|term| *term > 0).map(Term)
-    }
-
-    /// Lets the leader go by other settings from now on.
-    pub fn change_settings(&self, settings: LeaderSettings) {
-        self.state.lock().leader.change_settings(settings);
     }
 
     /// The node in maintenance, by what is applied here.

@@ -33,7 +33,7 @@ use super::{LogError, LogOptions, RaftTiming, compaction, elections, retention};
 use crate::config::limits::{RAFT_CHANNEL, RAFT_PAYLOAD_ENTRIES_MAX};
 use crate::disk::{Disk, run_first};
 use crate::types::Term;
-use crate::wal::{Recovered, Wal};
+use crate::wal::{Recovered, Wal, settle_replacement};
 
 /// The rooms' parts that Raft runs over.
 pub struct Parts {
@@ -162,6 +162,7 @@ pub(super) fn wal(
     sole_member: &SoleMember,
 ) -> Result<(Wal, Recovered), LogError> {
     let of_wal = options.of_wal(identity.cluster_id, sole_member.clone());
+    settle_replacement(&*disk, &of_wal.dir, identity.cluster_id)?;
     let has_had_log = identity::check_log(&disk, &options.data_dir, &of_wal.dir)?;
     let (wal, recovered) = Wal::open(disk.clone(), of_wal)?;
     if recovered.torn_bytes > 0 {

@@ -210,6 +210,13 @@ pub(super) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Loaded>, Segmen
     Ok(Some(Loaded { manifest, checkpoint, file, len: len as u64 }))
 }
 
+impl Checkpoint {
+    /// Reads the newest checkpoint in `dir` without changing any file.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, SegmentError> {
+        Ok(load(disk, dir)?.map(|loaded| loaded.checkpoint))
+    }
+}
+
 /// A manifest from its bytes; `path` names it in errors.
 pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint), SegmentError> {
     let damaged = |position: usize, what: &str| SegmentError::Damaged {

@@ -371,6 +371,11 @@ impl Queue {
 }
 
 impl super::Segments {
+    /// Returns the free space below which records are refused.
+    pub(crate) fn min_free_bytes(&self) -> u64 {
+        self.shared.free_bytes_min
+    }
+
     /// Whether small entries without records may still come: they have a part of what is kept free.
     pub fn has_reserve(&self) -> bool {
         self.shared.queue.has_reserve()

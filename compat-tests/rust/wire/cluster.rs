@@ -92,6 +92,10 @@ impl Cluster {
         self.nodes[node - 1] = self.launch(node);
     }
 
+    pub fn data_dir(&self, node: usize) -> std::path::PathBuf {
+        self.dir.path().join(format!("data-{}", node - 1))
+    }
+
     pub fn connect(&self, node: usize) -> Option<Client> {
         let client = Client::over(TcpStream::connect(&self.addrs[node - 1]).ok()?);
         Some(client)

@@ -18,7 +18,7 @@ pub mod consumer;
 pub(in crate::leader) mod group;
 mod join;
 mod stored;
-pub(in crate::leader) mod timers;
+pub(crate) mod timers;
 pub mod view;
 mod writes;
 
@@ -351,6 +351,7 @@ impl Groups {
     /// Sessions that ended, rebalances whose time is up.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now, out: &mut Vec<Action>) {
         while let Some(timer) = self.shared.timers.pop_due(now.mono_ms) {
+            let (cause, expelled_before) = (timer.cause(), self.shared.expelled.len());
             match timer {
                 Timer::Join(id) => self.with(now, &id, out, rebalance::join_time_is_up),
                 Timer::Sync(id) => self.with(now, &id, out, rebalance::sync_time_is_up),
@@ -367,6 +368,7 @@ impl Groups {
                     None
                 }
             };
+            self.shared.timers.note_expired(&self.shared.expelled[expelled_before..], cause);
         }
         while let Some((since_ms, id)) = self.shared.empty.first().cloned() {
             if since_ms.saturating_add(self.empty_kept_ms()) > now.mono_ms {

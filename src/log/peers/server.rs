@@ -315,7 +315,10 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
         Ask::Repair(request) => return crate::log::repair::answer(peers, request).await,
         Ask::Piece(_) => Answer::No("answered above".to_owned()),
         Ask::Change(_) | Ask::Overview => match peers.membership.get().and_then(std::sync::Weak::upgrade) {
-            Some(membership) => operate(&membership, ask).await,
+            Some(membership) => {
+                let disk = (ask == Ask::Overview).then(|| membership.transfer.sequencer.disk_status().encode());
+                return (operate(&membership, ask).await, disk);
+            }
             None => Answer::No("this node is still starting, or stops".to_owned()),
         },
         Ask::Removed => {
