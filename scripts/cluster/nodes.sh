@@ -144,8 +144,9 @@ transfer() {
 }
 
 replace_node() {
-  # Before anything is lost.
-  ask status >/dev/null
+  # Some node must answer before anything is removed. `status` also fails for an unhealthy cluster, so its output decides.
+  local said
+  said=$(ask status 2>&1) || [[ $said == *NODE*ROLE* ]] || die "no node answers: $said"
   kill_node "$1"
   insist 60 remove "$1"
   rm -rf "$dir/node-$1/data/katomic"
