@@ -1,6 +1,6 @@
 //! `katomic unsafe-recover` and `katomic fork`: turn the data directory of a stopped node into a new cluster of one node.
 //!
-//! Both commands make the same change. They differ in what they tell the operator.
+//! Both commands make the same change. Only their messages differ.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

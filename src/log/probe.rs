@@ -1,6 +1,6 @@
 //! Asks the other members directly whether they are up and how full their disks are.
 //!
-//! The leader only knows who lags, and without a leader nobody knows anything. The disk status travels as the attachment
+//! Raft shows only which followers lag, and only on the leader. The disk status travels as the attachment
 //! of an overview, which older builds neither send nor read.
 
 use std::collections::BTreeMap;

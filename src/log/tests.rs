@@ -379,7 +379,7 @@ async fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
 async fn a_disk_that_fills_up_refuses_writes_in_time_for_the_log() {
     const ROOM: u64 = 20 << 20;
     let faulty = FaultyDisk::new(12);
-    // Zeros ahead of the log would be room for one more batch, which a slow run gets to use once the disk is measured again.
+    // The log's prefill would hold one more batch, which a slow run can use once free space is measured again.
     let node = start_with(&disk(&faulty), LogOptions { log_prefill_bytes: 0, ..options() }).await;
     node.create_topic().await;
     let used = u64::MAX - faulty.free_bytes(Path::new(DIR)).unwrap();

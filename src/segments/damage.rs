@@ -88,7 +88,7 @@ impl Damage {
         self.entries.lock().iter().filter(|(_, entry)| entry.retry_at <= now).map(|(key, _)| *key).collect()
     }
 
-    /// Adds a finding. Returns whether the operator has not been told of it yet.
+    /// Adds a finding. Returns whether it has not been logged yet.
     fn add(&self, key: Key, finding: Finding) -> bool {
         let mut entries = self.entries.lock();
         let Some(entry) = entries.get_mut(&key) else {

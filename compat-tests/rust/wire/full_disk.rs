@@ -1,7 +1,7 @@
 //! A node whose disk fills up, by what it is sent or by others: it refuses writes in time, reads go on, nothing that it acknowledged is
 //! lost, and it goes on by itself once there is space.
 //!
-//! The first test needs a file system of some 300 MiB that nobody else uses: `scripts/full_disk.sh` makes one and runs this.
+//! The first test needs a file system of some 300 MiB of its own: `scripts/full_disk.sh` makes one and runs it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -41,7 +41,7 @@ impl Sequencer {
             }
             _ => 0,
         };
-        // Read in this order: apply takes an entry's bytes off the room before it leaves the bytes in flight. The other
+        // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The other
         // order would miss an entry that is applied between the two reads.
         let needed = (2 * self.in_flight.bytes() + asked) as u64;
         let is_full = segments.is_out_of_space() || segments.room_bytes() < needed;

@@ -245,7 +245,7 @@ async fn the_original_survives_an_outdated_copy_that_a_peer_took_for_the_member(
     let (mut cluster, leader) = filled(47).await;
     let (at, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let copy = outdated_copy(&mut cluster, leader, at).await;
-    // Without a leader nobody knows what the member has acknowledged, so the remaining node accepts the copy.
+    // Only a leader knows what the member has acknowledged, so the remaining node accepts the copy.
     cluster.gone(leader).await;
     cluster.gone(other).await;
     cluster.restart(other).await;

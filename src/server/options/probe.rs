@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use crate::api::folders::{Folders, NAME_BYTES_MAX};
 
-/// Room for the name of a segment's file: two numbers of 20 digits and an extension, and a third number when it is set aside.
+/// Bytes for the name of a segment's file: two numbers of 20 digits and an extension, and a third number when it is set aside.
 const FILE_NAME_BYTES: usize = 80;
 
 /// Probes `dir`, and warns if it holds fewer topic names than Kafka allows.
