@@ -2,7 +2,15 @@
 //!
 //! The rooms, in reading order (`src/docs/architecture.md` tells how data flows through them):
 
+// The simulator builds only the modules up to `log`, so some of their items have no caller.
+#![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]
+
 pub mod types;
+
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "provides the threads and clocks")]
+mod os;
+#[cfg(feature = "simulation")]
+pub use os::simulated;
 
 #[allow(
     clippy::disallowed_types,
@@ -55,6 +63,7 @@ pub mod log;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod read;
 
 #[allow(
@@ -62,6 +71,7 @@ pub mod read;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod api;
 
 #[allow(
@@ -69,6 +79,7 @@ pub mod api;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod net;
 
 #[allow(
@@ -76,6 +87,7 @@ pub mod net;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod admin;
 
 #[allow(
@@ -83,6 +95,7 @@ pub mod admin;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod cli;
 
 #[allow(
@@ -90,6 +103,7 @@ pub mod cli;
     clippy::disallowed_methods,
     reason = "an I/O room: threads, clocks and unordered maps are its trade"
 )]
+#[cfg(not(feature = "simulation"))]
 pub mod server;
 
 #[cfg(test)]

@@ -4,6 +4,12 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+#[cfg(not(feature = "simulation"))]
 fn main() -> std::process::ExitCode {
     katomic::cli::run()
+}
+
+#[cfg(feature = "simulation")]
+fn main() -> Result<(), &'static str> {
+    Err("this binary was built with the `simulation` feature, which is for the simulator's tests only")
 }

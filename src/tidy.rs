@@ -18,12 +18,13 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("state", &["types"]),
     ("leader", &["types", "config", "state"]),
     ("disk", &[]),
-    ("wal", &["types", "disk"]),
-    ("traces", &["types", "config"]),
+    ("os", &[]),
+    ("wal", &["types", "disk", "os"]),
+    ("traces", &["types", "config", "os"]),
     // `state::command::Effects` is what the segments follow; nothing else of the state.
-    ("segments", &["types", "config", "disk", "state"]),
+    ("segments", &["types", "config", "disk", "os", "state"]),
     // `disk`: the log opens the wal on the node's disk, and keeps `node.json` beside it.
-    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "traces"]),
+    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces"]),
     ("read", &["types", "config", "state", "segments"]),
     ("api", &["types", "config", "leader", "log", "read", "state", "traces"]),
     ("net", &["types", "config", "api", "traces"]),
@@ -35,7 +36,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
     ("kafka_protocol", &["api", "segments", "cli"]),
-    ("tokio", &["log", "read", "api", "net", "admin", "cli", "server", "traces"]),
+    ("tokio", &["os", "log", "read", "api", "net", "admin", "cli", "server", "traces"]),
     ("dashmap", &["segments", "read", "log", "net"]),
     ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces"]),
 ];

@@ -3,6 +3,7 @@
 use super::apply::Replica;
 use super::sequencer::Sequencer;
 use crate::leader::Kept;
+use crate::os::spawn_blocking;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::{PartitionFacts, TopicPartition};
@@ -44,5 +45,5 @@ async fn of(
     let segments = replica.segments().clone();
     let read = move || cutoffs.into_iter().filter_map(|(of, cutoff_ms)| segments.aged_facts(of, cutoff_ms)).collect();
     // Without facts nothing is removed in this round.
-    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+    spawn_blocking(read).await.unwrap_or_default()
 }

@@ -7,7 +7,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
@@ -21,6 +21,7 @@ use super::raft_types::{LogId, RaftEntry, StoredMembership, TypeConfig, index_an
 use super::sequencer::Sequencer;
 use super::snapshot::{Builder, Checkpoints, Cut};
 use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
+use crate::os::Instant;
 use crate::segments::{Installed, Segments};
 use crate::state::Machine;
 use crate::state::command::{FeatureLevel, Outcome};
@@ -126,30 +127,28 @@ impl Replica {
         for (entry, responder) in items.take(APPLY_ENTRIES_MAX) {
             let (index, term) = index_and_term(&entry.log_id);
             let level = machine.feature_level();
-            let outcome = match &entry.payload {
+            let (effects, outcome) = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     let (effects, outcome) = machine.apply(index, term, proposal.entry());
-                    self.segments.apply(index, term, &effects);
-                    let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
-                    configure(&self.segments, &machine, changed);
                     touched.extend(effects.appended.iter().map(|appended| appended.to));
                     touched.extend(effects.stages.committed.iter().map(|run| run.to));
                     if let Some(trail) = proposal.trail() {
                         trail.reached(Moment::Committed, started);
                         trail.reached(Moment::Applied, Instant::now());
                     }
-                    outcome
+                    (effects, outcome)
                 }
-                EntryPayload::Blank => {
-                    self.segments.apply(index, term, &machine.apply_blank_with_effects(index, term));
-                    Outcome::Done
-                }
+                EntryPayload::Blank => (machine.apply_blank_with_effects(index, term), Outcome::Done),
                 EntryPayload::Membership(members) => {
-                    self.segments.apply(index, term, &machine.apply_blank_with_effects(index, term));
                     *self.membership.lock() = StoredMembership::new(Some(entry.log_id), members.clone());
-                    Outcome::Done
+                    (machine.apply_blank_with_effects(index, term), Outcome::Done)
                 }
             };
+            self.segments.apply(index, term, &effects);
+            let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
+            configure(&self.segments, &machine, changed);
+            #[cfg(feature = "simulation")]
+            super::simulation::record(&entry, effects, &outcome, &machine);
             if level == FeatureLevel::INITIAL && machine.feature_level() > level {
                 self.log_hash().restart(index.0);
             }

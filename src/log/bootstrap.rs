@@ -14,11 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
 use super::entry::Node;
@@ -28,6 +27,8 @@ use super::peers::link::{Link, greet};
 use super::peers::message::{self, Answer, Ask, Class, Discovered, Founding, Hello, Members, Standing};
 use super::peers::{ANSWER_WITHIN, Peers, frame, server};
 use crate::disk::Disk;
+use crate::os::Instant;
+use crate::os::net::{TcpListener, TcpStream};
 
 /// How often the seeds are asked.
 const ASK_EVERY: Duration = Duration::from_millis(200);

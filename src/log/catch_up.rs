@@ -12,8 +12,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{Snapshot, SnapshotMeta};
@@ -30,6 +29,8 @@ use super::recovery;
 use super::repair::PeerReplicas;
 use super::sequencer::Raft;
 use super::snapshot::Cut;
+use crate::os::thread::{self, JoinHandle};
+use crate::os::{Instant, block_on};
 use crate::segments::{
     Asked, Incoming, Offer, Piece, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
 };
@@ -227,7 +228,7 @@ impl CatchUp {
         let previous = thread.take();
         let runtime = Handle::current();
         let transfer = puller.transfer.clone();
-        let started = std::thread::Builder::new().name("catch-up".to_owned()).spawn(move || {
+        let started = thread::Builder::new().name("catch-up".to_owned()).spawn(move || {
             // Two must not write the same files.
             if let Some(previous) = previous {
                 let _ = previous.join();
@@ -250,7 +251,9 @@ impl CatchUp {
         if let Some(transfer) = self.transfer.lock().as_ref() {
             transfer.cancelled.store(true, Ordering::Relaxed);
         }
-        if let Some(thread) = self.thread.lock().take() {
+        // The lock is released first: an offer that arrives meanwhile takes it on one of Raft's threads.
+        let thread = self.thread.lock().take();
+        if let Some(thread) = thread {
             let _ = thread.join();
         }
     }
@@ -286,7 +289,7 @@ impl Puller {
         let snapshot = Snapshot { meta, snapshot: Cut::received(machine, Arc::new(staged)) };
         let pulled = started.elapsed();
         let vote = self.transfer.state.lock().vote;
-        let response = runtime.block_on(self.raft.install_full_snapshot(vote, snapshot));
+        let response = block_on(runtime, self.raft.install_full_snapshot(vote, snapshot));
         let response = response.map_err(|error| error.to_string())?;
         if response.vote != vote {
             // Openraft answers a refused snapshot with the vote that it follows, and no error.
@@ -316,7 +319,7 @@ impl Puller {
             if self.transfer.cancelled.load(Ordering::Relaxed) {
                 return Err("this node stops, or another leader offers a checkpoint".to_owned());
             }
-            match runtime.block_on(self.ask(&mut link, &asked)) {
+            match block_on(runtime, self.ask(&mut link, &asked)) {
                 Ok(Some(piece)) => {
                     pace.take(piece.bytes.len());
                     counter.increment(piece.bytes.len() as u64);
@@ -330,7 +333,7 @@ impl Puller {
                     if still.elapsed() > STILL_MAX {
                         return Err(format!("node {}: {error}", self.transfer.source.0));
                     }
-                    std::thread::sleep(RETRY_AFTER);
+                    thread::sleep(RETRY_AFTER);
                 }
             }
             let progress = incoming.progress();
@@ -376,7 +379,7 @@ impl Pace {
     fn take(&mut self, bytes: usize) {
         let (now, rate) = (Instant::now(), self.rate.load(Ordering::Relaxed).max(1));
         self.next = self.next.max(now) + Duration::from_secs_f64(bytes as f64 / rate as f64);
-        std::thread::sleep(self.next.saturating_duration_since(now));
+        thread::sleep(self.next.saturating_duration_since(now));
     }
 }
 

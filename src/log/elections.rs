@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -11,6 +11,7 @@ use super::log_store::LogStore;
 use super::membership::TEND_EVERY;
 use super::peers::Peers;
 use super::sequencer::{Raft, Sequencer};
+use crate::os::Instant;
 
 /// How long a peer may take over something that it must sync first.
 pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Log;
 use super::entry::{EntryError, Node};
@@ -19,6 +19,7 @@ use super::membership::{Membership, MembershipError, TEND_EVERY};
 use super::peers::handshake::{Capabilities, VERSION_MAX};
 use super::peers::link::Link;
 use super::peers::message::Class;
+use crate::os::Instant;
 use crate::state::command::FeatureLevel;
 use crate::types::Term;
 

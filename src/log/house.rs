@@ -2,7 +2,7 @@
 
 use std::future::IntoFuture;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
@@ -15,6 +15,7 @@ use super::retain::{self, Needs};
 use super::sequencer::Raft;
 use super::snapshot::{CheckpointError, Checkpoints};
 use crate::config::limits::FREE_BYTES_MIN;
+use crate::os::Instant;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 

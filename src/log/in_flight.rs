@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use super::pace::Felt;
 use super::raft_types::WriteResult;
 use crate::config::limits::{PROPOSALS_ADMITTED_MAX, PROPOSALS_MAX, PROPOSED_BYTES_MAX};
 use crate::leader::Ticket;
+use crate::os::Instant;
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Term};
 

@@ -13,7 +13,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -31,6 +31,7 @@ use super::meters::Meters;
 use super::raft_types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term};
 use super::tail::Tail;
 use crate::config::limits::LOG_READ_BYTES_MAX;
+use crate::os::{Instant, spawn_blocking};
 use crate::traces::Moment;
 use crate::types::LogIndex;
 use crate::wal::{Frame, Recovered, Wal, WalError};
@@ -166,7 +167,7 @@ impl LogStore {
             Ok(entries) => Ok(entries),
             Err(range) => {
                 let store = self.clone();
-                let read = tokio::task::spawn_blocking(move || store.read_stored(range, bytes_max));
+                let read = spawn_blocking(move || store.read_stored(range, bytes_max));
                 read.await.map_err(io::Error::other)?
             }
         }

@@ -8,13 +8,14 @@
 //!   gone, so the node stands for election as any other; what it wins it gives away again.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Log;
 use super::membership::{CHANGED_WITHIN, Changed, Membership, MembershipError, TEND_EVERY};
 use super::peers::{Peers, seen_by_leader};
 use super::sequencer::{Handling, Raft, Sequencer};
 use crate::leader::request::{Caller, Request, Response};
+use crate::os::Instant;
 use crate::state::configs::Configs;
 use crate::types::Refusal;
 

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
@@ -27,6 +27,7 @@ use super::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
 use super::raft_types::RaftMetrics;
 use super::sequencer::Raft;
 use super::transfer::Transfer;
+use crate::os::Instant;
 pub use failure::MembershipError;
 pub(super) use failure::ended;
 

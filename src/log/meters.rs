@@ -3,7 +3,6 @@
 //! The handles are made once: the recorder must be installed before the log is opened, else they lead nowhere.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use metrics::{Histogram, counter, gauge, histogram};
 use openraft::EntryPayload;
@@ -13,6 +12,7 @@ use super::peers::handshake::Capabilities;
 use super::raft_types::RaftEntry;
 use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
+use crate::os::Instant;
 use crate::traces::{Moment, Trail};
 use crate::wal::WalStats;
 

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use crate::disk::Disk;
 use crate::leader::request::{Caller, Client, MemberRef, Request, Response};
 use crate::leader::{GroupCounts, Leader, LeaderStats};
+use crate::os::{Runtime, net, spawn_blocking};
 use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::state::Machine;
 use crate::state::snapshot::SnapshotError;
@@ -62,6 +63,8 @@ mod repair;
 pub mod retain;
 pub mod retention;
 pub mod sequencer;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 pub mod snapshot;
 pub mod start;
 pub mod tail;
@@ -244,7 +247,7 @@ struct Node {
 }
 
 /// Raft's runtime. It may not be dropped where tasks run, and the last handle of a log may be held by one.
-struct RaftRuntime(Option<tokio::runtime::Runtime>);
+struct RaftRuntime(Option<Runtime>);
 
 impl Drop for RaftRuntime {
     fn drop(&mut self) {
@@ -276,7 +279,7 @@ impl Log {
 
     fn open_on(
         raft_runtime: RaftRuntime,
-        listener: Option<std::net::TcpListener>,
+        listener: Option<net::StdTcpListener>,
         options: LogOptions,
         disk: Arc<dyn Disk>,
         segments: Segments,
@@ -481,7 +484,7 @@ impl Log {
             }
         }
         let peers = node.peers.clone();
-        if tokio::task::spawn_blocking(move || peers.catch_up().stop()).await.is_err() {
+        if spawn_blocking(move || peers.catch_up().stop()).await.is_err() {
             tracing::error!("stopping to catch up panicked");
         }
         node.sequencer.stop();
@@ -489,7 +492,7 @@ impl Log {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
         let store = node.store.clone();
-        if tokio::task::spawn_blocking(move || store.wal().close()).await.is_err() {
+        if spawn_blocking(move || store.wal().close()).await.is_err() {
             tracing::error!("closing the log panicked");
         }
     }

@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::ChangeMembers;
 
@@ -25,6 +25,7 @@ use super::membership::{CHANGED_WITHIN, Change, Changed, Membership, MembershipE
 use super::peers::link::Link;
 use super::peers::message::{Answer, Ask, Class, Discovered, Standing};
 use super::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, seen_by_leader};
+use crate::os::Instant;
 
 /// Without a word from a leader for that long a node looks for the others: longer than an election.
 const LOST_AFTER: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use super::inline::SoleMember;
 use super::recovery::ReplayProgress;
 use super::{Log, Member, RaftTiming};
 use crate::leader::{LeaderSettings, StagingSettings};
+use crate::os::net;
 use crate::state::command::FeatureLevel;
 use crate::wal::WalOptions;
 
@@ -22,7 +23,7 @@ pub struct LogOptions {
     /// This node, as clients see it.
     pub me: Member,
     /// Where this node listens for its peers; None for a node that has none.
-    pub listener: Option<std::net::TcpListener>,
+    pub listener: Option<net::StdTcpListener>,
     /// Where the nodes of the cluster listen for peers, to find or found it from an empty directory; empty for a node alone.
     pub seeds: Vec<String>,
     /// Settings of the leader.

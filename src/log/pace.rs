@@ -11,12 +11,13 @@
 //! - Given are pieces of checkpoints, and the log to learners. A voter's log is never held back: writes may wait for it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::log_store::LogStore;
 use super::sequencer::Sequencer;
+use crate::os::Instant;
 
 /// How often the rate is thought over: some hundred writes under load.
 const WINDOW: Duration = Duration::from_millis(250);

@@ -4,12 +4,12 @@
 //! entry behind an `Arc`, with its encoded pieces: the tail cache, replication and apply share one copy.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use openraft::raft::responder::Responder;
 
 use super::entry::{self, EntryError, Members, Node, Stored};
+use crate::os::Instant;
 use crate::state::command::{Entry, Outcome};
 use crate::traces::{Moment, Trail};
 use crate::types::{LogIndex, Term};

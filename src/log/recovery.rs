@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -17,6 +17,7 @@ use super::log_store::LogStore;
 use super::raft_types::{self, StoredMembership};
 use super::tail::next;
 use crate::config::limits::LOG_READ_BYTES_MAX;
+use crate::os::{Instant, thread};
 use crate::segments::{Checkpoint, Segments};
 use crate::state::Machine;
 
@@ -115,7 +116,7 @@ fn wait_for_room(segments: &Segments) -> Result<(), LogError> {
         if let Some(error) = segments.failure() {
             return Err(LogError::Io(io::Error::other(error)));
         }
-        std::thread::sleep(BEHIND_POLL);
+        thread::sleep(BEHIND_POLL);
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use super::Log;
 use super::peers::link::Link;
 use super::peers::message::{Answer, Ask, Class, Standing};
 use super::peers::{ANSWER_WITHIN, Peers};
+use crate::os::{mpsc, spawn_blocking};
 use crate::segments::{RepairRequest, Replicas};
 use crate::types::checksum::crc32c;
 
@@ -48,7 +49,7 @@ pub(super) async fn run(peers: Arc<Peers>) {
         let segments = peers.catch_up().segments().clone();
         if segments.is_repair_due() {
             let replicas = PeerReplicas::new(peers.clone(), Handle::current(), None);
-            if let Err(error) = tokio::task::spawn_blocking(move || segments.repair(&replicas)).await
+            if let Err(error) = spawn_blocking(move || segments.repair(&replicas)).await
                 && error.is_panic()
             {
                 tracing::error!(%error, "the repair of a segment panicked");
@@ -61,7 +62,7 @@ pub(super) async fn run(peers: Arc<Peers>) {
 pub(super) async fn answer(peers: &Peers, request: RepairRequest) -> (Answer, Option<Bytes>) {
     let segments = peers.catch_up().segments().clone();
     peers.catch_up().giver().give(request.bytes_max()).await;
-    match tokio::task::spawn_blocking(move || segments.answer_repair(request)).await {
+    match spawn_blocking(move || segments.answer_repair(request)).await {
         Ok(Ok(Some(bytes))) => (Answer::Piece { crc: crc32c(&bytes) }, Some(bytes)),
         Ok(Ok(None)) => (Answer::NotHeld, None),
         Ok(Err(error)) => (Answer::No(error.to_string()), None),
@@ -90,7 +91,7 @@ impl PeerReplicas {
         &self,
         future: impl Future<Output = io::Result<T>> + Send + 'static,
     ) -> io::Result<T> {
-        let (sender, result) = std::sync::mpsc::sync_channel(1);
+        let (sender, result) = mpsc::channel();
         self.runtime.spawn(async move { drop(sender.send(future.await)) });
         result.recv().unwrap_or_else(|_| Err(io::Error::other("this node is stopping")))
     }

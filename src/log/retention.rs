@@ -5,7 +5,7 @@
 //! long nor fill memory.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Log;
 use super::apply::Replica;
@@ -13,6 +13,7 @@ use super::probe::DiskStatus;
 use super::sequencer::Sequencer;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::leader::windows::{self, Found, Only};
+use crate::os::Instant;
 use crate::state::Machine;
 use crate::types::TopicPartition;
 use crate::types::settings::TopicSettings;

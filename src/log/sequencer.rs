@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::IntoFuture;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
@@ -34,6 +34,7 @@ use crate::config::limits::{
 };
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{Action, Leader, Ticket};
+use crate::os::Instant;
 use crate::state::Machine;
 use crate::state::command::Entry;
 use crate::traces::Trail;

@@ -11,7 +11,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use openraft::storage::{RaftSnapshotBuilder, Snapshot, SnapshotMeta};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
@@ -21,6 +21,7 @@ use tokio::sync::{oneshot, watch};
 use super::apply::Replica;
 use super::log_hash::LogHash;
 use super::raft_types::{LogId, StoredMembership, TypeConfig, encode_membership, log_id};
+use crate::os::{Instant, thread};
 use crate::segments::{Checkpoint, SegmentError, Staged};
 use crate::state::Machine;
 use crate::types::LogIndex;
@@ -219,7 +220,7 @@ fn wait_for(durable: &watch::Receiver<u64>, index: LogIndex) -> io::Result<()> {
             let what = format!("entry {} is applied and not durable here; no checkpoint of it", index.0);
             return Err(io::Error::new(io::ErrorKind::TimedOut, what));
         }
-        std::thread::sleep(DURABLE_POLL);
+        thread::sleep(DURABLE_POLL);
     }
     Ok(())
 }

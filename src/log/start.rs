@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, ServerState, SnapshotPolicy};
-use tokio::net::TcpListener;
 
 use super::apply::{Replica, StateMachine, Wake};
 use super::bootstrap::{self, Seeker};
@@ -32,6 +31,8 @@ use super::transfer::Transfer;
 use super::{LogError, LogOptions, RaftTiming, compaction, elections, retention};
 use crate::config::limits::{RAFT_CHANNEL, RAFT_PAYLOAD_ENTRIES_MAX};
 use crate::disk::{Disk, run_first};
+use crate::os::net::{self, TcpListener};
+use crate::os::{self, Runtime, mpsc};
 use crate::types::Term;
 use crate::wal::{Recovered, Wal, settle_replacement};
 
@@ -83,10 +84,11 @@ fn config(cluster: &str, timing: RaftTiming) -> Config {
 ///
 /// # Errors
 /// If no threads can be had.
-pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<tokio::runtime::Runtime> {
+pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<Runtime> {
     // These begin first; those for work that blocks follow, and are none of them.
     let left = AtomicUsize::new(if runs_first { threads } else { 0 });
-    tokio::runtime::Builder::new_multi_thread()
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder
         .worker_threads(threads)
         .thread_name("raft")
         .on_thread_start(move || {
@@ -94,8 +96,8 @@ pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<tokio::runti
                 run_first();
             }
         })
-        .enable_all()
-        .build()
+        .enable_all();
+    os::runtime(&mut builder)
 }
 
 /// Runs a future on Raft's own threads, whatever thread this is; `block_on` would refuse some.
@@ -103,10 +105,10 @@ pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<tokio::runti
 /// # Errors
 /// What the future ends with, or that it panicked.
 pub fn on<T: Send + 'static>(
-    runtime: &tokio::runtime::Runtime,
+    runtime: &Runtime,
     future: impl Future<Output = Result<T, LogError>> + Send + 'static,
 ) -> Result<T, LogError> {
-    let (sender, ended) = std::sync::mpsc::sync_channel(1);
+    let (sender, ended) = mpsc::channel();
     runtime.spawn(async move {
         let _ = sender.send(future.await);
     });
@@ -118,8 +120,8 @@ pub fn on<T: Send + 'static>(
 /// # Errors
 /// If the directory is another node's or cluster's, or the seeds refuse this node.
 pub fn identity(
-    runtime: &tokio::runtime::Runtime,
-    listener: Option<std::net::TcpListener>,
+    runtime: &Runtime,
+    listener: Option<net::StdTcpListener>,
     options: &LogOptions,
     me: &Node,
     disk: &Arc<dyn Disk>,
@@ -276,7 +278,7 @@ async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, sole_member: S
 
 /// Looks at the segments from time to time: what retention no longer keeps, and what is worth compacting.
 pub fn looks(
-    runtime: &tokio::runtime::Runtime,
+    runtime: &Runtime,
     replica: &Arc<Replica>,
     sequencer: &Arc<Sequencer>,
     (retention_every, compaction_every): (Duration, Duration),
@@ -287,7 +289,7 @@ pub fn looks(
 
 /// Lets members be changed through this node, and looks after them.
 pub fn membership(
-    runtime: &tokio::runtime::Runtime,
+    runtime: &Runtime,
     raft: &Raft,
     peers: &Arc<Peers>,
     replica: &Replica,

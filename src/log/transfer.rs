@@ -12,13 +12,14 @@
 //! - A node that stops without a successor drains too, so that its own next term resumes the transactions.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
 use super::Log;
 use super::peers::seen_by_leader;
 use super::sequencer::{Raft, Sequencer};
+use crate::os::Instant;
 use crate::types::Term;
 
 /// How long what is in flight may take before the leader lets go all the same.

@@ -14,15 +14,16 @@ mod pass;
 mod rewriting;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Shared;
 use super::queue::Job;
 use super::segment::{Segment, SegmentName};
 use super::tail::Partition;
+use crate::os::{Condvar, Instant};
 use crate::types::LogIndex;
 use pass::{Ended, Passes};
 pub(super) use rewriting::{Draft, Rewriting};

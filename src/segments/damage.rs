@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -16,6 +16,7 @@ use super::tail::Partition;
 use super::walk::{Fault, Place, Rules};
 use super::{SegmentError, Segments, Shared};
 use crate::disk::File;
+use crate::os::Instant;
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Term, TopicPartition};
 

@@ -35,7 +35,6 @@ mod writer;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -43,6 +42,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::disk::Disk;
+use crate::os::thread::{self, JoinHandle};
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
@@ -164,7 +164,7 @@ struct Closer {
 
 impl Closer {
     fn start(&self, name: &str, dir: &Path, run: impl FnOnce() + Send + 'static) -> Result<(), SegmentError> {
-        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+        let thread = thread::Builder::new().name(name.to_owned()).spawn(run);
         self.threads.lock().push(thread.map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?);
         Ok(())
     }

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::compaction::{Pending, Step};
 use super::fetcher::Staged;
@@ -24,6 +24,7 @@ use super::staged::StagedRun;
 use super::tail::{Partition, TailBatch};
 use super::{OnInstalled, SegmentError};
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
+use crate::os::{Condvar, Instant, mpsc};
 use crate::types::{LogIndex, Term, TopicId};
 
 /// How long the writer gathers.
@@ -71,10 +72,10 @@ pub(super) enum Job {
     Install(InstallJob),
     /// Tell when everything before this is written.
     #[cfg(test)]
-    Flush(std::sync::mpsc::Sender<()>),
+    Flush(mpsc::Sender<()>),
     /// Tell when no compaction waits any more.
     #[cfg(test)]
-    Settle(std::sync::mpsc::Sender<()>),
+    Settle(mpsc::Sender<()>),
 }
 
 impl Job {

@@ -9,11 +9,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use super::segment::{Kind, SegmentName};
 use super::tail::Partition;
 use super::{Segments, Shared};
+use crate::os::Instant;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
 /// Files that no manifest will name any more.

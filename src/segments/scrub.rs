@@ -2,14 +2,15 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use super::damage::{Key, is_damage};
 use super::segment::Kind;
 use super::walk::{Fault, Walk};
 use super::{Segments, Shared};
+use crate::os::{Condvar, Instant};
 
 /// The pause between two passes, so that a node with little data does not read it without end.
 const PASS_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 60_000 });

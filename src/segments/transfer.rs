@@ -8,7 +8,7 @@
 //! Every batch that a piece overlaps is verified first, and so is an index. A damaged piece is refused until it is repaired.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use super::segment::{Kind, Segment, SegmentName};
 use super::{SegmentError, Segments};
 use crate::config::limits::{TRANSFER_HOLD_MS_MAX, TRANSFER_IDLE_MS_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFERS_MAX};
 use crate::disk::File;
+use crate::os::Instant;
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Term, TopicPartition};
 

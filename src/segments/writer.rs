@@ -18,7 +18,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::checkpoint::{self, is_no_space};
 use super::files::Files;
@@ -28,6 +28,7 @@ use super::segment::{IndexBytes, Kind, Roll, Segment, SegmentName, folder};
 use super::tail::{Partition, TailBatch};
 use super::transfer::Offer;
 use super::{Checkpoint, Shared};
+use crate::os::Instant;
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 use compact::Compactions;

@@ -1,182 +1,121 @@
-//! A node's disk: what is durable, what was written and not synced, and what a crash leaves of that.
+//! A node's disk: the product's `FaultyDisk`, with syncs that take time and a record of the batches that were synced.
 //!
-//! A crash keeps some of the unsynced writes, in order, and may cut the next one short; recovery tells a torn entry by
-//! its checksum and drops it. A failed sync ends the node like a crash: what was written is nowhere for certain
-//! (PostgreSQL's fsync surprise).
+//! Only syncs of the write-ahead log take time. The segment writer syncs while it holds locks, where a simulated thread
+//! must not block.
 
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::raft::{LogEntry, NodeId};
-use super::records::Logs;
+use katomic::disk::{Disk, FaultyDisk, File};
+use katomic::simulated::thread;
+use parking_lot::Mutex;
+
+use super::records::{BatchNumber, numbers_in};
 use super::rng::Rng;
 
-/// The state of a replica at one place of the log.
+/// The node's data directory.
+pub const DIR: &str = "/data";
+
+/// What a place's disk does and has done, across restarts and replacements.
 #[derive(Debug)]
-pub struct Checkpoint {
-    /// How many entries it contains.
-    pub len: u64,
-    /// Term of the last one.
-    pub term: u64,
-    /// `Machine::to_bytes`.
-    pub machine: Vec<u8>,
-    /// The partitions' logs.
-    pub logs: Logs,
+pub struct Behaviour {
+    pub rng: Rng,
+    /// The range of times that a sync of the log takes.
+    pub sync_ms: (u64, u64),
+    /// Syncs do nothing.
+    pub lies: bool,
+    /// Every batch that was ever durable here.
+    pub synced: BTreeSet<BatchNumber>,
 }
 
-/// One write.
-#[derive(Clone, Debug)]
-pub enum Op {
-    /// Term and vote.
-    Vote(u64, Option<NodeId>),
-    /// An entry at an index, with its checksum.
-    Append(u64, LogEntry, u32),
-    /// The log ends before this index.
-    Truncate(u64),
-    /// A checkpoint, and the log begins at this index.
-    Checkpoint(Arc<Checkpoint>, u64),
-    /// A checkpoint that replaces the log.
-    Install(Arc<Checkpoint>),
+/// The disk as one process sees it.
+#[derive(Debug)]
+pub struct SlowDisk {
+    pub inner: FaultyDisk,
+    pub behaviour: Arc<Mutex<Behaviour>>,
 }
 
-impl Op {
-    /// An entry to append.
-    pub fn append(index: u64, entry: &LogEntry) -> Self {
-        Op::Append(index, entry.clone(), crc32c::crc32c(&entry.bytes))
+#[derive(Debug)]
+struct SlowFile {
+    inner: Arc<dyn File>,
+    behaviour: Arc<Mutex<Behaviour>>,
+    is_log: bool,
+    unsynced: Mutex<Vec<BatchNumber>>,
+}
+
+/// Returns the paths of all files below `dir`.
+pub fn files(disk: &FaultyDisk, dir: &Path) -> Vec<PathBuf> {
+    let Ok(names) = disk.list(dir) else { return disk.open(dir, false).map(|_| dir.to_owned()).into_iter().collect() };
+    names.iter().flat_map(|name| files(disk, &dir.join(name))).collect()
+}
+
+/// Returns the content of a file.
+pub fn content(disk: &FaultyDisk, path: &Path) -> Vec<u8> {
+    let file = disk.open(path, false).expect("the file was listed");
+    let mut bytes = vec![0; file.len().expect("the disk has power") as usize];
+    file.read_at(&mut bytes, 0).expect("the disk has power");
+    bytes
+}
+
+impl Disk for SlowDisk {
+    fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
+        let (inner, is_log) = (self.inner.open(path, create)?, path.starts_with(Path::new(DIR).join("log")));
+        Ok(Arc::new(SlowFile { inner, behaviour: self.behaviour.clone(), is_log, unsynced: Mutex::default() }))
+    }
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.inner.create_dir_all(path)
+    }
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.inner.rename(from, to)
+    }
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.inner.remove_file(path)
+    }
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.inner.remove_dir_all(path)
+    }
+    fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
+        self.inner.list(path)
+    }
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.inner.sync_dir(path)
+    }
+    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.inner.free_bytes(path)
     }
 }
 
-/// What survives.
-#[derive(Clone, Debug, Default)]
-pub struct Durable {
-    /// The term.
-    pub term: u64,
-    /// Whom it voted for in it.
-    pub voted_for: Option<NodeId>,
-    /// Index of the first entry in `log`.
-    pub base: u64,
-    /// Term of the entry before it.
-    pub base_term: u64,
-    /// Entries.
-    pub log: Vec<LogEntry>,
-    /// The last checkpoint.
-    pub checkpoint: Option<Arc<Checkpoint>>,
-}
-
-impl Durable {
-    fn take(&mut self, op: Op) {
-        match op {
-            Op::Vote(term, voted_for) => (self.term, self.voted_for) = (term, voted_for),
-            Op::Append(index, entry, _) => {
-                self.truncate(index);
-                assert_eq!(self.base + self.log.len() as u64, index, "entries are written in order");
-                self.log.push(entry);
-            }
-            Op::Truncate(index) => self.truncate(index),
-            Op::Checkpoint(checkpoint, base) => {
-                if base > self.base {
-                    let cut = (base - self.base) as usize;
-                    self.base_term = self.log[cut - 1].term;
-                    self.log.drain(..cut);
-                    self.base = base;
-                }
-                self.checkpoint = Some(checkpoint);
-            }
-            Op::Install(checkpoint) => {
-                (self.base, self.base_term) = (checkpoint.len, checkpoint.term);
-                self.log.clear();
-                self.checkpoint = Some(checkpoint);
-            }
+impl File for SlowFile {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.inner.read_at(buf, position)
+    }
+    fn write_all_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
+        if self.is_log {
+            self.unsynced.lock().extend(numbers_in(&slices.concat()));
         }
+        self.inner.write_all_at(slices, position)
     }
-
-    fn truncate(&mut self, index: u64) {
-        self.log.truncate(index.saturating_sub(self.base) as usize);
-    }
-
-    /// Whether the entry at an index with that term is durable here.
-    pub fn holds(&self, index: u64, term: u64) -> bool {
-        index < self.base || self.log.get((index - self.base) as usize).is_some_and(|entry| entry.term == term)
-    }
-}
-
-/// A disk.
-#[derive(Debug, Default)]
-pub struct Disk {
-    /// What survives.
-    pub durable: Durable,
-    queue: Vec<Op>,
-    /// How many of them the sync under way covers.
-    syncing: Option<usize>,
-    taken: u64,
-}
-
-impl Disk {
-    /// Writes; not durable before a sync that starts later ends.
-    pub fn write(&mut self, op: Op) {
-        self.queue.push(op);
-    }
-
-    /// Starts a sync if there is something to sync and none runs.
-    pub fn start_sync(&mut self) -> bool {
-        let starts = self.syncing.is_none() && !self.queue.is_empty();
-        if starts {
-            self.syncing = Some(self.queue.len());
+    fn sync_data(&self) -> io::Result<()> {
+        let (ms, lies) = {
+            let Behaviour { rng, sync_ms, lies, .. } = &mut *self.behaviour.lock();
+            (rng.between(sync_ms.0, sync_ms.1), *lies)
+        };
+        if self.is_log && ms > 0 {
+            thread::sleep(Duration::from_millis(ms));
         }
-        starts
-    }
-
-    /// The sync ends: what it covers is durable.
-    pub fn synced(&mut self) {
-        let Some(count) = self.syncing.take() else { return };
-        self.taken += count as u64;
-        for op in self.queue.drain(..count).collect::<Vec<_>>() {
-            self.durable.take(op);
+        if !lies {
+            self.inner.sync_data()?;
+            self.behaviour.lock().synced.extend(self.unsynced.lock().drain(..));
         }
+        Ok(())
     }
-
-    /// How many writes there have been.
-    pub fn written(&self) -> u64 {
-        self.taken + self.queue.len() as u64
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.inner.set_len(len)
     }
-
-    /// How many of them are durable.
-    pub fn durable_writes(&self) -> u64 {
-        self.taken
-    }
-
-    /// Whether a vote or term waits to become durable.
-    pub fn has_unsynced_vote(&self) -> bool {
-        self.queue.iter().any(|op| matches!(op, Op::Vote(..)))
-    }
-
-    /// The first index that is not durable, for a log of `len` entries.
-    pub fn durable_len(&self, len: u64) -> u64 {
-        let unsynced = self.queue.iter().filter_map(|op| match op {
-            Op::Append(index, ..) => Some(*index),
-            _ => None,
-        });
-        unsynced.min().unwrap_or(len)
-    }
-
-    /// The power goes: some of what was not synced survives, the next write perhaps in part.
-    pub fn crash(&mut self, rng: &mut Rng) {
-        let kept = rng.index(self.queue.len() + 1);
-        let mut queue = std::mem::take(&mut self.queue).into_iter();
-        for op in queue.by_ref().take(kept) {
-            self.durable.take(op);
-        }
-        if let Some(Op::Append(index, mut entry, crc)) = queue.next()
-            && rng.chance(500)
-        {
-            entry.bytes = entry.bytes.slice(..rng.index(entry.bytes.len()));
-            // Recovery: the checksum does not match, so the log ends before it.
-            if crc32c::crc32c(&entry.bytes) == crc {
-                self.durable.take(Op::Append(index, entry, crc));
-            } else {
-                self.durable.take(Op::Truncate(index));
-            }
-        }
-        self.syncing = None;
-        self.taken = 0;
+    fn len(&self) -> io::Result<u64> {
+        self.inner.len()
     }
 }

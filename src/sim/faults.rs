@@ -1,7 +1,9 @@
-//! What goes wrong, and when: crashes that lose what was not synced, failed syncs, pauses, cut and lossy links, clocks that
-//! jump, clients that die. Everything is put right again after a while, and for good before the last judgement.
+//! Short, overlapping faults: power cuts, failing disks, pauses, cut and lossy links, clocks that jump, clients that die.
+//!
+//! Each fault ends after a while, and [`Fault::Peace`] ends them all. They may take the majority away, so progress is
+//! only checked afterwards. `lasting` has the faults during which writes must go on.
 
-use super::raft::{NODES, NodeId};
+use super::node::NodeId;
 use super::world::{Event, World};
 
 /// How far a wall clock may be off.
@@ -10,39 +12,44 @@ const WALL_STEP_MS: i64 = 3_600_000;
 /// One fault, or its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The next fault is due.
+    /// Draws the next fault.
     Next,
-    /// Power loss.
+    /// Power loss. The node restarts after a while.
     Crash(NodeId),
-    /// All nodes at once.
+    /// Power loss on all nodes at once.
     CrashAll,
-    /// The node starts again.
-    Restart(NodeId),
-    /// The next fsync of the node fails.
-    FailSync(NodeId),
-    /// One direction between two nodes.
-    Cut(NodeId, NodeId, bool),
-    /// A node from the others, both ways.
-    Isolate(NodeId, bool),
-    /// Everything to (true) or from a node, of the others.
-    OneWay(NodeId, bool, bool),
-    /// Crash, and back before anyone notices.
+    /// `kill -9`, and a restart before the peers elect.
     Blink(NodeId),
-    /// Clients to and from a node.
+    /// SIGTERM. The node restarts after a while.
+    Stop(NodeId),
+    Restart(NodeId),
+    /// The n-th next sync of the node fails.
+    FailSync(NodeId, u32),
+    /// The power goes in the n-th next call that changes the node's disk.
+    CutPower(NodeId, u32),
+    /// Cuts or restores one direction between two nodes.
+    Cut(NodeId, NodeId, bool),
+    /// Cuts a node off from the other nodes, or lets it back.
+    Isolate(NodeId, bool),
+    /// The same for one direction: to the node if the first flag is true, else from it.
+    OneWay(NodeId, bool, bool),
+    /// Resets the connections between a node and its peers.
+    ResetLinks(NodeId),
+    /// Cuts the way from clients to a node, and the way back.
     CutClients(NodeId, bool, bool),
-    /// The node stands still for so many milliseconds.
+    /// SIGSTOP for so many milliseconds.
     Pause(NodeId, u64),
-    /// The wall clock is off by so much from now on.
+    /// The wall clock is off by so many milliseconds from now on.
     Wall(NodeId, i64),
-    /// So many messages of a thousand are lost.
+    /// So many of a thousand segments between nodes need a retransmission.
     Lossy(u64),
-    /// The node gives leadership away, if it has it.
-    Transfer(NodeId),
-    /// Syncs take long, or not any more.
+    /// The node transfers leadership, if it leads: to the given node, or to any.
+    Transfer(NodeId, Option<NodeId>),
+    /// Syncs become slow, or fast again.
     Slow(NodeId, bool),
     /// A client's process dies and starts again.
     RestartClient(usize),
-    /// No more faults: everything works from now on.
+    /// Ends all faults for good.
     Peace,
 }
 
@@ -52,46 +59,63 @@ pub fn strike(world: &mut World, fault: Fault) {
         Fault::Next => next(world),
         Fault::Crash(node) => {
             world.crash(node);
-            let delay_us = world.rng.between(20_000, 2_500_000);
+            let delay_us = world.rng.between(20_000, 3_000_000);
             world.after(delay_us, Event::Fault(Fault::Restart(node)));
         }
-        Fault::CrashAll => (0..NODES).for_each(|node| strike(world, Fault::Crash(node))),
+        Fault::CrashAll => world.nodes().for_each(|node| strike(world, Fault::Crash(node))),
+        Fault::Blink(node) => {
+            world.kill(node);
+            world.after(5_000, Event::Fault(Fault::Restart(node)));
+        }
+        Fault::Stop(node) => world.places[node].node.iter_mut().for_each(|running| running.stop()),
         Fault::Restart(node) => world.start(node),
-        Fault::FailSync(node) => world.places[node].sync_fails = world.places[node].node.is_some(),
+        Fault::FailSync(node, count) | Fault::CutPower(node, count) => {
+            let place = &mut world.places[node];
+            if place.node.is_some() && !std::mem::replace(&mut place.may_fail, true) {
+                match fault {
+                    Fault::FailSync(..) => place.disk.fail_sync_in(count),
+                    _ => place.disk.cut_power_in(count),
+                }
+            }
+        }
         Fault::Cut(from, to, cut) => world.links.cut[from][to] = cut,
-        Fault::Isolate(node, cut) => world.links.isolate(node, cut),
+        Fault::Isolate(node, cut) => {
+            [true, false].into_iter().for_each(|to| strike(world, Fault::OneWay(node, to, cut)))
+        }
         Fault::OneWay(node, inbound, cut) => {
-            for other in (0..NODES).filter(|other| *other != node) {
+            for other in world.nodes().filter(|other| *other != node) {
                 let (from, to) = if inbound { (other, node) } else { (node, other) };
                 world.links.cut[from][to] = cut;
             }
         }
-        Fault::Blink(node) => {
-            world.crash(node);
-            world.after(5_000, Event::Fault(Fault::Restart(node)));
-        }
-        Fault::CutClients(node, up, down) => {
-            world.links.cut_up[node] = up;
-            world.links.cut_down[node] = down;
-        }
+        Fault::ResetLinks(node) => world.network.reset(node),
+        Fault::CutClients(node, up, down) => (world.links.cut_up[node], world.links.cut_down[node]) = (up, down),
         Fault::Pause(node, ms) => world.places[node].paused_until_us = world.now_us + ms * 1_000,
-        Fault::Wall(node, offset_ms) => world.places[node].clock.wall_offset_ms = offset_ms,
+        Fault::Wall(node, offset_ms) => world.set_wall_offset(node, offset_ms),
         Fault::Lossy(per_mille) => world.links.loss_per_mille = per_mille,
-        Fault::Transfer(node) => world.part(node),
-        Fault::Slow(node, slow) => world.places[node].slow_disk = slow,
+        Fault::Transfer(node, to) => {
+            let to = to.map(|to| to as u64 + 1);
+            world.spawn(node, |log| async move { log.transfer_leadership(to).await });
+        }
+        Fault::Slow(node, slow) => {
+            world.places[node].behaviour.lock().sync_ms = if slow { (5, 400) } else { world.setup.sync_ms() };
+        }
         Fault::RestartClient(client) => world.restart_client(client),
         Fault::Peace => peace(world),
     }
 }
 
-/// Everything works from now on.
 fn peace(world: &mut World) {
     world.at_peace = true;
     world.links.heal();
-    for node in 0..NODES {
-        world.places[node].paused_until_us = 0;
-        world.places[node].sync_fails = false;
-        world.places[node].slow_disk = false;
+    for node in world.nodes() {
+        let place = &mut world.places[node];
+        (place.paused_until_us, place.may_stand) = (place.paused_until_us.min(world.now_us), true);
+        // A fault of the disk may be still to come, or may have hit a write that the node does not need.
+        if place.may_fail {
+            world.crash(node);
+        }
+        strike(world, Fault::Slow(node, false));
         world.start(node);
     }
 }
@@ -100,16 +124,15 @@ fn next(world: &mut World) {
     if world.at_peace {
         return;
     }
-    let leader = world.serving().map(|(_, node)| node);
-    let any = world.rng.index(NODES);
-    // The leader is where it hurts.
-    let node = leader.filter(|_| world.rng.chance(600)).unwrap_or(any);
-    let other = (node + 1 + world.rng.index(NODES - 1)) % NODES;
-    let lasts_us = world.rng.between(50_000, 3_000_000);
-    let (fault, end) = match world.rng.below(21) {
+    let (leader, count) = (world.serving().map(|(_, node)| node), world.places.len());
+    let any = world.rng.index(count);
+    let node = leader.filter(|_| world.rng.chance(500)).unwrap_or(any);
+    let other = (node + 1 + world.rng.index(count - 1)) % count;
+    let lasts_us = world.rng.between(50_000, 4_000_000);
+    let (fault, end) = match world.rng.below(24) {
         0 | 1 => (Fault::Crash(node), None),
         2 if world.rng.chance(300) => (Fault::CrashAll, None),
-        2 | 3 => (Fault::FailSync(node), None),
+        2 | 3 => (Fault::FailSync(node, world.rng.between(1, 30) as u32), None),
         4 | 5 => (Fault::Isolate(node, true), Some(Fault::Isolate(node, false))),
         6 => (Fault::Cut(node, other, true), Some(Fault::Cut(node, other, false))),
         7 => (Fault::Cut(other, node, true), Some(Fault::Cut(other, node, false))),
@@ -117,30 +140,29 @@ fn next(world: &mut World) {
         9 => (Fault::CutClients(node, false, true), Some(Fault::CutClients(node, false, false))),
         10 => (Fault::CutClients(node, true, false), Some(Fault::CutClients(node, false, false))),
         11 => (Fault::Pause(node, lasts_us / 1_000), None),
-        12 => {
-            let offset_ms = world.rng.between(0, 2 * WALL_STEP_MS as u64) as i64 - WALL_STEP_MS;
-            (Fault::Wall(node, offset_ms), None)
-        }
+        12 => (Fault::Wall(node, world.rng.between(0, 2 * WALL_STEP_MS as u64) as i64 - WALL_STEP_MS), None),
         13 => (Fault::Lossy(world.rng.between(10, 300)), Some(Fault::Lossy(0))),
-        // A leader that hears nobody commits nothing, and nobody stands against it.
+        // A leader that hears no follower commits nothing, yet its heartbeats prevent an election.
         14 => (Fault::OneWay(node, true, true), Some(Fault::OneWay(node, true, false))),
         15 => (Fault::OneWay(node, false, true), Some(Fault::OneWay(node, false, false))),
         16 => {
-            // One loses sight of the leader and stands; the other one has just promised the leader its lease.
-            let third = NODES - node - other;
-            for after_us in (300_000..1_000_000).step_by(60_000) {
-                world.after(after_us, Event::Fault(Fault::Blink(third)));
-            }
+            // One follower stops hearing the leader and stands, while another restarts within the lease it promised.
+            let third = world.nodes().find(|third| ![node, other].contains(third)).expect("there are three nodes");
+            let delay_us = world.rng.between(1_000_000, 2_000_000);
+            world.after(delay_us, Event::Fault(Fault::Blink(third)));
             (Fault::Cut(node, other, true), Some(Fault::Cut(node, other, false)))
         }
-        17 => (Fault::Transfer(node), None),
+        17 => (Fault::Transfer(node, None), None),
         18 => (Fault::Slow(node, true), Some(Fault::Slow(node, false))),
+        19 => (Fault::CutPower(node, world.rng.between(1, 200) as u32), None),
+        20 => (Fault::Stop(node), None),
+        21 => (Fault::ResetLinks(node), None),
         _ => (Fault::RestartClient(world.rng.index(world.clients.len().max(1))), None),
     };
     world.after(0, Event::Fault(fault));
     if let Some(end) = end {
         world.after(lasts_us, Event::Fault(end));
     }
-    let delay_us = world.rng.between(100_000, 1_500_000);
+    let delay_us = world.rng.between(100_000, 2_500_000);
     world.after(delay_us, Event::Fault(Fault::Next));
 }

@@ -1,22 +1,25 @@
-//! The simulation: three nodes, their network, disks and clocks, and clients, all from one seed.
+//! The simulator: real nodes, with a simulated network, disks and clocks, and clients, all driven by one seed.
 //!
-//! See `src/docs/decisions/0003-the-simulator-has-two-levels.md`. A failure names its seed; `SIM_SEED=n cargo test --test sim
-//! one_seed -- --ignored` runs it again, and `scripts/sim.sh` runs many.
+//! `docs/decisions/0003-the-simulator-runs-the-real-node.md` explains it. `scripts/sim.sh` runs it.
 
 mod clients;
 mod disk;
+#[cfg(target_os = "linux")]
+mod entropy;
 mod faults;
 mod invariants;
-mod message;
-mod meta;
+mod lasting;
 mod mutants;
 mod network;
 mod node;
 mod oracle;
-mod raft;
 mod records;
 mod rng;
 mod run;
 mod scenarios;
+mod seeds;
 mod trace;
 mod world;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,53 +1,24 @@
-//! Faults put into the model on purpose: a simulator that does not notice them proves nothing.
+//! Faults that break the nodes' promises on purpose, to show that the invariants notice.
 //!
-//! They sit in the model of Raft, of the sequencer and of the server around the pure rooms, never in product code.
+//! These are injected around the node. Mutants of the node's own code are patches: `scripts/mutants.sh --sim`.
+
+use serde::{Deserialize, Serialize};
 
 /// One deliberate fault, or none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mutant {
-    /// The model as it should be.
+    /// No fault.
     None,
-    /// The leader commits what only it has made durable.
-    CommitsAlone,
-    /// Followers acknowledge entries, and voters votes, before they are durable.
+    /// Disks report syncs that they did not do.
     AcksBeforeSync,
-    /// Answers go out whether or not the leader's lease is valid, and nothing is confirmed.
-    NoLease,
-    /// What should be confirmed by a quorum first is answered at once.
-    NoReadIndex,
-    /// A restarted node votes at once, though it may have promised a lease before it crashed.
-    VotesAfterRestart,
-    /// A new leader serves before its first entry is applied.
-    ServesUnready,
-    /// Terms look alike to the rooms, so nothing tells that a stage was lost.
-    NoTermFence,
-    /// A proposal whose deadline passed counts as discarded and may be made again.
-    UnknownIsDiscarded,
-    /// Connections have no order: late requests look like new ones.
+    /// Every request seems to come on a new connection, so late requests look like new ones.
     ConnectionsUnordered,
-    /// A commit that was a no-op at apply is reported as done.
-    NoOpIsSuccess,
-    /// Apply reads the replica's own clock.
-    ApplyReadsClock,
-    /// A leader that leaves as planned lists no open transaction.
-    HandsOverNothing,
-    /// The leader acknowledges plain batches when it proposes them.
-    AcksAtPropose,
+    /// A commit that failed is reported as done.
+    FailedCommitIsSuccess,
+    /// Produce is acknowledged as soon as it arrives.
+    AcksOnArrival,
 }
 
-/// All of them.
-pub const ALL: [Mutant; 13] = [
-    Mutant::CommitsAlone,
-    Mutant::AcksBeforeSync,
-    Mutant::NoLease,
-    Mutant::NoReadIndex,
-    Mutant::VotesAfterRestart,
-    Mutant::ServesUnready,
-    Mutant::NoTermFence,
-    Mutant::UnknownIsDiscarded,
-    Mutant::ConnectionsUnordered,
-    Mutant::NoOpIsSuccess,
-    Mutant::ApplyReadsClock,
-    Mutant::HandsOverNothing,
-    Mutant::AcksAtPropose,
-];
+/// Every mutant.
+pub const ALL: [Mutant; 4] =
+    [Mutant::AcksBeforeSync, Mutant::ConnectionsUnordered, Mutant::FailedCommitIsSuccess, Mutant::AcksOnArrival];

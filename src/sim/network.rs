@@ -1,18 +1,16 @@
-//! Links and connections.
+//! The state of the links between nodes, and the connections of clients.
 //!
-//! Between nodes: messages of their own, each lost, delayed and overtaken by others as chance will have it, and cut in one
-//! direction or both. Between clients and nodes: connections as TCP gives them, in order and without loss. A cut link holds
-//! what was sent and delivers it when it heals, also when the client has long closed the connection and gone on: so a late
-//! request arrives (schedules T2, T3).
+//! Connections behave as TCP does: in order and without loss. A cut link holds what was sent and delivers it when it
+//! heals, even if the client closed the connection long ago. That is how late requests arrive.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use katomic::leader::request::Request;
+use katomic::leader::request::{Request, Response};
+use katomic::simulated::net;
 use katomic::types::ConnectionId;
 
-use super::node::Reply;
-use super::raft::{NODES, NodeId};
+use super::node::NodeId;
 use super::rng::Rng;
 
 /// A connection, unique in a run.
@@ -43,7 +41,7 @@ pub struct Conn {
     /// On the way to the server; None accepts it.
     pub to_server: VecDeque<Option<(RequestId, Request)>>,
     /// On the way back.
-    pub to_client: VecDeque<(RequestId, Reply)>,
+    pub to_client: VecDeque<(RequestId, Response)>,
     pub arrives_us: u64,
     pub returns_us: u64,
 }
@@ -68,51 +66,67 @@ impl Conn {
     }
 }
 
+/// The most nodes of a run.
+const NODES_MAX: usize = 5;
+
 /// The state of all links.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Links {
     /// From node to node.
-    pub cut: [[bool; NODES]; NODES],
+    pub cut: [[bool; NODES_MAX]; NODES_MAX],
     /// From clients to a node.
-    pub cut_up: [bool; NODES],
+    pub cut_up: [bool; NODES_MAX],
     /// From a node to clients.
-    pub cut_down: [bool; NODES],
-    /// Messages of a thousand that are lost between nodes.
+    pub cut_down: [bool; NODES_MAX],
+    /// The machine has no power, so it does not even refuse connections.
+    pub is_off: [bool; NODES_MAX],
+    /// Segments of a thousand between nodes that need a retransmission.
     pub loss_per_mille: u64,
+    /// Added to every segment between nodes.
+    pub latency_us: u64,
     /// Whether delays vary, with spikes.
-    pub rough: bool,
+    rough: bool,
+    rng: Rng,
 }
 
 impl Links {
-    /// How long one message takes.
-    pub fn delay_us(&self, rng: &mut Rng) -> u64 {
+    /// Creates links that all work.
+    pub fn new(rough: bool, rng: Rng) -> Self {
+        let none = [false; NODES_MAX];
+        let (cut, cut_up, cut_down, is_off) = ([none; NODES_MAX], none, none, none);
+        Self { cut, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, rough, rng }
+    }
+
+    /// Returns how long a message between a client and a node takes.
+    pub fn client_delay_us(&mut self) -> u64 {
         if !self.rough {
             1_000
-        } else if rng.chance(15) {
-            rng.between(20_000, 900_000)
+        } else if self.rng.chance(15) {
+            self.rng.between(20_000, 900_000)
         } else {
-            rng.between(100, 4_000)
+            self.rng.between(100, 4_000)
         }
     }
 
-    /// Between two nodes: None if it is lost.
-    pub fn peer_delay_us(&self, from: NodeId, to: NodeId, rng: &mut Rng) -> Option<u64> {
-        if self.cut[from][to] || rng.chance(self.loss_per_mille) {
-            return None;
-        }
-        Some(self.delay_us(rng))
-    }
-
-    /// Cuts a node off from the other nodes, or lets it back.
-    pub fn isolate(&mut self, node: NodeId, cut: bool) {
-        for other in 0..NODES {
-            self.cut[node][other] = cut;
-            self.cut[other][node] = cut;
-        }
-    }
-
-    /// Everything is connected again.
+    /// Makes all links work again.
     pub fn heal(&mut self) {
-        *self = Self { rough: self.rough, ..Self::default() };
+        *self = Self { is_off: self.is_off, ..Self::new(self.rough, self.rng.clone()) };
+    }
+}
+
+impl net::Links for Links {
+    fn delay_us(&mut self, _: NodeId, _: NodeId) -> u64 {
+        let delay_us = if !self.rough {
+            0
+        } else if self.rng.chance(self.loss_per_mille.max(1)) {
+            self.rng.between(20_000, 400_000)
+        } else {
+            self.rng.between(0, 3_000)
+        };
+        self.latency_us + delay_us
+    }
+
+    fn is_held(&self, from: NodeId, to: NodeId) -> bool {
+        self.cut[from][to] || self.is_off[from] || self.is_off[to]
     }
 }

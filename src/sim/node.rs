@@ -1,280 +1,157 @@
-//! One node: its Raft, its disk, its clock, the replicated state and, while it leads, the leader's room.
+//! One running node: the real log, Raft, write-ahead log and segments, in a simulated process.
 //!
-//! How requests, proposals and answers meet stands in [`sequencer`].
+//! Requests go straight to `Log::submit`. The Kafka listener and its handlers are not part of the simulation.
 
-mod sequencer;
-
-use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use katomic::leader::LeaderSettings;
+use futures_util::FutureExt;
+use katomic::config::limits::FREE_BYTES_MIN;
+use katomic::disk::Disk;
 use katomic::leader::request::Response;
-use katomic::log::entry;
-use katomic::state::Machine;
-use katomic::state::command::{Appended, Effects, Entry, Outcome};
-use katomic::types::{LogIndex, Now, Term, TopicId};
+use katomic::log::{Log, LogOptions};
+use katomic::segments::{SegmentError, SegmentOptions, Segments};
+use katomic::simulated::{Process, spawn_blocking};
+use katomic::types::{Offset, TopicPartition};
+use tokio::sync::oneshot::Receiver;
+use tokio::task::JoinHandle;
 
-use super::disk::{Checkpoint, Disk, Op};
-use super::mutants::Mutant;
+use super::disk::DIR;
 use super::network::{ConnId, RequestId};
-use super::raft::{Message, NodeId, Out, Raft};
-use super::records::{Logs, record};
-use super::rng::Rng;
-use sequencer::Sequencer;
+use super::records::{Record, records_in};
 
-/// Entries between two checkpoints, and entries kept in front of one.
-const CHECKPOINT_ENTRIES: u64 = 150;
-const CHECKPOINT_KEEPS: u64 = 20;
-/// Every so many entries the whole state is compared.
-const STATE_EVERY: u64 = 16;
-/// Wall clock of the start of the world.
-const WALL_MS: i64 = 1_700_000_000_000;
+/// A node's number, from 0. Its id in the cluster is one more.
+pub type NodeId = usize;
 
-/// A node's clocks against the world's.
-#[derive(Clone, Copy, Debug)]
-pub struct Clock {
-    /// Parts of a thousand that the monotonic clock runs at: within 10 of 1,000.
-    pub rate: u64,
-    /// What the wall clock is off by.
-    pub wall_offset_ms: i64,
-}
-
-impl Clock {
-    /// Both clocks, at a time of the world.
-    pub fn now(self, world_us: u64) -> Now {
-        let mono_ms = world_us * self.rate / 1_000_000 + 1_000;
-        Now { mono_ms, wall_ms: WALL_MS + (world_us / 1_000) as i64 + self.wall_offset_ms }
-    }
-}
-
-/// What an apply did, for the oracle.
-#[derive(Debug)]
-pub struct Applied {
-    pub index: u64,
-    pub term: u64,
-    /// None for a blank entry.
-    pub entry: Option<Entry>,
-    /// CRC of the entry as the log has it.
-    pub crc: u32,
-    pub appended: Vec<Appended>,
-    pub deleted: Vec<TopicId>,
-    pub outcome: Outcome,
-    /// CRC of the whole state, now and then.
-    pub state: Option<u32>,
-}
-
-/// What a client gets.
-#[derive(Clone, Debug)]
-pub enum Reply {
-    /// An answer.
-    Answer(Response),
-    /// The connection is closed.
-    Closed,
-}
-
-/// What the world must do after an event at a node.
-#[derive(Debug, Default)]
-pub struct Output {
-    pub messages: Vec<(NodeId, Message)>,
-    pub replies: Vec<(ConnId, RequestId, Reply)>,
-    pub sync_started: bool,
-    pub apply_due: bool,
-    /// Answers went out: of which term, and when they were decided.
-    pub answered: Vec<(u64, u64)>,
-}
-
-/// Where and when an event happens.
-pub struct At<'a> {
-    pub now: Now,
-    pub world_us: u64,
-    pub rng: &'a mut Rng,
-    pub out: &'a mut Output,
-}
-
-/// One node that runs.
-#[derive(Debug)]
-pub struct Node {
-    id: NodeId,
-    mutant: Mutant,
-    /// Its Raft.
-    pub raft: Raft,
-    /// Its disk.
-    pub disk: Disk,
-    /// Sent when so many writes are durable.
-    after_sync: VecDeque<(u64, NodeId, Message)>,
-    /// The replicated state.
-    pub machine: Machine,
-    /// What its partitions hold.
-    pub logs: Logs,
-    /// Entries applied.
+/// A request that the node has not answered.
+pub struct Pending {
+    pub conn: ConnId,
+    pub id: RequestId,
+    pub response: Receiver<Response>,
+    /// What a mutant answers instead of an error.
+    pub instead: Option<Response>,
+    pub submitted_us: u64,
+    /// The term that the node served, and the entries it had applied, when the request arrived.
+    pub term: Option<u64>,
     pub applied: u64,
-    checkpoint: Option<Arc<Checkpoint>>,
-    sequencer: Sequencer,
-    /// Proposals of a thousand that are refused before they are sent.
-    pub refuses_per_mille: u64,
+}
+
+/// A node that has opened its data directory.
+#[derive(Clone)]
+pub struct Open {
+    pub log: Log,
+    pub segments: Segments,
+}
+
+/// See the module.
+pub struct Node {
+    /// None until the directory is open.
+    pub open: Option<Open>,
+    /// Ends when the process would exit: with the reason, or without one after a clean stop.
+    exit: JoinHandle<Option<String>>,
+    opened: Receiver<Open>,
+    stop: Option<tokio::sync::oneshot::Sender<()>>,
+    /// While it is set, the node starts no election.
+    held_elections: Option<Box<dyn Send>>,
+    pub pending: Vec<Pending>,
+    /// The term that it served when it last ran.
+    pub serving: Option<u64>,
+    /// How many entries this process has applied.
+    pub applied: u64,
+    /// The world's time at the start of the process.
+    pub started_us: u64,
+    pub process: Process,
+}
+
+fn open(disk: Arc<dyn Disk>, options: LogOptions) -> Result<Open, String> {
+    let of_segments = SegmentOptions {
+        dir: Path::new(DIR).join("partitions"),
+        unwritten_bytes_max: 1 << 20,
+        // Small, so that most reads go to the files.
+        tail_bytes_max: 4 << 10,
+        open_files_max: 64,
+        free_bytes_min: FREE_BYTES_MIN,
+    };
+    let (segments, checkpoint) = Segments::open(disk.clone(), of_segments).map_err(|error| error.to_string())?;
+    let log = Log::open(options, disk, segments.clone(), checkpoint, Arc::new(|_| ()));
+    Ok(Open { log: log.map_err(|error| error.to_string())?, segments })
 }
 
 impl Node {
-    /// A node that starts with what its disk has.
-    pub fn start(id: NodeId, disk: Disk, settings: &LeaderSettings, now: Now, mutant: Mutant, rng: &mut Rng) -> Self {
-        let raft = Raft::new(id, &disk.durable, now.mono_ms, mutant, rng);
-        let checkpoint = disk.durable.checkpoint.clone();
-        let (machine, logs, applied) = match &checkpoint {
-            None => (Machine::default(), Logs::default(), 0),
-            Some(checkpoint) => (restored(checkpoint), checkpoint.logs.clone(), checkpoint.len),
+    /// Starts a node in `process`. It stops as the server does: on a fatal error, or cleanly on request.
+    pub fn start(process: Process, disk: Arc<dyn Disk>, options: LogOptions, now_us: u64) -> Self {
+        let ((is_open, opened), (stop, stopping)) = (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
+        let main = async move {
+            let Open { log, segments } = match spawn_blocking(move || open(disk, options)).await.ok()? {
+                Ok(open) => open,
+                Err(error) => return Some(format!("does not start: {error}")),
+            };
+            log.scrub(1 << 20);
+            let _ = is_open.send(Open { log: log.clone(), segments: segments.clone() });
+            tokio::select! {
+                error = log.failed() => return Some(error),
+                _ = stopping => {}
+            }
+            log.step_aside().await;
+            log.shutdown().await;
+            spawn_blocking(move || segments.close()).await.ok()?;
+            None
         };
-        let sequencer = Sequencer::new(settings);
-        let after_sync = VecDeque::new();
-        let refuses_per_mille = 0;
-        Self { id, mutant, raft, disk, after_sync, machine, logs, applied, checkpoint, sequencer, refuses_per_mille }
-    }
-
-    /// The term this node serves.
-    pub fn serving(&self) -> Option<u64> {
-        self.sequencer.term
-    }
-
-    // === Events ===
-
-    /// Time passed.
-    pub fn tick(&mut self, at: &mut At<'_>) {
-        let mut raft_out = Vec::new();
-        self.raft.tick(at.now.mono_ms, at.rng, &mut raft_out);
-        self.carry_out_raft(raft_out, at);
-        self.follow_raft(at);
-        self.sequence_time(at);
-    }
-
-    /// A message of another node.
-    pub fn receive(&mut self, from: NodeId, message: Message, at: &mut At<'_>) {
-        let mut raft_out = Vec::new();
-        self.raft.receive(from, message, at.now.mono_ms, &entry::encode_blank(), at.rng, &mut raft_out);
-        self.carry_out_raft(raft_out, at);
-        self.follow_raft(at);
-        self.release(at);
-    }
-
-    /// The sync under way ended.
-    pub fn synced(&mut self, at: &mut At<'_>) {
-        self.disk.synced();
-        self.raft.synced(self.disk.durable_len(self.raft.len()));
-        let durable = self.disk.durable_writes();
-        while let Some((_, to, message)) = self.after_sync.pop_front_if(|(needs, ..)| *needs <= durable) {
-            at.out.messages.push((to, message));
+        Self {
+            open: None,
+            exit: process.enter(|| tokio::spawn(main)),
+            opened,
+            stop: Some(stop),
+            held_elections: None,
+            pending: Vec::new(),
+            serving: None,
+            applied: 0,
+            started_us: now_us,
+            process,
         }
-        self.carry_out_raft(Vec::new(), at);
-        self.follow_raft(at);
     }
 
-    /// Applies what is committed.
-    pub fn apply(&mut self, at: &mut At<'_>) -> Vec<Applied> {
-        let mut all = Vec::new();
-        while self.applied < self.raft.committed {
-            all.push(self.apply_next(at.now));
+    /// Runs the process until it is `age` old. Returns Some if it has exited, with the reason if it failed.
+    pub fn run_to(&mut self, age: Duration, may_stand: bool) -> Option<Option<String>> {
+        if let Some(open) = self.open.as_ref().filter(|_| may_stand == self.held_elections.is_some()) {
+            self.held_elections = (!may_stand).then(|| open.log.hold_elections());
         }
-        self.take_checkpoint(at);
-        self.event(at, |_, _, _| Vec::new());
-        all
+        self.process.run_to(age);
+        if self.open.is_none() {
+            self.open = self.opened.try_recv().ok();
+        }
+        self.serving = self.open.as_ref().and_then(|open| open.log.serving()).map(|term| term.0);
+        let exit = self.exit.is_finished().then(|| (&mut self.exit).now_or_never())??;
+        Some(exit.unwrap_or_else(|panic| Some(panic.to_string())))
     }
 
-    // === Raft ===
-
-    fn carry_out_raft(&mut self, outs: Vec<Out>, at: &mut At<'_>) {
-        for out in outs {
-            match out {
-                Out::Write(Op::Vote(..)) if self.mutant == Mutant::AcksBeforeSync => {}
-                Out::Write(op) => self.disk.write(op),
-                Out::Send { to, message, durable } => {
-                    let waits = durable && self.disk.written() > self.disk.durable_writes();
-                    let waits = waits || self.disk.has_unsynced_vote();
-                    if waits && self.mutant != Mutant::AcksBeforeSync {
-                        self.after_sync.push_back((self.disk.written(), to, message));
-                    } else {
-                        at.out.messages.push((to, message));
-                    }
-                }
-                Out::SendCheckpoint { to, round } => {
-                    let checkpoint = self.checkpoint.clone().expect("a log that was cut has a checkpoint");
-                    let message = Message::Install { term: self.raft.term(), checkpoint, round };
-                    at.out.messages.push((to, message));
-                }
-                Out::Install(checkpoint) => {
-                    self.machine = restored(&checkpoint);
-                    self.logs = checkpoint.logs.clone();
-                    self.applied = checkpoint.len;
-                    self.checkpoint = Some(checkpoint);
-                }
-            }
-        }
-        at.out.sync_started |= self.disk.start_sync();
-        at.out.apply_due |= self.applied < self.raft.committed;
+    /// Begins a clean stop, as SIGTERM does.
+    pub fn stop(&mut self) {
+        self.stop.take();
     }
 
-    /// What Raft says about leadership.
-    fn follow_raft(&mut self, at: &mut At<'_>) {
-        if self.sequencer.term.is_some() && self.sequencer.term != self.raft.leading() {
-            self.end_term(at);
-        }
-        self.event(at, |_, _, _| Vec::new());
+    /// Calls `work` inside the process. Returns None while the node starts.
+    pub fn with<T>(&self, work: impl FnOnce(&Log) -> T) -> Option<T> {
+        let open = self.open.as_ref()?;
+        Some(self.process.enter(|| work(&open.log)))
     }
 
-    // === The state ===
-
-    fn apply_next(&mut self, now: Now) -> Applied {
-        let index = self.applied;
-        let log_entry = self.raft.entry(index).clone();
-        let term = if self.mutant == Mutant::NoTermFence { Term(1) } else { Term(log_entry.term) };
-        let crc = crc32c::crc32c(&log_entry.bytes);
-        let (entry, effects, outcome) = match entry::decode_stored(log_entry.bytes).expect("a committed entry is whole")
-        {
-            entry::Stored::Command(mut entry) => {
-                if self.mutant == Mutant::ApplyReadsClock {
-                    entry.now_ms = now.wall_ms;
-                }
-                let (effects, outcome) = self.machine.apply(LogIndex(index), term, &entry);
-                (Some(entry), effects, outcome)
-            }
-            entry::Stored::Blank | entry::Stored::Members(_) => {
-                self.machine.apply_blank(LogIndex(index), term);
-                (None, Effects::default(), Outcome::Done)
-            }
-        };
-        let Effects { appended, deleted, .. } = effects;
-        if !deleted.is_empty() {
-            self.logs = self
-                .logs
-                .iter()
-                .filter(|(at, _)| !deleted.contains(&at.topic))
-                .map(|(at, log)| (*at, log.clone()))
-                .collect();
-        }
-        for appended in &appended {
-            self.logs.entry(appended.to).or_default().push_back(record(appended));
-        }
-        self.applied += 1;
-        self.was_applied(index, log_entry.term, entry.as_ref(), &outcome);
-        let state = index.is_multiple_of(STATE_EVERY).then(|| crc32c::crc32c(&self.machine.to_bytes()));
-        Applied { index, term: log_entry.term, entry, crc, appended, deleted, outcome, state }
-    }
-
-    fn take_checkpoint(&mut self, at: &mut At<'_>) {
-        let last = self.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.len);
-        if self.applied < last + CHECKPOINT_ENTRIES {
-            return;
-        }
-        let term = self.raft.entry(self.applied - 1).term;
-        let (machine, logs) = (self.machine.to_bytes(), self.logs.clone());
-        let checkpoint = Arc::new(Checkpoint { len: self.applied, term, machine, logs });
-        self.checkpoint = Some(checkpoint.clone());
-        let base = (self.applied - CHECKPOINT_KEEPS).min(self.disk.durable_len(self.raft.len())).max(self.raft.base());
-        self.raft.compact(base);
-        self.disk.write(Op::Checkpoint(checkpoint, base));
-        at.out.sync_started |= self.disk.start_sync();
+    /// Reads batches from the node's segments. Returns None while the node starts or has applied nothing.
+    pub fn read(&self, at: TopicPartition, from: i64, bytes_max: usize) -> Option<Result<Vec<Record>, SegmentError>> {
+        let segments = &self.open.as_ref()?.segments;
+        let visible = segments.visible()?;
+        self.process.enter(|| match segments.read(at, visible, Offset(from), bytes_max, true) {
+            Ok(read) => read.concat().ok().map(|bytes| Ok(records_in(&bytes))),
+            Err(error) => Some(Err(error)),
+        })
     }
 }
 
-fn restored(checkpoint: &Checkpoint) -> Machine {
-    let bytes = Bytes::from(checkpoint.machine.clone());
-    Machine::from_bytes(&bytes).expect("a checkpoint is read as it was written")
+impl Drop for Node {
+    /// Drops the handles inside the process, because destructors read its clocks.
+    fn drop(&mut self) {
+        let open = (self.open.take(), self.opened.try_recv());
+        self.process.enter(|| drop(open));
+    }
 }

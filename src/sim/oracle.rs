@@ -6,14 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use katomic::log::entry;
+use katomic::log::simulation::Applied;
 use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outcome};
 use katomic::types::{ProducerIdAndEpoch, TopicPartition};
 
 use super::invariants;
-use super::node::Applied;
-use super::raft::{NODES, NodeId};
+use super::node::NodeId;
 use super::records::{BatchNumber, Record, record};
-use super::world::Place;
+
+/// The whole state is compared after every so many entries.
+const STATE_EVERY: u64 = 64;
 
 /// What a batch of `out` was made from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +81,7 @@ pub struct Canon {
 }
 
 /// How much happened: a run in which nothing does proves nothing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Counts {
     pub committed: u64,
     pub nothing: u64,
@@ -106,7 +109,6 @@ pub struct Oracle {
     /// What clients know to be committed: offset and when they knew.
     pub known: BTreeMap<Reading, Vec<(u64, i64)>>,
     pub clock: u64,
-    pub applied: [u64; NODES],
     /// Who served a term, and from when on.
     pub terms: BTreeMap<u64, (NodeId, u64)>,
     pub last_init: BTreeMap<String, ProducerIdAndEpoch>,
@@ -193,53 +195,43 @@ impl Oracle {
 
     // === What nodes do ===
 
-    /// A node starts at so many entries.
-    pub fn started(&mut self, node: NodeId, applied: u64) {
-        self.applied[node] = applied;
-    }
-
     /// A node serves a term.
     pub fn serves(&mut self, node: NodeId, term: u64, now_us: u64) {
-        self.counts.terms += 1;
+        self.counts.terms += u64::from(!self.terms.contains_key(&term));
         invariants::one_leader::serves(self, node, term, now_us);
     }
 
-    /// A node let out an answer that it had decided at that time: now, on the strength of its lease, or before a quorum
-    /// confirmed that it leads.
-    pub fn answered(&self, node: NodeId, term: u64, decided_us: u64) {
-        invariants::stale_leader::answered(self, node, term, decided_us);
-    }
-
-    /// A node holds entries from there on to be committed.
-    pub fn committed(&self, places: &[Place], node: NodeId, from: u64) {
-        invariants::durable_majority::committed(places, node, from);
+    /// A node answered from its state, in `term`, a request that arrived at `arrived_us`.
+    pub fn answered(&self, node: NodeId, term: u64, arrived_us: u64) {
+        invariants::stale_leader::answered(self, node, term, arrived_us);
     }
 
     /// A node applied an entry.
-    pub fn applied(&mut self, node: NodeId, applied: Applied) {
-        let index = applied.index as usize;
-        if index < self.canon.len() {
-            return invariants::replicas_agree::applied(self, node, &applied);
+    pub fn applied(&mut self, node: NodeId, applied: &Applied) {
+        let index = applied.index.0;
+        let records: Vec<(TopicPartition, Record)> =
+            applied.effects.appended.iter().map(|appended| (appended.to, record(appended))).collect();
+        let canon = Canon {
+            term: applied.term.0,
+            crc: applied.entry.as_ref().map_or(0, |entry| crc32c::crc32c(&entry::concat(&entry::encode(entry)))),
+            appended: records.iter().map(|(_, record)| *record).collect(),
+            outcome: applied.outcome.clone(),
+            state: index.is_multiple_of(STATE_EVERY).then(|| crc32c::crc32c(&applied.machine.to_bytes())),
+        };
+        if let Some(first) = self.canon.get(index as usize) {
+            return invariants::replicas_agree::applied(node, index as usize, first, &canon);
         }
-        assert_eq!(index, self.canon.len(), "entries are first applied in order");
-        for topic in &applied.deleted {
+        assert_eq!(index as usize, self.canon.len(), "entries are first applied in order");
+        for topic in &applied.effects.deleted {
             self.logs.retain(|at, _| at.topic != *topic);
         }
-        let records: Vec<(TopicPartition, Record)> =
-            applied.appended.iter().map(|appended| (appended.to, record(appended))).collect();
         for (at, record) in &records {
             invariants::dense_offsets::appended(self, *at, *record);
-            invariants::duplicate::appended(self, *at, *record, applied.index);
+            invariants::duplicate::appended(self, *at, *record, index);
             self.logs.entry(*at).or_default().push(*record);
         }
-        self.follow(&applied, &records);
-        self.canon.push(Canon {
-            term: applied.term,
-            crc: applied.crc,
-            appended: records.into_iter().map(|(_, record)| record).collect(),
-            outcome: applied.outcome,
-            state: applied.state,
-        });
+        self.follow(applied, &records);
+        self.canon.push(canon);
     }
 
     /// What the entry means for transactions, groups and producer ids.

@@ -1,9 +1,9 @@
 //! Record batches as clients send them, each with a number of its own as its only content, and the replicas' logs of them.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use katomic::state::command::Appended;
 use katomic::types::record_batch::HEADER_BYTES;
-use katomic::types::{ProducerIdAndEpoch, RecordBatch, TopicPartition};
+use katomic::types::{ProducerIdAndEpoch, RecordBatch};
 
 /// The number of a batch: unique in a run, so that every copy of it can be told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +20,8 @@ pub struct Record {
     pub number: BatchNumber,
 }
 
-/// What one replica has of every partition. Persistent, so that a checkpoint is a clone.
-pub type Logs = imbl::OrdMap<TopicPartition, imbl::Vector<Record>>;
+/// Stands in front of a batch's number, so that the number can be found in a file.
+const MARK: [u8; 4] = *b"\xb7#n\xe9";
 
 /// The batch of that number, of `count` records from `sequence` on.
 pub fn batch(
@@ -46,17 +46,32 @@ pub fn batch(
     out.put_i16(epoch);
     out.put_i32(sequence);
     out.put_i32(count);
-    out.put_u64(number.0);
+    out.put_slice(&MARK);
+    out.put_u32(number.0 as u32);
     let crc = crc32c::crc32c(&out[21..]);
     (&mut out[17..21]).put_u32(crc);
     RecordBatch::check(out.freeze()).expect("a batch built by the rules is valid")
 }
 
-/// The number of a batch that some client built.
-pub fn number_of(records: &Bytes) -> BatchNumber {
-    let mut raw = [0; 8];
-    raw.copy_from_slice(&records[HEADER_BYTES..HEADER_BYTES + 8]);
-    BatchNumber(u64::from_be_bytes(raw))
+/// Returns the numbers of the batches that stand anywhere in `bytes`.
+pub fn numbers_in(bytes: &[u8]) -> Vec<BatchNumber> {
+    let numbers = memchr::memmem::find_iter(bytes, &MARK).filter_map(|at| bytes.get(at + 4..at + 8));
+    numbers.map(|mut number| BatchNumber(number.get_u32().into())).collect()
+}
+
+/// Returns the number of a batch.
+fn number_of(batch: &[u8]) -> BatchNumber {
+    BatchNumber((&batch[HEADER_BYTES + 4..]).get_u32().into())
+}
+
+/// Parses what a read returned. Panics if a batch is damaged.
+pub fn records_in(bytes: &Bytes) -> Vec<Record> {
+    let parse = |batch: &[u8]| {
+        assert!(RecordBatch::check(bytes.slice_ref(batch)).is_ok(), "wrong read: a damaged batch is served");
+        let base = (&batch[..]).get_i64();
+        Record { base, next: base + i64::from((&batch[23..]).get_i32()) + 1, number: number_of(batch) }
+    };
+    bytes.chunks(HEADER_BYTES + 8).map(parse).collect()
 }
 
 /// What an apply appended, as a record of its partition.

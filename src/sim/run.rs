@@ -1,8 +1,8 @@
-//! One run: a world with clients, so many seconds of faults, then peace, then the last judgement.
+//! One run of a seed: its set-up, its clients and its faults.
 
-use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use super::clients::admin::Admin;
 use super::clients::core::{AfterAbort, Protocol, Style};
@@ -11,37 +11,47 @@ use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::faults::Fault;
 use super::invariants::everything_ends;
+use super::lasting::{self, Lasting};
 use super::mutants::Mutant;
 use super::oracle::Counts;
+use super::rng::Rng;
+use super::trace;
 use super::world::{Event, Setup, Staging, World, settings};
 
-/// How long things go wrong.
-const TROUBLE_MS: u64 = 9_000;
+/// How long short faults go on.
+const TROUBLE_MS: u64 = 12_000;
 
-thread_local! {
-    static QUIET: Cell<bool> = const { Cell::new(false) };
-}
-
-/// What a run was like.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The result of a run that broke no invariant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Over every event, in order.
+    /// Over every event and applied entry, in order.
     pub checksum: u64,
-    pub events: u64,
+    pub entries: usize,
+    pub world_ms: u64,
     pub counts: Counts,
 }
 
-/// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. In every
-/// fifth the cluster begins at feature level 0.
+/// Every third seed plays one lasting fault. The others play short faults.
+fn lasting_fault(seed: u64) -> Option<&'static Lasting> {
+    (seed % 3 == 2).then(|| &lasting::ALL[(seed / 3) as usize % lasting::ALL.len()])
+}
+
+/// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. A fifth of
+/// those with short faults begin at feature level 0 and are upgraded node by node.
 fn setup(seed: u64, mutant: Mutant) -> Setup {
-    let mixed = |node| [Staging::Auto, Staging::Memory, Staging::Replicated][(seed / 4 / 3_u64.pow(node) % 3) as usize];
-    let staging = std::array::from_fn(|node| match seed % 4 {
+    let mut rng = Rng::new(seed ^ 0x0073_6574_7570);
+    let sizes = lasting_fault(seed).map_or(&[3, 3, 3, 5][..], |fault| fault.nodes);
+    let nodes = sizes[rng.index(sizes.len())];
+    let mode = |_| match seed % 4 {
         0 => Staging::Memory,
-        1 => mixed(node as u32),
+        1 => [Staging::Auto, Staging::Memory, Staging::Replicated][rng.index(3)],
         _ => Staging::Auto,
-    });
-    let upgraded_ms = if seed % 5 == 4 { 1_000 + seed % 7 * 1_000 } else { 0 };
-    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms }
+    };
+    let staging = (0..nodes).map(mode).collect();
+    let is_short = lasting_fault(seed).is_none();
+    let upgraded_ms = if is_short && seed % 5 == 4 { rng.between(2_000, 8_000) } else { 0 };
+    let proposal_timeout_ms = if is_short { 1_500 } else { 20_000 };
+    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms, proposal_timeout_ms }
 }
 
 fn style(world: &mut World, protocol: Protocol) -> Style {
@@ -59,7 +69,7 @@ fn style(world: &mut World, protocol: Protocol) -> Style {
 fn populate(world: &mut World) {
     world.add(Box::new(Admin::default()));
     let ready = world.run_until(30_000, |world| world.topics.contains_key("in") && world.topics.contains_key("out"));
-    assert!(ready, "something hangs: no topics");
+    assert!(ready, "the topics are not created: {}", world.describe());
     for (name, protocol) in
         [("t1", Protocol::Tv1), ("t2", Protocol::Tv2), ("t3", Protocol::Turns), ("t4", Protocol::Tv1)]
     {
@@ -91,56 +101,30 @@ fn populate(world: &mut World) {
     }
 }
 
-fn drive(world: &mut World) {
+/// Runs a seed. Panics if an invariant breaks.
+pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Summary {
+    trace::set_verbose(is_verbose);
+    let world = &mut World::new(setup(seed, mutant));
     populate(world);
-    world.after(0, Event::Fault(Fault::Next));
-    world.run_ms(TROUBLE_MS);
+    if let Some(fault) = lasting_fault(seed) {
+        world.restarts_nodes = false;
+        let calm_ms = world.rng.between(500, 2_000);
+        world.run_ms(calm_ms);
+        trace::note(|| format!("lasting fault: {}", fault.name));
+        (fault.play)(world);
+    } else {
+        if let Some(upgrade_us) = (world.setup.upgraded_ms * 1_000).checked_sub(world.now_us) {
+            for node in world.nodes() {
+                world.after(upgrade_us + node as u64 * 1_500_000, Event::Fault(Fault::Stop(node)));
+            }
+        }
+        world.after(0, Event::Fault(Fault::Next));
+        world.run_ms(TROUBLE_MS);
+    }
     world.after(0, Event::Fault(Fault::Peace));
-    // What was late may still arrive, and clients go on for a while without trouble.
+    // Delayed requests still arrive, and the clients go on for a while without faults.
     world.run_ms(2_000);
     everything_ends::finish(world);
-}
-
-/// Runs a seed; the error tells what broke, and what led to it if `in_words`.
-pub fn run(seed: u64, mutant: Mutant, in_words: bool) -> Result<Summary, String> {
-    judge(World::new(setup(seed, mutant)), in_words, drive)
-}
-
-/// Lets something happen in a world, and tells what broke.
-pub fn judge(mut world: World, in_words: bool, drive: impl FnOnce(&mut World)) -> Result<Summary, String> {
-    world.trace.in_words = in_words;
-    let result = quietly(|| drive(&mut world));
-    let summary = Summary { checksum: world.trace.checksum, events: world.trace.events, counts: world.oracle.counts };
-    result.map(|()| summary).map_err(|text| format!("{}\n{text}", world.trace.words()))
-}
-
-/// Lets something happen that may panic, and tells with which words.
-pub fn quietly(act: impl FnOnce()) -> Result<(), String> {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let shown = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| {
-            if !QUIET.get() {
-                shown(info);
-            }
-        }));
-    });
-    QUIET.set(true);
-    let result = catch_unwind(AssertUnwindSafe(act));
-    QUIET.set(false);
-    result.map_err(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
-    })
-}
-
-/// Runs a seed that must hold; if it does not, runs it again in words.
-pub fn must_hold(seed: u64) -> Summary {
-    match run(seed, Mutant::None, false) {
-        Ok(summary) => summary,
-        Err(text) => {
-            let in_words = run(seed, Mutant::None, true).expect_err("the same seed breaks the same way");
-            panic!("seed {seed}:\n{in_words}\n\nseed {seed}: {text}");
-        }
-    }
+    let (entries, world_ms) = (world.oracle.canon.len(), world.now_us / 1_000);
+    Summary { checksum: world.trace.checksum, entries, world_ms, counts: world.oracle.counts }
 }

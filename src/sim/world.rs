@@ -1,44 +1,40 @@
-//! The world: three nodes, their clients, one clock and one queue of events. Everything that happens is taken from that
-//! queue, in the order of time and then of insertion; chance has one source. So a seed is a run.
+//! The world: nodes, clients, one clock and one queue of events.
+//!
+//! Events happen in the order of their times, then of their insertion. Once a millisecond the network between the nodes
+//! delivers, and each node runs for that millisecond.
 
+mod nodes;
 mod traffic;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use katomic::leader::request::Response;
 use katomic::leader::{LeaderSettings, OutboxSettings};
+use katomic::simulated::net::Network;
 use katomic::types::{TopicId, TopicPartition};
 
 use super::clients::{Actor, Client};
-use super::disk::Disk;
 use super::faults::{self, Fault};
 use super::mutants::Mutant;
 use super::network::{Conn, ConnId, Links, RequestId};
-use super::node::{At, Clock, Node, Output};
+use super::node::NodeId;
 use super::oracle::Oracle;
-use super::raft::{Message, NODES, NodeId};
 use super::rng::Rng;
 use super::trace::Trace;
+pub use nodes::{Place, address};
 
-/// Stands for whoever opens a connection by hand.
+/// The client number of connections that a scenario opens.
 pub const PROBE: usize = usize::MAX;
-/// How often a node looks at its clock.
-const TICK_US: (u64, u64) = (6_000, 14_000);
 /// After how long a held or cut connection tries again.
 const RETRANSMIT_US: (u64, u64) = (20_000, 250_000);
 
 /// What happens.
 #[derive(Debug)]
 pub enum Event {
-    Tick(NodeId, u64),
-    Peer {
-        from: NodeId,
-        to: NodeId,
-        message: Message,
-    },
-    Synced(NodeId, u64),
-    Apply(NodeId, u64),
+    /// The nodes run for a millisecond.
+    Tick,
     /// The head of a connection's queue reaches the node.
     Arrive(ConnId),
     /// The head of a connection's queue reaches the client.
@@ -49,22 +45,6 @@ pub enum Event {
     Fault(Fault),
 }
 
-/// One node, running or not.
-#[derive(Debug)]
-pub struct Place {
-    pub node: Option<Node>,
-    /// Its disk while it does not run.
-    pub disk: Option<Disk>,
-    /// Which life it is in.
-    pub life: u64,
-    pub clock: Clock,
-    pub paused_until_us: u64,
-    /// The next sync fails, and the node with it.
-    pub sync_fails: bool,
-    pub slow_disk: bool,
-    pub accepted: u64,
-}
-
 /// How a run is set up.
 #[derive(Clone, Debug)]
 pub struct Setup {
@@ -73,10 +53,18 @@ pub struct Setup {
     /// Delays vary and clocks differ.
     pub rough: bool,
     pub settings: LeaderSettings,
-    /// Where each node keeps open transactions.
-    pub staging: [Staging; NODES],
-    /// From this time of the world on, leaders raise the feature level.
+    /// Where each node keeps open transactions. Its length is the number of nodes.
+    pub staging: Vec<Staging>,
+    /// Nodes that start before this time stay at feature level 0.
     pub upgraded_ms: u64,
+    pub proposal_timeout_ms: u64,
+}
+
+impl Setup {
+    /// Returns the range of times that a healthy disk takes to sync.
+    pub fn sync_ms(&self) -> (u64, u64) {
+        if self.rough { (0, 3) } else { (1, 1) }
+    }
 }
 
 /// The values of `katomic.txn.staging`.
@@ -108,7 +96,7 @@ pub fn settings() -> LeaderSettings {
         offsets_retention_ms: 604_800_000,
         log_retention_ms: -1,
         log_retention_bytes: -1,
-        // Who takes part has a name that begins so.
+        // Clients opt in by a `client.id` that starts with `outbox.`.
         outbox: OutboxSettings { fused: true, flush_ms: 300, ..OutboxSettings::default() },
     }
 }
@@ -118,6 +106,7 @@ pub struct World {
     pub setup: Setup,
     pub now_us: u64,
     pub rng: Rng,
+    pub network: Network,
     pub links: Links,
     pub places: Vec<Place>,
     pub conns: BTreeMap<ConnId, Conn>,
@@ -130,8 +119,12 @@ pub struct World {
     pub topics: BTreeMap<&'static str, (TopicId, i32)>,
     /// What requests by hand were answered with; `Close` where the connection was closed.
     pub probed: BTreeMap<RequestId, Response>,
-    /// Nothing goes wrong any more.
+    /// No more faults are drawn.
     pub at_peace: bool,
+    /// A node whose process exits is started again.
+    pub restarts_nodes: bool,
+    /// The clients do nothing.
+    pub are_clients_paused: bool,
     queue: BTreeMap<(u64, u64), Event>,
     sequence: u64,
     last_conn: u64,
@@ -140,39 +133,27 @@ pub struct World {
 }
 
 impl World {
-    /// A world at rest: nodes start, nobody leads, nobody asks.
+    /// Creates a world whose nodes start on empty disks.
     pub fn new(setup: Setup) -> Self {
+        #[cfg(target_os = "linux")]
+        super::entropy::seed(setup.seed);
         let mut rng = Rng::new(setup.seed);
-        let rough = setup.rough;
-        let places = (0..NODES).map(|_| {
-            let rate = if rough { rng.between(990, 1_010) } else { 1_000 };
-            let clock = Clock { rate, wall_offset_ms: 0 };
-            let disk = Some(Disk::default());
-            Place {
-                node: None,
-                disk,
-                life: 0,
-                clock,
-                paused_until_us: 0,
-                sync_fails: false,
-                slow_disk: false,
-                accepted: 0,
-            }
-        });
-        let places = places.collect();
         let mut world = Self {
             now_us: 0,
+            network: Network::new((0..setup.staging.len()).map(address).collect()),
+            links: Links::new(setup.rough, Rng::new(rng.next())),
+            places: setup.staging.iter().map(|_| Place::new(&setup, &mut rng)).collect(),
             rng,
-            links: Links { rough, ..Links::default() },
-            places,
             conns: BTreeMap::new(),
             clients: Vec::new(),
             client_ids: BTreeMap::new(),
             oracle: Oracle::default(),
-            trace: Trace::default(),
+            trace: Trace::new(),
             topics: BTreeMap::new(),
             probed: BTreeMap::new(),
             at_peace: false,
+            restarts_nodes: true,
+            are_clients_paused: false,
             queue: BTreeMap::new(),
             sequence: 0,
             last_conn: 0,
@@ -180,8 +161,27 @@ impl World {
             last_number: 0,
             setup,
         };
-        (0..NODES).for_each(|node| world.start(node));
+        world.nodes().for_each(|node| world.start(node));
+        world.after(0, Event::Tick);
         world
+    }
+
+    /// Returns the numbers of the nodes.
+    pub fn nodes(&self) -> Range<NodeId> {
+        0..self.places.len()
+    }
+
+    /// Describes every node, for the report of a failure.
+    pub fn describe(&self) -> String {
+        let describe = |node| {
+            let state = self.with(node, |log| {
+                let (status, problems) = (log.status(), log.problems());
+                let (term, leader, applied) = (status.term.0, status.leader.map(|id| id - 1), status.applied);
+                format!("term {term}, leader {leader:?}, applied {applied:?}, problems {problems:?}")
+            });
+            format!("\n  node {node}: {}", state.as_deref().unwrap_or("not open"))
+        };
+        format!("{} entries are committed{}", self.oracle.canon.len(), self.nodes().map(describe).collect::<String>())
     }
 
     /// Something will happen, so many microseconds from now.
@@ -211,12 +211,23 @@ impl World {
         }
     }
 
+    /// Like [`World::run_until`], for a condition that is too costly to check after every event.
+    pub fn poll_until(&mut self, within_ms: u64, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
+        for _ in 0..within_ms / 50 {
+            if holds(self) {
+                return true;
+            }
+            self.run_ms(50);
+        }
+        holds(self)
+    }
+
     fn step(&mut self, until_us: u64) -> bool {
         let Some(first) = self.queue.first_entry().filter(|first| first.key().0 <= until_us) else { return false };
         let ((at_us, _), event) = first.remove_entry();
         self.now_us = at_us;
-        if let Some(resumes_us) = self.paused(&event) {
-            self.after(resumes_us - self.now_us, event);
+        if self.must_wait(&event) {
+            self.after(20_000, event);
             return true;
         }
         self.trace.event(self.now_us, &event);
@@ -224,34 +235,22 @@ impl World {
         true
     }
 
-    /// When the node that an event is for resumes, if it is paused.
-    fn paused(&self, event: &Event) -> Option<u64> {
-        let node = match event {
-            Event::Tick(node, _) | Event::Synced(node, _) | Event::Apply(node, _) => *node,
-            Event::Peer { to, .. } => *to,
-            Event::Arrive(conn) => self.conns.get(conn)?.node,
-            Event::Return(_) | Event::Gone(_) | Event::Wake(_) | Event::Fault(_) => return None,
-        };
-        Some(self.places[node].paused_until_us).filter(|until_us| *until_us > self.now_us)
+    /// Returns whether an event is for a node or a client that is paused.
+    fn must_wait(&self, event: &Event) -> bool {
+        match event {
+            Event::Arrive(conn) => self.places[self.conns[conn].node].paused_until_us > self.now_us,
+            Event::Return(conn) => self.are_clients_paused && self.conns[conn].client != PROBE,
+            Event::Wake(_) => self.are_clients_paused,
+            Event::Tick | Event::Gone(_) | Event::Fault(_) => false,
+        }
     }
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Tick(node, life) => {
-                if self.with(node, Some(life), |running, at| running.tick(at)).is_some() {
-                    let delay_us = self.rng.between(TICK_US.0, TICK_US.1);
-                    self.after(delay_us, Event::Tick(node, life));
-                }
-            }
-            Event::Peer { from, to, message } => {
-                self.with(to, None, |running, at| running.receive(from, message, at));
-            }
-            Event::Synced(node, life) => self.synced(node, life),
-            Event::Apply(node, life) => {
-                let applied = self.with(node, Some(life), |running, at| running.apply(at));
-                for one in applied.into_iter().flatten() {
-                    self.oracle.applied(node, one);
-                }
+            Event::Tick => {
+                self.network.deliver(self.now_us, &mut self.links);
+                self.nodes().for_each(|node| self.run_node(node));
+                self.after(1_000, Event::Tick);
             }
             Event::Arrive(conn) => self.arrive(conn),
             Event::Return(conn) => self.give_back(conn),
@@ -270,118 +269,6 @@ impl World {
             Event::Fault(fault) => faults::strike(self, fault),
         }
     }
-
-    // === Nodes ===
-
-    /// Starts a node with what its disk has.
-    pub fn start(&mut self, node: NodeId) {
-        let Some(disk) = self.places[node].disk.take() else { return };
-        let place = &mut self.places[node];
-        place.life += 1;
-        place.accepted = 0;
-        let (life, now) = (place.life, place.clock.now(self.now_us));
-        let replicated_staging = self.setup.staging[node] == Staging::Replicated;
-        let settings = LeaderSettings { replicated_staging, ..self.setup.settings.clone() };
-        let mut running = Node::start(node, disk, &settings, now, self.setup.mutant, &mut self.rng);
-        running.configure(self.setup.staging[node] == Staging::Auto, self.setup.upgraded_ms);
-        running.refuses_per_mille = if self.setup.rough { 4 } else { 0 };
-        self.oracle.started(node, running.applied);
-        self.places[node].node = Some(running);
-        let delay_us = self.rng.between(TICK_US.0, TICK_US.1);
-        self.after(delay_us, Event::Tick(node, life));
-    }
-
-    /// The node's power goes: what it had not synced may be lost, its connections are.
-    pub fn crash(&mut self, node: NodeId) {
-        let Some(mut running) = self.places[node].node.take() else { return };
-        self.trace.note(self.now_us, || format!("node {node} crashes"));
-        running.disk.crash(&mut self.rng);
-        let place = &mut self.places[node];
-        place.disk = Some(running.disk);
-        place.sync_fails = false;
-        place.paused_until_us = 0;
-        let of_node: Vec<ConnId> =
-            self.conns.iter().filter(|(_, conn)| conn.node == node && conn.open_at_server).map(|(id, _)| *id).collect();
-        for conn in of_node {
-            self.reset(conn);
-        }
-    }
-
-    /// The node gives leadership away, if it has it.
-    pub fn part(&mut self, node: NodeId) {
-        self.with(node, None, |running, at| running.part(at));
-    }
-
-    /// Lets a node handle something and carries out what comes of it.
-    fn with<T>(
-        &mut self,
-        node: NodeId,
-        life: Option<u64>,
-        handle: impl FnOnce(&mut Node, &mut At<'_>) -> T,
-    ) -> Option<T> {
-        let place = &mut self.places[node];
-        if life.is_some_and(|life| life != place.life) {
-            return None;
-        }
-        let running = place.node.as_mut()?;
-        let now = place.clock.now(self.now_us);
-        let mut out = Output::default();
-        let committed = running.raft.committed;
-        let served = running.serving();
-        let result = handle(running, &mut At { now, world_us: self.now_us, rng: &mut self.rng, out: &mut out });
-        if running.raft.committed > committed {
-            self.oracle.committed(&self.places, node, committed);
-        }
-        let running = self.places[node].node.as_ref().expect("it runs");
-        if running.serving() != served
-            && let Some(term) = running.serving()
-        {
-            self.oracle.serves(node, term, self.now_us);
-            self.trace.note(self.now_us, || format!("node {node} serves term {term}"));
-        }
-        for (term, decided_us) in std::mem::take(&mut out.answered) {
-            self.oracle.answered(node, term, decided_us);
-        }
-        self.carry_out(node, out);
-        Some(result)
-    }
-
-    fn carry_out(&mut self, node: NodeId, out: Output) {
-        let life = self.places[node].life;
-        for (to, message) in out.messages {
-            if let Some(delay_us) = self.links.peer_delay_us(node, to, &mut self.rng) {
-                self.after(delay_us, Event::Peer { from: node, to, message });
-            }
-        }
-        if out.sync_started {
-            let slow = self.places[node].slow_disk;
-            let delay_us = match (self.setup.rough, slow) {
-                (false, _) => 500,
-                (true, false) => self.rng.between(100, 3_000),
-                (true, true) => self.rng.between(5_000, 400_000),
-            };
-            self.after(delay_us, Event::Synced(node, life));
-        }
-        if out.apply_due {
-            let delay_us = if self.setup.rough { self.rng.between(10, 1_500) } else { 10 };
-            self.after(delay_us, Event::Apply(node, life));
-        }
-        for (conn, id, reply) in out.replies {
-            self.send_back(conn, id, reply);
-        }
-    }
-
-    fn synced(&mut self, node: NodeId, life: u64) {
-        if self.places[node].life == life && self.places[node].sync_fails {
-            // As PostgreSQL learnt: after a failed fsync nothing written since the last one can be trusted.
-            self.crash(node);
-            let delay_us = self.rng.between(100_000, 1_500_000);
-            return self.after(delay_us, Event::Fault(Fault::Restart(node)));
-        }
-        self.with(node, Some(life), |running, at| running.synced(at));
-    }
-
-    // === Clients ===
 
     /// Adds a client, which wakes soon.
     pub fn add(&mut self, logic: Box<dyn Client>) -> usize {
@@ -402,25 +289,6 @@ impl World {
     /// A client's process dies and starts again.
     pub fn restart_client(&mut self, client: usize) {
         self.as_client(client, Actor::restart);
-    }
-
-    /// The id of a topic, as the node that serves tells it.
-    pub fn topic_id(&self, name: &str) -> Option<TopicId> {
-        let (_, node) = self.serving()?;
-        let running = self.places[node].node.as_ref()?;
-        running.machine.topics().named(name).map(|topic| topic.id)
-    }
-
-    /// Who a node believes leads, if the node can be asked.
-    pub fn leader_hint(&self, node: NodeId) -> Option<NodeId> {
-        let reachable = !self.links.cut_up[node] && !self.links.cut_down[node];
-        self.places[node].node.as_ref().filter(|_| reachable)?.raft.leader
-    }
-
-    /// The node that serves the newest term, if any does.
-    pub fn serving(&self) -> Option<(u64, NodeId)> {
-        let serves = |(node, place): (NodeId, &Place)| Some((place.node.as_ref()?.serving()?, node));
-        self.places.iter().enumerate().filter_map(serves).max()
     }
 
     /// A number for a batch.

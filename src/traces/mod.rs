@@ -15,7 +15,7 @@ mod spans;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use metrics::{Counter, counter};
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ use uuid::Uuid;
 
 use crate::config::limits::TRACES_QUEUED_MAX;
 use crate::config::traces::{ExportSettings, TraceSettings};
+use crate::os::Instant;
 
 /// What a request reaches on its way, in this order; not every request reaches all. Where it has several entries, proposing
 /// and appending count from the first, and the rest until the last.

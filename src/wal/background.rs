@@ -14,14 +14,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::{Builder, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::file::LogFile;
 use super::queue::Shared;
 use super::spares::Spares;
 use crate::disk::Disk;
+use crate::os::Instant;
+use crate::os::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use crate::os::thread::{Builder, JoinHandle};
 
 /// Zeros are written and synced in pieces of this size: the writer waits for one at most.
 const ZEROS_BYTES: usize = 256 << 10;

@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{Builder, JoinHandle};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::disk::Disk;
+use crate::os::thread::{self, Builder, JoinHandle};
 use crate::types::{LogIndex, Term};
 
 mod background;
@@ -164,7 +164,7 @@ impl Drop for Handle {
 impl Handle {
     fn close(&self) {
         self.shared.close();
-        let this = std::thread::current().id();
+        let this = thread::current().id();
         let threads = std::mem::take(&mut *self.threads.lock());
         // A callback that closes the log runs on the writer thread, which can wait neither for itself nor for the one that ends after it.
         if threads.iter().all(|thread| thread.thread().id() != this) {

@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use super::index::Index;
 use super::spares::Spares;
 use super::{Done, Frame};
+use crate::os::Condvar;
 use crate::types::LogIndex;
 
 /// How long a committed marker waits for a group to travel with before it is written alone. It is a hint for the next

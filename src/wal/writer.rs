@@ -9,8 +9,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Sender;
-use std::time::Instant;
 
 use bytes::Bytes;
 
@@ -22,6 +20,8 @@ use super::queue::{Action, Op, Shared};
 use super::recovery::{Opened, random_salt};
 use super::{Done, Frame, WalOptions};
 use crate::disk::{BLOCK_BYTES, Disk, run_first};
+use crate::os::Instant;
+use crate::os::mpsc::Sender;
 use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, Term};
 

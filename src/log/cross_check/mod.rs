@@ -14,7 +14,7 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -29,6 +29,7 @@ use super::peers::link::Link;
 use super::peers::message::{self, Answer, Ask, Class, Id, id_of};
 use super::peers::{CONNECT_WITHIN, Peers};
 use super::sequencer::{Raft, Sequencer};
+use crate::os::Instant;
 use crate::types::Now;
 pub use report::Report;
 use report::{Verdict, compare};

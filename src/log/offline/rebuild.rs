@@ -11,13 +11,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
 use super::{DataDir, NODE_FILE, NodeFile, OfflineError};
 use crate::disk::Disk;
 use crate::log::entry::{self, Members, Node};
 use crate::log::raft_types::{self, Vote, log_id};
 use crate::log::{LogError, identity};
+use crate::os::mpsc;
 use crate::types::{LogIndex, Term};
 use crate::wal::{Done, Frame, Wal, WalOptions, replacement_dir, settle_replacement};
 

@@ -8,14 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
 use super::message::{self, Answer, Ask, Class, Hello};
 use super::{CONNECT_WITHIN, Counted, Peers, WRITE_WITHIN};
 use crate::log::entry::Node;
+use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 
 /// One open connection to a peer.
 pub struct Link {

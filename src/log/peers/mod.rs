@@ -25,7 +25,7 @@ pub mod server;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use metrics::{Counter, Histogram};
 use openraft::async_runtime::{Instant as _, WatchReceiver};
@@ -41,6 +41,7 @@ use super::lease::Lease;
 use super::membership::Membership;
 use super::raft_types::RaftMetrics;
 use super::sequencer::Raft;
+use crate::os::Instant;
 use crate::types::{LogIndex, Term};
 use book::Book;
 use message::{Discovered, Members, Standing};

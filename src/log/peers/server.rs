@@ -5,13 +5,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
@@ -23,6 +21,8 @@ use crate::log::cross_check::Local;
 use crate::log::membership::{Change, Membership};
 use crate::log::raft_types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
+use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, keep_alive};
+use crate::os::{Instant, spawn_blocking};
 use crate::types::Term;
 
 /// How long one append may wait for the segments: less than the leader's deadline for its answer.
@@ -61,7 +61,7 @@ pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
 async fn connection(stream: TcpStream, peers: &Arc<Peers>) -> io::Result<()> {
     let _counted = Counted::new(peers);
     stream.set_nodelay(true)?;
-    socket2::SockRef::from(&stream).set_keepalive(true)?;
+    keep_alive(&stream)?;
     let (reader, mut writer) = stream.into_split();
     let mut reader = FrameReader::new(reader);
     let (hello, caller) = hello_with_capabilities(&mut reader).await?;
@@ -283,7 +283,7 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
     if let Ask::Piece(want) = ask {
         let segments = peers.catch_up.segments().clone();
         peers.catch_up.giver().give(want.len as usize).await;
-        let read = tokio::task::spawn_blocking(move || catch_up::piece(&segments, &want)).await;
+        let read = spawn_blocking(move || catch_up::piece(&segments, &want)).await;
         return read.unwrap_or_else(|panic| (Answer::No(panic.to_string()), None));
     }
     let Some(raft) = peers.raft.get() else {

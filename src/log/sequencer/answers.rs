@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use tokio::sync::oneshot;
 
@@ -19,6 +18,7 @@ use super::super::meters::Meters;
 use super::{Sequencer, State};
 use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
+use crate::os::Instant;
 use crate::types::{Now, Refusal};
 
 /// A request that has no answer yet.

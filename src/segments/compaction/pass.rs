@@ -3,11 +3,12 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::rewriting::{Draft, Rewriting, Rewritten};
 use super::{Replaced, Step, Work};
 use crate::config::limits::{COMPACTION_BYTES_PER_SECOND, COMPACTION_KEYS_MAX, COMPACTION_UNPACKED_BYTES_MAX};
+use crate::os::Instant;
 use crate::segments::Shared;
 use crate::segments::checkpoint::is_no_space;
 use crate::segments::damage::is_damage;

@@ -5,11 +5,12 @@
 //! place like a result of its own, so a crash leaves the old files or the new ones.
 
 use std::io;
-use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use super::Repair;
 use super::remote::{Listing, RemoteLog};
+use crate::os::{Instant, mpsc, thread};
 use crate::segments::compaction::{Draft, Replaced, Rewriting};
 use crate::segments::queue::Job;
 use crate::segments::segment::Segment;
@@ -55,7 +56,7 @@ impl Repair<'_> {
             if began.elapsed() >= APPLY_WITHIN {
                 return Err(io::Error::other("it is ahead of this node"));
             }
-            std::thread::sleep(APPLY_POLL);
+            thread::sleep(APPLY_POLL);
         }
         let own = self.partition.files.lock().live().to_vec();
         let changes = plan(&own, &listing.into_segments(), &self.segment);

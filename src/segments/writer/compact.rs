@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
+use crate::os::mpsc;
 use crate::segments::compaction::{Pending, Replaced, Step};
 use crate::segments::repair::ReplaceJob;
 use crate::segments::segment::{Kind, Segment};
@@ -28,7 +29,7 @@ pub(super) struct Compactions {
     /// Tails to evict up to this offset: compaction went over their records, or their staged run is copied.
     pub tails: BTreeMap<TopicPartition, i64>,
     #[cfg(test)]
-    settling: Vec<std::sync::mpsc::Sender<()>>,
+    settling: Vec<mpsc::Sender<()>>,
 }
 
 impl Compactions {
@@ -253,7 +254,7 @@ impl Writer {
     }
 
     #[cfg(test)]
-    pub(super) fn settle(&mut self, done: std::sync::mpsc::Sender<()>) {
+    pub(super) fn settle(&mut self, done: mpsc::Sender<()>) {
         self.compactions.settling.push(done);
         self.resume_repaired();
         self.compact_next();

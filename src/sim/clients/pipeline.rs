@@ -12,7 +12,6 @@ use katomic::state::command::OffsetWrite;
 use katomic::types::{Offset, Refusal, TopicPartition};
 
 use super::super::oracle::Meaning;
-use super::super::raft::NODES;
 use super::super::records::Record;
 use super::super::world::World;
 use super::core::{Core, Finished, Plan, Style};
@@ -31,13 +30,12 @@ fn read(world: &mut World, membership: &Membership) -> Option<(TopicPartition, i
         return None;
     }
     let (at, position) = known[world.rng.index(known.len())];
-    let node = world.rng.index(NODES);
+    let node = world.rng.index(world.places.len());
     if world.links.cut_up[node] || world.links.cut_down[node] {
         return None;
     }
-    let log = world.places[node].node.as_ref()?.logs.get(&at)?;
-    let from = log.iter().position(|record| record.base >= position)?;
-    let records: Vec<Record> = log.iter().skip(from).take(1 + world.rng.index(READ_MAX)).copied().collect();
+    let count = 1 + world.rng.index(READ_MAX);
+    let records = world.read(node, at, position, count).filter(|records| !records.is_empty())?;
     assert_eq!(records[0].base, position, "non-monotonic poll: a gap at the position of a reader");
     Some((at, position, records))
 }

@@ -9,7 +9,7 @@ use katomic::leader::request::{Request, Response};
 use katomic::types::Refusal;
 
 use super::super::network::{ConnId, RequestId};
-use super::super::raft::{NODES, NodeId};
+use super::super::node::NodeId;
 use super::super::world::World;
 
 /// Which connection a request belongs on.
@@ -196,8 +196,8 @@ impl Session {
     }
 
     fn find_leader(&mut self, world: &mut World) {
-        let asked = world.rng.index(NODES);
-        let leader = world.leader_hint(asked).unwrap_or_else(|| world.rng.index(NODES));
+        let asked = world.rng.index(world.places.len());
+        let leader = world.leader_hint(asked).unwrap_or_else(|| world.rng.index(world.places.len()));
         if leader != self.leader {
             self.leader = leader;
             // The old connections stay open: what is on its way there still arrives.

@@ -1,46 +1,37 @@
-//! When nothing goes wrong any more, everyone gets an answer and all replicas end up with the same state and the same
-//! records (transactions.md §5: nothing can hang; Raft: State Machine Safety).
+//! Once the faults are over, every request is answered, and all replicas reach the same state and serve the same records.
 
+use katomic::log::Log;
+
+use super::super::clients::Actor;
+use super::super::node::NodeId;
 use super::super::world::World;
 
-/// How long everything may take once nothing goes wrong any more.
+/// How long each step may take. It includes a pass of the scrub.
 const WITHIN_MS: u64 = 60_000;
 
-/// Lets everyone finish.
+/// Lets the clients finish, and compares the replicas.
 pub fn finish(world: &mut World) {
-    world.clients.iter_mut().for_each(super::super::clients::Actor::stop);
     let ended = world.run_until(WITHIN_MS, |world| {
-        world.clients.iter_mut().for_each(super::super::clients::Actor::stop);
-        world.clients.iter().all(super::super::clients::Actor::is_idle)
+        world.clients.iter_mut().for_each(Actor::stop);
+        world.clients.iter().all(Actor::is_idle)
     });
-    if !ended {
-        let stuck: Vec<String> = world
-            .clients
-            .iter()
-            .filter(|client| !client.is_idle())
-            .map(|client| format!("{} | {}", client.describe(), client.session.describe()))
-            .collect();
-        panic!("something hangs: {stuck:#?}, serving {:?}", world.serving());
-    }
-    let level = world.run_until(WITHIN_MS, |world| {
-        let applied: Vec<_> = world.places.iter().map(|place| place.node.as_ref().map(|node| node.applied)).collect();
-        applied.iter().all(|applied| applied.is_some_and(|applied| applied as usize == world.oracle.canon.len()))
-    });
-    assert!(level, "something hangs: the replicas do not reach the same index");
-    agree(world);
+    let describe = |client: &Actor| format!("{} | {}", client.describe(), client.session.describe());
+    let stuck: Vec<String> = world.clients.iter().filter(|client| !client.is_idle()).map(describe).collect();
+    assert!(ended, "clients hang: {stuck:#?}; {}", world.describe());
+    let is_level = |world: &mut World| world.nodes().all(|node| has_everything(world, node));
+    assert!(world.poll_until(WITHIN_MS, is_level), "the replicas do not catch up: {}", world.describe());
+    let state = |node| world.with(node, |log| log.read(|machine| machine.to_bytes()));
+    assert!(world.nodes().all(|node| state(node) == state(0)), "replicas diverge: their states differ");
 }
 
-fn agree(world: &World) {
-    let nodes: Vec<_> = world.places.iter().filter_map(|place| place.node.as_ref()).collect();
-    for node in &nodes[1..] {
-        assert!(node.machine.to_bytes() == nodes[0].machine.to_bytes(), "replicas diverge: their states differ");
-        assert!(node.logs == nodes[0].logs, "replicas diverge: their records differ");
-    }
-    for (at, log) in &world.oracle.logs {
-        let found = nodes[0].logs.get(at);
-        assert!(
-            found.is_some_and(|found| found.iter().eq(log.iter())),
-            "lost write: {at:?} has {found:?}, but {log:?} was applied"
-        );
-    }
+/// Returns whether a node has applied every entry, serves every record and reports no lost or damaged data.
+pub fn has_everything(world: &World, node: NodeId) -> bool {
+    let is_current = |log: &Log| {
+        let (problems, damaged) = log.problems();
+        log.read(|machine| machine.applied()).is_some_and(|(index, _)| index.0 + 1 == world.oracle.canon.len() as u64)
+            && problems.iter().all(|problem| *problem == "clock_skew")
+            && damaged == 0
+    };
+    world.with(node, is_current) == Some(true)
+        && world.oracle.logs.iter().all(|(at, log)| world.read(node, *at, 0, usize::MAX).as_ref() == Some(log))
 }

@@ -11,6 +11,7 @@ pub mod offsets_together;
 pub mod one_holder;
 pub mod one_leader;
 pub mod produce_then_commit;
+pub mod reads;
 pub mod replicas_agree;
 pub mod stale_leader;
 pub mod stale_offset;

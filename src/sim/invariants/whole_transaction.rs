@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::super::node::Applied;
+use katomic::log::simulation::Applied;
+
 use super::super::oracle::{End, Oracle};
 use super::super::records::BatchNumber;
 
@@ -14,7 +15,7 @@ pub fn appended(oracle: &mut Oracle, applied: &Applied, numbers: &[BatchNumber])
     for txn in touched {
         let written: BTreeSet<BatchNumber> = numbers.iter().filter(|number| of(number) == Some(txn)).copied().collect();
         let found = &mut oracle.txns[txn];
-        let (index, id) = (applied.index, &found.id);
+        let (index, id) = (applied.index.0, &found.id);
         assert!(found.commit_sent, "transaction {txn} of {id} is written at {index}, and nobody asked for it");
         assert!(
             !found.abort_sent && found.end != End::Nothing,

@@ -1,40 +1,19 @@
 //! T6 with epochs that run out in use: the EndTxn at the last one takes a new producer id, and leadership moves around it.
 
-use katomic::log::entry::{self, Stored};
-use katomic::state::command::Command;
 use katomic::state::transactions::EPOCH_MAX;
 use katomic::types::Refusal;
 
 use super::super::faults::Fault;
-use super::super::message::LogEntry;
 use super::*;
 
 impl Stage {
-    /// A producer at the last epoch of its id, at node 0; the first pair it had, and the last.
-    ///
-    /// It ends one transaction. What the log got for that stands there once more for every epoch but the last two, as it would if
-    /// all 32,766 had been asked for, which takes five times as long; and all nodes start with that log.
+    /// Uses up the epochs of a transactional id at node 0. Returns its first and its last producer id and epoch.
     fn worn_out(&mut self, id: &str) -> (Pair, Pair) {
         let conn = self.open(0);
         let first = self.init(conn, id, None);
-        let second = self.end(conn, id, first, false, true);
-        self.world.run_ms(100);
-        (0..NODES).for_each(|node| self.world.crash(node));
-        for place in &mut self.world.places {
-            let durable = &mut place.disk.as_mut().expect("it does not run").durable;
-            let LogEntry { term, bytes } = durable.log.last().expect("it has ended one").clone();
-            let Ok(Stored::Command(mut ended)) = entry::decode_stored(bytes) else { panic!("not a command") };
-            durable.log.extend((second.epoch..EPOCH_MAX - 1).map(|epoch| {
-                let Command::TxnAbort(abort) = &mut ended.command else { panic!("{:?} ends nothing", ended.command) };
-                abort.producer.epoch = epoch;
-                LogEntry { term, bytes: entry::concat(&entry::encode(&ended)) }
-            }));
-        }
-        (0..NODES).for_each(|node| self.world.start(node));
-        self.elect(0);
-        // This one ends in the new term: what is staged from here on is not taken for lost.
-        let conn = self.open(0);
-        let last = self.end(conn, id, Pair { epoch: EPOCH_MAX - 1, ..first }, false, true);
+        super::super::trace::set_verbose(false);
+        let last = (first.epoch..EPOCH_MAX).fold(first, |pair, _| self.end(conn, id, pair, false, true));
+        super::super::trace::set_verbose(true);
         assert_eq!(last, Pair { epoch: EPOCH_MAX, ..first });
         (first, last)
     }
@@ -51,7 +30,7 @@ fn t06_a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_al
     stage.fault(Fault::CutClients(0, false, true));
     let lost = stage.send(old, end("x", last, true, true));
     stage.world.run_ms(50);
-    stage.fault(Fault::Transfer(0));
+    stage.fault(Fault::Transfer(0, Some(2)));
     stage.elect(2);
     assert_eq!(stage.answer(lost), None);
     // The client tries again, and again: what it sent first is read last. So is an abort, which it never asked for.

@@ -8,7 +8,7 @@ mod fused;
 mod groups;
 mod outbox;
 mod requests;
-pub mod terms;
+mod terms;
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use katomic::leader::request::{
     Acked, AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, MemberRef, OffsetCommit, OffsetFetch, Produce,
     Request, Response, TxnOffsetCommit,
 };
+use katomic::state::Machine;
 use katomic::state::command::{NewTopic, OffsetWrite};
 use katomic::types::{Offset, ProducerIdAndEpoch, Refusal, TopicId, TopicPartition};
 
@@ -24,12 +25,15 @@ use super::faults::{Fault, strike};
 use super::invariants::everything_ends;
 use super::mutants::Mutant;
 use super::network::{ConnId, RequestId};
-use super::raft::{NODES, NodeId};
+use super::node::NodeId;
 use super::records::{BatchNumber, batch};
 use super::world::{PROBE, Setup, Staging, World, settings};
 
 /// How long a request is waited for.
 const WITHIN_MS: u64 = 400;
+
+/// How many nodes a scenario has.
+const NODES: usize = 3;
 
 type Pair = ProducerIdAndEpoch;
 
@@ -41,48 +45,43 @@ struct Stage {
 impl Stage {
     /// Node 0 serves, topic `a` has two partitions.
     fn new() -> Self {
-        Self::with(Mutant::None)
-    }
-
-    fn with(mutant: Mutant) -> Self {
-        Self::staging(mutant, [Staging::Memory; NODES])
+        Self::staging([Staging::Memory; NODES])
     }
 
     /// The same, where each node stages in its own way.
-    fn staging(mutant: Mutant, staging: [Staging; NODES]) -> Self {
-        Self::build(Setup { seed: 1, mutant, rough: false, settings: settings(), staging, upgraded_ms: 0 })
+    fn staging(staging: [Staging; NODES]) -> Self {
+        Self::build(settings(), staging)
     }
 
-    /// The same, where ids that nobody used for so long are forgotten.
+    /// The same, where ids that are unused for so long expire.
     fn forgetting(after_ms: i64) -> Self {
         let settings = LeaderSettings {
             producer_id_expiration_ms: after_ms,
             transactional_id_expiration_ms: after_ms,
             ..settings()
         };
-        let staging = [Staging::Memory; NODES];
-        Self::build(Setup { seed: 1, mutant: Mutant::None, rough: false, settings, staging, upgraded_ms: 0 })
+        Self::build(settings, [Staging::Memory; NODES])
     }
 
-    fn build(setup: Setup) -> Self {
+    fn build(settings: LeaderSettings, staging: [Staging; NODES]) -> Self {
+        let (mutant, staging) = (Mutant::None, staging.to_vec());
+        let setup =
+            Setup { seed: 1, mutant, rough: false, settings, staging, upgraded_ms: 0, proposal_timeout_ms: 1_500 };
         let mut stage = Self { world: World::new(setup) };
         stage.elect(0);
+        // The feature level is raised, and the leader declares how it stages.
+        stage.world.run_ms(2_000);
         let conn = stage.open(0);
         stage.create(conn, "a", 2);
-        // The feature level is raised, and the leader declares how it stages.
         stage.world.run_ms(100);
         stage
     }
 
-    /// Lets a node lead; whoever led before must not be able to hold it up.
+    /// Lets only `node` stand for election, and waits until it leads. The old leader must be out of the way.
     fn elect(&mut self, node: NodeId) {
-        for other in 0..NODES {
-            if let Some(running) = self.world.places[other].node.as_mut() {
-                running.raft.may_stand = other == node;
-            }
-        }
-        let served = self.world.run_until(5_000, |world| world.serving().is_some_and(|(_, serving)| serving == node));
-        assert!(served, "node {node} is not elected");
+        (0..NODES).for_each(|other| self.world.places[other].may_stand = other == node);
+        let served = self.world.run_until(10_000, |world| world.serving().is_some_and(|(_, serving)| serving == node));
+        assert!(served, "node {node} is not elected: {}", self.world.describe());
     }
 
     fn fault(&mut self, fault: Fault) {
@@ -215,9 +214,13 @@ impl Stage {
     }
 
     fn offset(&self, group: &str, at: TopicPartition) -> Option<i64> {
-        let (_, node) = self.world.serving().expect("somebody serves");
-        let running = self.world.places[node].node.as_ref().expect("it runs");
-        running.machine.group_offsets().get(group, at).map(|found| found.offset.0)
+        self.state(|machine| machine.group_offsets().get(group, at).map(|found| found.offset.0))
+    }
+
+    /// Reads the leader's state.
+    fn state<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        let (_, node) = self.world.serving().expect("a node leads");
+        self.world.with(node, |log| log.read(read)).expect("it runs")
     }
 
     /// What a partition holds once everything is well again, on every node alike.
@@ -228,9 +231,6 @@ impl Stage {
 
     /// Everything is put right, and all replicas agree.
     fn settle(&mut self) {
-        for place in &mut self.world.places {
-            place.node.iter_mut().for_each(|running| running.raft.may_stand = true);
-        }
         self.fault(Fault::Peace);
         everything_ends::finish(&mut self.world);
     }

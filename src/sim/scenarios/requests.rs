@@ -172,10 +172,7 @@ fn t15_t17_ids_of_crashed_producers_are_forgotten_and_who_comes_back_is_told() {
     // Their transactions are gone with the leader; the next one has their ids from the log.
     stage.world.crash(0);
     stage.elect(1);
-    let known = |stage: &Stage, id: &str| {
-        let (_, node) = stage.world.serving().expect("somebody serves");
-        stage.world.places[node].node.as_ref().is_some_and(|node| node.machine.transactions().get(id).is_some())
-    };
+    let known = |stage: &Stage, id: &str| stage.state(|machine| machine.transactions().get(id).is_some());
     assert!(crashed.iter().all(|(id, _)| known(&stage, id)));
     stage.world.run_ms(240_000);
     assert!(!crashed.iter().any(|(id, _)| known(&stage, id)));

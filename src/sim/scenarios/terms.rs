@@ -7,19 +7,7 @@ use super::*;
 
 #[test]
 fn t01_a_deposed_leader_does_not_answer_for_a_commit_it_never_saw() {
-    t01(Mutant::None);
-}
-
-#[test]
-fn t10_after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfer_fails() {
-    t10(Mutant::None);
-}
-
-/// What mutants of the model are tried on that chance meets seldom.
-pub const SELDOM: [fn(Mutant); 3] = [t01, t10, a_voter_that_restarts_within_a_lease];
-
-fn t01(mutant: Mutant) {
-    let mut stage = Stage::with(mutant);
+    let mut stage = Stage::new();
     let (old, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(old, "x", None);
     stage.must(old, add("x", pair, &[at]));
@@ -95,7 +83,7 @@ fn t09_a_transaction_that_outgrew_one_entry_outlives_its_leader() {
 #[test]
 fn t09_a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_its_own_passes_for_that() {
     // Nodes differ: 0 stages in the log, 1 in memory, 2 in the log again.
-    let mut stage = Stage::staging(Mutant::None, [Staging::Replicated, Staging::Memory, Staging::Replicated]);
+    let mut stage = Stage::staging([Staging::Replicated, Staging::Memory, Staging::Replicated]);
     let (conn, at) = (stage.open(0), stage.at(0));
     let (kept, idle) = (stage.init(conn, "kept", None), stage.init(conn, "idle", None));
     let first = stage.stage(conn, "kept", kept, at, (0, 1), true);
@@ -122,7 +110,7 @@ fn t09_a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_i
 
 #[test]
 fn a_replicated_tv1_transaction_survives_two_leaders_and_a_power_loss() {
-    let mut stage = Stage::staging(Mutant::None, [Staging::Replicated; 3]);
+    let mut stage = Stage::staging([Staging::Replicated; 3]);
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
     stage.must(conn, add("x", pair, &[at]));
@@ -145,8 +133,9 @@ fn a_replicated_tv1_transaction_survives_two_leaders_and_a_power_loss() {
     assert_eq!(stage.log(at), [first, second]);
 }
 
-fn t10(mutant: Mutant) {
-    let mut stage = Stage::with(mutant);
+#[test]
+fn t10_after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfer_fails() {
+    let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let (open, clean) = (stage.init(conn, "open", None), stage.init(conn, "clean", None));
     let promoted = stage.stage(conn, "open", open, at, (0, 1), true);
@@ -154,12 +143,9 @@ fn t10(mutant: Mutant) {
     let aborted = stage.init(conn, "aborted", None);
     stage.stage(conn, "aborted", aborted, at, (0, 1), true);
     stage.stage(conn, "aborted", aborted, at, (0, 2), true);
-    let applied = |world: &World| {
-        let node = world.places[0].node.as_ref().expect("it runs");
-        node.machine.applied().expect("it serves").0.0
-    };
+    let applied = |world: &World| world.places[0].node.as_ref().expect("it runs").applied;
     let before = applied(&stage.world);
-    stage.fault(Fault::Transfer(0));
+    stage.fault(Fault::Transfer(0, Some(1)));
     // The step of the open transaction and the list are applied. Then the leader's messages are lost.
     let listed = stage.world.run_until(WITHIN_MS, |world| applied(world) == before + 2);
     assert!(listed);
@@ -252,30 +238,25 @@ fn what_was_acknowledged_survives_the_power_loss_of_all_nodes() {
 
 /// A voter that has promised the leader its lease crashes and comes back before the lease is over, and another node stands.
 /// Whatever the leader answers then must still be so.
-fn a_voter_that_restarts_within_a_lease(mutant: Mutant) {
-    let mut stage = Stage::with(mutant);
+#[test]
+fn a_restarted_voter_keeps_the_promise_of_the_process_before_it() {
+    let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
     // Node 1 has not heard the leader for long; node 2 has, up to now.
     for (from, to) in [(0, 1), (1, 0)] {
         stage.fault(Fault::Cut(from, to, true));
     }
-    stage.world.run_ms(800);
+    stage.world.run_ms(3_000);
     stage.fault(Fault::Cut(0, 2, true));
-    stage.world.crash(2);
+    stage.world.kill(2);
     stage.world.start(2);
-    let stands = stage.world.places[1].node.as_mut().expect("it runs");
-    stands.raft.may_stand = true;
-    stage.world.run_ms(60);
+    stage.world.places[1].may_stand = true;
+    // Node 0 relies on node 2's promise for as long as its lease lasts.
+    let leased = |world: &mut World| world.with(0, |log| log.leased().is_some()).expect("it runs");
+    assert!(leased(&mut stage.world));
+    stage.world.run_until(1_000, |world| !leased(world) || world.serving().is_some_and(|(_, node)| node != 0));
     let (request, _) = stage.batch("x", pair, at, (0, 1), true);
     let answer = stage.ask(conn, request);
-    if stage.world.serving().is_some_and(|(_, node)| node == 1) {
-        assert!(claims_nothing(answer.as_ref()), "stale leader: {answer:?} while node 1 serves");
-    }
-    assert_eq!(stage.world.serving().map(|(_, node)| node), Some(0), "nobody else was elected within the lease");
-}
-
-#[test]
-fn a_restarted_voter_keeps_the_promise_of_the_process_before_it() {
-    a_voter_that_restarts_within_a_lease(Mutant::None);
+    assert!(claims_nothing(answer.as_ref()), "stale leader: {answer:?}");
 }

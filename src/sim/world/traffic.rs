@@ -1,12 +1,16 @@
-//! What goes over connections: in order, late if a link is cut, numbered by the node in the order of their acceptance.
+//! The connections of clients: in order, late if a link is cut, and numbered by the node as it accepts them.
 
-use katomic::leader::request::{Caller, Request};
-use katomic::types::ConnectionId;
+use std::sync::Arc;
+
+use katomic::leader::request::{Acked, Caller, Request, Response};
+use katomic::state::command::ProduceOutcome;
+use katomic::types::{ConnectionId, Offset, Refusal};
+use tokio::sync::oneshot::error::TryRecvError;
 
 use super::super::mutants::Mutant;
 use super::super::network::{Conn, ConnId, RequestId};
-use super::super::node::Reply;
-use super::super::raft::NodeId;
+use super::super::node::{NodeId, Pending};
+use super::super::trace;
 use super::{Event, PROBE, RETRANSMIT_US, World};
 
 impl World {
@@ -43,7 +47,7 @@ impl World {
 
     /// One more of the connection's queue will arrive, behind what is on its way.
     fn push_up(&mut self, conn: ConnId) {
-        let delay_us = self.links.delay_us(&mut self.rng);
+        let delay_us = self.links.client_delay_us();
         let found = self.conns.get_mut(&conn).expect("it was just found");
         found.arrives_us = found.arrives_us.max(self.now_us + delay_us);
         let delay_us = found.arrives_us - self.now_us;
@@ -61,14 +65,17 @@ impl World {
             return self.after(delay_us, Event::Arrive(conn));
         }
         let life = self.places[node].life;
-        if self.places[node].node.is_none() || found.accepted.is_some_and(|(accepted, _)| accepted != life) {
+        let is_open = self.places[node].node.as_ref().is_some_and(|running| running.open.is_some());
+        if !is_open || found.accepted.is_some_and(|(accepted, _)| accepted != life) {
             return self.reset(conn);
         }
         match found.to_server.pop_front() {
             None => {}
             Some(None) => {
                 self.places[node].accepted += 1;
-                found.accepted = Some((life, ConnectionId(self.places[node].accepted)));
+                let number = ConnectionId(self.places[node].accepted);
+                found.accepted = Some((life, number));
+                self.with(node, |log| log.accepted(number));
             }
             Some(Some((id, request))) => {
                 let Some((_, mut number)) = found.accepted else { return self.reset(conn) };
@@ -83,23 +90,68 @@ impl World {
                     principal: "User:ANONYMOUS".into(),
                     host: "/127.0.0.1".into(),
                 };
-                self.trace.note(self.now_us, || format!("{conn:?} {id:?} at node {node}: {request:?}"));
-                self.with(node, None, |running, at| running.request(conn, id, &caller, request, at));
+                self.submit(node, (conn, id), caller, request);
             }
         }
     }
 
-    pub(super) fn send_back(&mut self, conn: ConnId, id: RequestId, reply: Reply) {
-        self.trace.note(self.now_us, || format!("{conn:?} {id:?} is answered {reply:?}"));
+    fn submit(&mut self, node: NodeId, (conn, id): (ConnId, RequestId), caller: Caller, mut request: Request) {
+        if let (Request::CreateTopics(topics), false) = (&mut request, self.conns[&conn].client == PROBE) {
+            // The API's handler draws new ids for every request, also for a retried one.
+            topics.iter_mut().for_each(|topic| topic.id.0[8..].copy_from_slice(&id.0.to_be_bytes()));
+        }
+        trace::note(|| format!("{conn:?} {id:?} at node {node}: {request:?}"));
+        let mut instead = None;
+        match (self.setup.mutant, &request) {
+            (Mutant::AcksOnArrival, Request::Produce(produce)) if produce.transactional_id.is_none() => {
+                let (base_offset, log_start_offset) = (Offset(-1), Offset(0));
+                let acked = Acked::Written(ProduceOutcome { base_offset, log_append_time_ms: -1, log_start_offset });
+                self.send_back(conn, id, Response::Produced(vec![Ok(acked); produce.batches.len()]));
+            }
+            (Mutant::FailedCommitIsSuccess, Request::EndTxn(end)) => instead = Some(Response::Ended(end.producer)),
+            _ => {}
+        }
+        let running = self.places[node].node.as_mut().expect("it accepted the connection");
+        let response = running.with(|log| log.submit(Arc::new(caller), request)).expect("it is open");
+        let (term, applied) = (running.serving, running.applied);
+        running.pending.push(Pending { conn, id, response, instead, submitted_us: self.now_us, term, applied });
+        self.observe(node);
+    }
+
+    /// Sends the responses that a node has ready.
+    pub(super) fn collect_responses(&mut self, node: NodeId) {
+        let Some(running) = self.places[node].node.as_mut() else { return };
+        let (mut ready, serving, applied) = (Vec::new(), running.serving, running.applied);
+        running.pending.retain_mut(|pending| {
+            let response = match (pending.response.try_recv(), &pending.instead) {
+                (Err(TryRecvError::Empty), _) => return true,
+                (Err(TryRecvError::Closed), _) => Response::Close,
+                (Ok(Response::Refused(Refusal::TransactionLost)), Some(instead)) => instead.clone(),
+                (Ok(response), _) => response,
+            };
+            // Any node may report the outcome of a committed entry, or make an outbox worker join again.
+            let is_safe = response.claims_nothing() || response == Response::Refused(Refusal::UnknownMemberId);
+            let is_from_state = pending.applied == applied && pending.term == serving && !is_safe;
+            if let Some(term) = pending.term.filter(|_| is_from_state) {
+                self.oracle.answered(node, term, pending.submitted_us);
+            }
+            ready.push((pending.conn, pending.id, response));
+            false
+        });
+        ready.into_iter().for_each(|(conn, id, response)| self.send_back(conn, id, response));
+    }
+
+    fn send_back(&mut self, conn: ConnId, id: RequestId, reply: Response) {
+        trace::note(|| format!("{conn:?} {id:?} is answered {reply:?}"));
         let Some(found) = self.conns.get_mut(&conn) else { return };
         if !found.open_at_server {
             return;
         }
-        if matches!(reply, Reply::Closed) {
+        if reply == Response::Close {
             return self.reset(conn);
         }
         found.to_client.push_back((id, reply));
-        let delay_us = self.links.delay_us(&mut self.rng);
+        let delay_us = self.links.client_delay_us();
         found.returns_us = found.returns_us.max(self.now_us + delay_us);
         let delay_us = found.returns_us - self.now_us;
         self.after(delay_us, Event::Return(conn));
@@ -111,7 +163,7 @@ impl World {
             let delay_us = self.rng.between(RETRANSMIT_US.0, RETRANSMIT_US.1);
             return self.after(delay_us, Event::Return(conn));
         }
-        let Some((id, Reply::Answer(response))) = found.to_client.pop_front() else { return };
+        let Some((id, response)) = found.to_client.pop_front() else { return };
         if found.open_at_client {
             let client = found.client;
             found.unanswered.remove(&id);
@@ -127,7 +179,7 @@ impl World {
     pub(super) fn reset(&mut self, conn: ConnId) {
         let Some(found) = self.conns.get_mut(&conn) else { return };
         if std::mem::take(&mut found.open_at_server) {
-            let delay_us = self.links.delay_us(&mut self.rng);
+            let delay_us = self.links.client_delay_us();
             self.after(delay_us, Event::Gone(conn));
         }
     }

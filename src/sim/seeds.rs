@@ -1,0 +1,126 @@
+//! Runs seeds, each in a process of its own, and checks the simulator itself: replay, mutants and how much happens.
+//!
+//! A process of its own makes a seed replay exactly, and contains a node that aborts.
+
+use std::io::Write;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::mutants::{ALL, Mutant};
+use super::run::{Summary, run};
+
+/// Seeds that run in CI.
+const SEEDS: u64 = 200;
+/// Lines of a failed run that are shown.
+const LINES_MAX: usize = 200;
+/// A seed takes about a second. After this long it has deadlocked.
+const SEED_WITHIN: Duration = Duration::from_secs(300);
+
+fn number(name: &str, otherwise: u64) -> u64 {
+    std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
+}
+
+/// Runs a seed in a child process. The error is the end of its output.
+fn run_child(seed: u64, mutant: Mutant, is_verbose: bool) -> Result<Summary, String> {
+    let output = Command::new(std::env::current_exe().expect("the test program has a path"))
+        .args(["seeds::one_seed", "--exact", "--ignored", "--nocapture"])
+        .env("SIM_SEED", seed.to_string())
+        .env("SIM_MUTANT", serde_json::to_string(&mutant).expect("a name"))
+        .env("SIM_VERBOSE", u8::from(is_verbose).to_string())
+        .output()
+        .expect("the test program starts");
+    let text = String::from_utf8_lossy(&output.stderr);
+    let lines: Vec<&str> = text.lines().collect();
+    let summary = lines.last().and_then(|line| serde_json::from_str(line).ok()).filter(|_| output.status.success());
+    summary.ok_or_else(|| lines[lines.len().saturating_sub(LINES_MAX)..].join("\n"))
+}
+
+/// Runs seeds on all cores and shows progress. Panics after all have run if any failed.
+fn must_hold(seeds: Range<u64>) -> Vec<Summary> {
+    let (next, mut stderr) = (AtomicU64::new(seeds.start), std::io::stderr());
+    let work = || {
+        let mine = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < seeds.end);
+        let results = mine.map(|seed| (seed, run_child(seed, Mutant::None, false))).inspect(|(seed, result)| {
+            let _ = match result {
+                Err(text) => writeln!(std::io::stderr(), "seed {seed} FAILED: {}", text.trim()),
+                Ok(_) if seed % 100 == 99 => writeln!(std::io::stderr(), "seed {seed} of {seeds:?} is done"),
+                Ok(_) => Ok(()),
+            };
+        });
+        results.collect::<Vec<_>>()
+    };
+    let results: Vec<_> = std::thread::scope(|scope| {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("it only starts processes")).collect()
+    });
+    let failed: Vec<u64> = results.iter().filter(|(_, result)| result.is_err()).map(|(seed, _)| *seed).collect();
+    if let Some(first) = failed.first() {
+        let _ = writeln!(stderr, "{}", run_child(*first, Mutant::None, true).err().unwrap_or_default());
+        panic!("seeds {failed:?} failed; `scripts/sim.sh --seed {first}` replays the first");
+    }
+    results.into_iter().filter_map(|(_, result)| result.ok()).collect()
+}
+
+#[test]
+fn seeds_hold_and_enough_happens_in_them() {
+    let summaries = must_hold(0..SEEDS);
+    let mean = |count: fn(&Summary) -> u64| summaries.iter().map(count).sum::<u64>() as f64 / SEEDS as f64;
+    for (what, mean, least) in [
+        ("committed transactions", mean(|run| run.counts.committed), 50.0),
+        ("aborted transactions", mean(|run| run.counts.nothing), 10.0),
+        ("lost transactions", mean(|run| run.counts.lost), 2.0),
+        ("fenced producers", mean(|run| run.counts.fenced), 0.1),
+        ("acknowledged batches", mean(|run| run.counts.acked), 50.0),
+        ("terms", mean(|run| run.counts.terms), 2.0),
+        ("transactions with offsets", mean(|run| run.counts.with_offsets), 5.0),
+        ("plain offset commits", mean(|run| run.counts.plain_commits), 5.0),
+        ("fused offset commits", mean(|run| run.counts.fused_commits), 5.0),
+        ("grants", mean(|run| run.counts.grants), 1.0),
+        ("partial steps", mean(|run| run.counts.partial_steps), 1.0),
+    ] {
+        assert!(mean >= least, "only {mean} {what} per seed");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "the system's random numbers are replaced on Linux only")]
+fn a_seed_replays_exactly() {
+    for seed in 0..3 {
+        let first = run_child(seed, Mutant::None, false).unwrap();
+        assert_eq!(first, run_child(seed, Mutant::None, true).unwrap());
+        assert_ne!(first.checksum, run_child(seed + 1_000, Mutant::None, false).unwrap().checksum);
+    }
+}
+
+#[test]
+fn every_mutant_is_caught() {
+    for mutant in ALL {
+        assert!((0..SEEDS).any(|seed| run_child(seed, mutant, false).is_err()), "{mutant:?} survives {SEEDS} seeds");
+    }
+}
+
+#[test]
+#[ignore = "scripts/sim.sh --seed N, and the child process of the other tests"]
+fn one_seed() {
+    let mutant = std::env::var("SIM_MUTANT").map_or(Mutant::None, |name| serde_json::from_str(&name).unwrap());
+    let (seed, is_verbose) = (number("SIM_SEED", 0), number("SIM_VERBOSE", 1) > 0);
+    let (sender, result) = std::sync::mpsc::channel();
+    // A new thread has drawn no random numbers yet.
+    std::thread::spawn(move || sender.send(run(seed, mutant, is_verbose)));
+    match result.recv_timeout(SEED_WITHIN) {
+        Ok(summary) => writeln!(std::io::stderr(), "{}", serde_json::to_string(&summary).unwrap()).unwrap(),
+        Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("the simulation has deadlocked"),
+        // The thread has printed its panic.
+        Err(_) => std::process::exit(1),
+    }
+}
+
+#[test]
+#[ignore = "scripts/sim.sh COUNT"]
+fn many_seeds() {
+    let from = number("SIM_FROM", 0);
+    must_hold(from..from + number("SIM_COUNT", 5_000));
+}
