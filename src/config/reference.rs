@@ -1,4 +1,4 @@
-//! The reference of all settings, `src/docs/settings.md`, is written from the tables: this test says when it is out of date.
+//! The reference of all settings, `docs/settings.md`, is written from the tables: this test says when it is out of date.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -77,14 +77,14 @@ fn reference() -> String {
 
 #[test]
 fn the_reference_is_up_to_date() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/docs/settings.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/settings.md");
     let reference = reference();
     assert!(!reference.contains("|  |\n"), "a setting says nothing of itself:\n{reference}");
     if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
         std::fs::write(path, &reference).expect("it can be written");
     }
     let written = std::fs::read_to_string(path).expect("it is there");
-    assert!(written == reference, "src/docs/settings.md is out of date: GOLDEN_UPDATE=1 cargo test --lib reference");
+    assert!(written == reference, "docs/settings.md is out of date: GOLDEN_UPDATE=1 cargo test --lib reference");
 }
 
 #[test]
