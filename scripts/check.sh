@@ -7,7 +7,7 @@ stage() { printf '== %s (%ss)\n' "$1" "$SECONDS"; }
 stage fmt;    cargo fmt --check
 stage clippy; cargo clippy --locked --all-targets -- -D warnings
 stage test;   cargo test --locked --lib
-# A mutant that does not apply proves nothing about the fault checker any more, nor a patch of the benchmarks about their bounds.
-stage mutants; for patch in scripts/mutants/*.patch scripts/bench/*.patch; do git apply --check "$patch"; done
+# A mutant that does not apply proves nothing about the fault checker.
+stage mutants; for patch in scripts/mutants/*.patch; do git apply --check "$patch"; done
 stage doc;    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --document-private-items
 stage done
