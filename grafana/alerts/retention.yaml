@@ -1,5 +1,5 @@
 # Prometheus alert rules: records that expire before their consumers have committed them.
-# src/docs/retention_window.md tells what the metrics mean. Only the leader has them; `by (job, group)` keeps an alert together when
+# docs/retention.md tells what the metrics mean. Only the leader has them; `by (job, group)` keeps an alert together when
 # another node leads.
 groups:
   - name: katomic-retention

@@ -1,6 +1,6 @@
 // The user's worker on franz-go: reads up to 128 records, dispatches each, waits for all acknowledgements, commits the source
 // offsets, synchronously. After anything that failed it goes back to the committed offsets and produces again, remembering
-// no acknowledgement (A1 of src/docs/outbox.md).
+// no acknowledgement (A1 of docs/outbox.md).
 package main
 
 import (

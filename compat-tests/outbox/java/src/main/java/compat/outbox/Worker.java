@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 /**
  * The user's worker: reads up to 128 records, dispatches each, waits for all acknowledgements, commits the source offsets,
  * synchronously. After anything that failed it goes back to the committed offsets and produces again, remembering no
- * acknowledgement (A1 of src/docs/outbox.md). Rebalances happen inside poll alone, and partitions that come start at the
+ * acknowledgement (A1 of docs/outbox.md). Rebalances happen inside poll alone, and partitions that come start at the
  * committed offset.
  */
 public final class Worker {
