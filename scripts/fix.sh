@@ -6,3 +6,4 @@ cd "$(dirname "$0")/.."
 cargo fmt
 cargo clippy --locked --all-targets --fix --allow-dirty --allow-staged
 [ "${1:-}" != --golden ] || GOLDEN_UPDATE=1 cargo test --locked --lib
+[ "${1:-}" != --golden ] || GOLDEN_UPDATE=1 cargo test --locked --test wire metrics_page

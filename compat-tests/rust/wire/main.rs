@@ -34,6 +34,7 @@ mod inspecting;
 mod lockstep;
 mod maintenance;
 mod members;
+mod metrics_page;
 mod moving;
 mod offsets;
 mod open_transactions;

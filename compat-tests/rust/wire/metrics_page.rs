@@ -1,0 +1,100 @@
+//! Generates `docs/metrics.md` and checks that it is current. `GOLDEN_UPDATE=1` rewrites the page.
+//!
+//! The page lists what an idle node exports. Some metrics appear only after their first event, such as a compaction, so
+//! the test adds those that the source describes with the macros of the `metrics` crate.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::Path;
+
+use super::client::{Broker, until};
+
+/// Type and help text, by the metric's name.
+type Metrics = BTreeMap<String, (String, String)>;
+
+const INTRODUCTION: &str = "\
+# Metrics
+
+Each node serves Prometheus metrics on its admin address, at `/metrics` and, with the same content, at
+`/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
+
+- Only the leader exports metrics of consumer groups and of replication lag, so a sum over all nodes counts them once.
+- With more than 10,000 committed offsets in the cluster, group metrics by partition are left out. Those by group stay.
+- Some metrics appear only after their first event, such as the first error or the first compaction.
+
+The help texts use the terms of the [glossary](architecture.md#glossary). A test generates this page:
+`GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.
+";
+
+/// The prefix of a metric's name, and the title of its section.
+const SECTIONS: [(&str, &str); 3] = [
+    ("katomic_", "Katomic's own metrics"),
+    ("redpanda_", "Metrics with Redpanda's names"),
+    ("process_", "Process metrics"),
+];
+
+/// Returns the metrics of a scrape.
+fn exported(scrape: &str) -> Metrics {
+    let lines =
+        |prefix: &'static str| scrape.lines().filter_map(move |line| line.strip_prefix(prefix)?.split_once(' '));
+    let helps: BTreeMap<&str, &str> = lines("# HELP ").collect();
+    let metric = |(name, kind): (&str, &str)| {
+        let help = helps.get(name).unwrap_or_else(|| panic!("{name} has no help text"));
+        (name.to_owned(), (kind.to_owned(), (*help).to_owned()))
+    };
+    lines("# TYPE ").map(metric).collect()
+}
+
+/// Adds the metrics that the Rust files below `folder` describe.
+fn add_described(folder: &Path, metrics: &mut Metrics) {
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            add_described(&path, metrics);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = std::fs::read_to_string(&path).unwrap();
+            for kind in ["counter", "gauge", "histogram"] {
+                for call in source.split(&format!("describe_{kind}!(")).skip(1) {
+                    let mut literals = call.split('"').skip(1).step_by(2).map(str::to_owned);
+                    let (name, help) = (literals.next().unwrap(), literals.next().unwrap());
+                    metrics.entry(name).or_insert((kind.to_owned(), help));
+                }
+            }
+        }
+    }
+}
+
+fn render(metrics: &Metrics) -> String {
+    for name in metrics.keys() {
+        assert!(SECTIONS.iter().any(|(prefix, _)| name.starts_with(prefix)), "{name} belongs to no section");
+    }
+    let mut page = INTRODUCTION.to_owned();
+    for (prefix, title) in SECTIONS {
+        write!(page, "\n## {title}\n\n| name | type | help |\n|---|---|---|\n").unwrap();
+        for (name, (kind, help)) in metrics.iter().filter(|(name, _)| name.starts_with(prefix)) {
+            writeln!(page, "| `{name}` | {kind} | {help} |").unwrap();
+        }
+    }
+    page
+}
+
+#[test]
+fn the_page_lists_every_metric() {
+    if std::env::var("BOOTSTRAP").is_ok() {
+        return;
+    }
+    let broker = Broker::start();
+    let mut metrics = Metrics::new();
+    until("the node exports the leader's metrics", || {
+        metrics = exported(&broker.page("/metrics").unwrap().1);
+        ["katomic_group_lag_records", "katomic_group_retention_seconds"].iter().all(|name| metrics.contains_key(*name))
+    });
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    add_described(&root.join("src"), &mut metrics);
+    let (path, page) = (root.join("docs/metrics.md"), render(&metrics));
+    if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
+        std::fs::write(&path, &page).unwrap();
+    }
+    let written = std::fs::read_to_string(&path).unwrap();
+    assert!(written == page, "docs/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page");
+}
