@@ -1,4 +1,4 @@
-//! The reference of all settings, `docs/settings.md`, is written from the tables: this test says when it is out of date.
+//! Generates `docs/settings.md` from the tables of settings and checks that it is current.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -7,9 +7,36 @@ use super::Mode;
 use super::settings::Settings;
 use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid};
 
-/// What the fields of [`Settings`] say of themselves, by the name of the setting that each begins with.
-fn told() -> BTreeMap<String, String> {
-    let (mut told, mut text) = (BTreeMap::new(), String::new());
+const BROKER_INTRODUCTION: &str = r#"# Settings
+
+A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib reference`.
+The descriptions use the terms of the [glossary](architecture.md#glossary).
+
+## Broker settings
+
+Give a setting as `--set name=value`, under `[set]` in the `--config` file, or in `KATOMIC_SET=name=value,…`.
+An unknown name stops the start. [cli.md](cli.md#run-a-node) lists the other flags.
+
+A running node applies the settings marked "reload" when it [reloads its file](operations.md).
+The others need a restart.
+
+| name | default | with `--mode production` | reload | description |
+|---|---|---|---|---|
+"#;
+
+const TOPIC_INTRODUCTION: &str = r#"
+## Topic settings
+
+Give a setting as `--config name=value` to `katomic topic create` or to Kafka's tools.
+"Accepted" marks a Kafka setting that can be set but has no effect.
+
+| name | default | values | description |
+|---|---|---|---|
+"#;
+
+/// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.
+fn field_docs() -> BTreeMap<String, String> {
+    let (mut docs, mut text) = (BTreeMap::new(), String::new());
     for line in include_str!("settings.rs").lines().map(str::trim) {
         if let Some(more) = line.strip_prefix("/// ") {
             text = format!("{text} {more}");
@@ -20,16 +47,16 @@ fn told() -> BTreeMap<String, String> {
             let rest = rest.trim_start_matches([':', ' ']);
             let mut letters = rest.chars();
             let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-            told.insert(name.to_owned(), first + letters.as_str());
+            docs.insert(name.to_owned(), first + letters.as_str());
         }
         text.clear();
     }
-    told
+    docs
 }
 
-fn documented(name: &str, told: &BTreeMap<String, String>) -> String {
+fn documented(name: &str, docs: &BTreeMap<String, String>) -> String {
     let known = BROKER_SETTINGS.iter().find(|setting| setting.name == name).map(|setting| setting.documentation);
-    let own = told.get(name).filter(|text| !text.is_empty()).cloned();
+    let own = docs.get(name).filter(|text| !text.is_empty()).cloned();
     own.or_else(|| known.map(str::to_owned)).unwrap_or_default()
 }
 
@@ -51,23 +78,17 @@ fn is_reloaded(running: &Settings, name: &str) -> bool {
 }
 
 fn reference() -> String {
-    let mut out = String::from(
-        "# Settings\n\nWritten by a test from the tables in the source (`GOLDEN_UPDATE=1 cargo test --lib reference`).\n\n\
-         ## Of a node\n\n`--set name=value`, `[set]` in the file of `--config`, or `KATOMIC_SET=name=value,…`. Other names are refused at start.\n\n\
-         Those marked under «reload» are taken over while the node runs when its file is [read again](operations.md#change-its-settings); the others \
-         wait for a restart.\n\n\
-         | name | default | with `--mode production` | reload | |\n|---|---|---|---|---|\n",
-    );
+    let mut out = BROKER_INTRODUCTION.to_owned();
     let (dev, production) = (Settings::for_mode(Mode::Dev), Settings::for_mode(Mode::Production).all());
-    let told = told();
+    let docs = field_docs();
     for name in Settings::names() {
         let default = dev.get(name);
         let other = production.get(name).filter(|value| Some(*value) != default.as_ref()).cloned().unwrap_or_default();
         let default = default.unwrap_or_else(|| "none".to_owned());
         let reload = if is_reloaded(&dev, name) { "yes" } else { "" };
-        let _ = writeln!(out, "| `{name}` | {default} | {other} | {reload} | {} |", documented(name, &told));
+        let _ = writeln!(out, "| `{name}` | {default} | {other} | {reload} | {} |", documented(name, &docs));
     }
-    out += "\n## Of a topic\n\nAs `--config name=value` of any tool that makes or changes topics.\n\n| name | default | values | |\n|---|---|---|---|\n";
+    out += TOPIC_INTRODUCTION;
     for setting in TOPIC_SETTINGS {
         let default = setting.default.filter(|default| !default.is_empty()).unwrap_or("none");
         let _ = writeln!(out, "| `{}` | {default} | {} | {} |", setting.name, values(setting), setting.documentation);
@@ -79,7 +100,7 @@ fn reference() -> String {
 fn the_reference_is_up_to_date() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/settings.md");
     let reference = reference();
-    assert!(!reference.contains("|  |\n"), "a setting says nothing of itself:\n{reference}");
+    assert!(!reference.contains("|  |\n"), "a setting has no description:\n{reference}");
     if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
         std::fs::write(path, &reference).expect("it can be written");
     }
@@ -88,8 +109,8 @@ fn the_reference_is_up_to_date() {
 }
 
 #[test]
-fn describe_configs_tells_every_setting_that_can_be_set() {
-    let is_told = |name: &str| BROKER_SETTINGS.iter().any(|setting| setting.name == name);
-    let missing: Vec<_> = Settings::names().filter(|name| !is_told(name)).collect();
+fn describe_configs_lists_every_setting_that_can_be_set() {
+    let is_described = |name: &str| BROKER_SETTINGS.iter().any(|setting| setting.name == name);
+    let missing: Vec<_> = Settings::names().filter(|name| !is_described(name)).collect();
     assert!(missing.is_empty(), "src/types/settings/broker_table.rs lacks {missing:?}");
 }
