@@ -1,8 +1,9 @@
-//! What the pages tell their readers to type is typed here, in the order of the pages, in one directory, with `katomic` on the path.
+//! Runs the commands of the manual in the order of its pages, in one directory, with `katomic` on the path.
 //!
-//! Whatever stands in an indented block is a command, and so is a line of a fence that begins with a program of ours or curl. It runs
-//! against a node of this test, or is named in [`NOT_RUN`] with the reason. Commands within a sentence, and scripts, which take minutes
-//! to hours, are held against what the program or the script says of itself.
+//! Every line of an indented block is a command. So is a line of a fenced block that begins with `katomic`, `curl` or
+//! `scripts/`. It runs against a node of this test, unless [`NOT_RUN`] lists it with a reason or it needs one of
+//! [`OPTIONAL_PROGRAMS`] that is not installed. Scripts, which take minutes to hours, and commands inside a sentence
+//! are not run: the test checks that they and their flags exist.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -16,10 +17,7 @@ const PROCEDURES: [&str; 2] = ["Open a copy", "Recover from a lost majority"];
 
 /// Lines of blocks that are not run, and why.
 const NOT_RUN: &[(&str, &str)] = &[
-    (
-        "cargo run --release -- serve",
-        "builds for minutes, and takes the default ports; the same program is what runs here",
-    ),
+    ("katomic serve", "takes the default ports; the other commands run against such a node"),
     ("systemctl restart katomic", "a service of the reader's machine"),
     ("systemctl reload katomic", "likewise; `reloading.rs` sends what it sends"),
     (
@@ -33,14 +31,17 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("image: katomic", "a line of a compose file, which docker/test.sh runs"),
 ];
 
-/// What is typed first, so that there is something to look at.
+/// Programs that the pages use and `cargo test` must not require.
+const OPTIONAL_PROGRAMS: [&str; 2] = ["curl", "jq"];
+
+/// A command, and one that runs before it to give it something to show.
 const BEFORE: &[(&str, &str)] =
     &[("katomic group describe billing", "katomic group reset billing --topic orders --to latest --execute")];
 
-/// Commands that go on until they are broken off. Here they are once they have said something.
+/// Commands that run until they are interrupted. The test ends them after their first output.
 const ENDLESS: &[&str] = &["katomic topic consume orders --follow", "katomic top"];
 
-/// Names in capitals, ellipses and long waits, and what is typed in their place.
+/// Parts of commands that would take too long, and their replacements.
 const TYPED_AS: &[(&str, &str)] = &[("bench --clients 10", "bench --clients 10 --seconds 1")];
 
 struct Line {
@@ -51,7 +52,7 @@ struct Line {
 /// The pages for users and operators.
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut docs: Vec<PathBuf> = std::fs::read_dir(root.join("src/docs"))
+    let mut docs: Vec<PathBuf> = std::fs::read_dir(root.join("docs"))
         .expect("they are there")
         .map(|entry| entry.expect("it is there").path())
         .filter(|path| path.extension().is_some_and(|kind| kind == "md"))
@@ -66,7 +67,7 @@ fn commands() -> Vec<Line> {
     all_commands().into_iter().filter(|(section, _)| !PROCEDURES.contains(&section.as_str())).map(|it| it.1).collect()
 }
 
-/// The commands of the blocks of all pages, each as one line of a shell without its comment, and their sections' titles.
+/// Returns the commands in the blocks of all pages, each as one line without its comment, with its section's title.
 fn all_commands() -> Vec<(String, Line)> {
     let mut found = Vec::new();
     for page in pages() {
@@ -108,7 +109,7 @@ impl Terminal {
         Self { dir, kafka: kafka.to_owned(), admin: admin.to_owned(), running: Vec::new() }
     }
 
-    /// Starts it in a process group of its own; what it says goes to a file, which processes in the background may keep open.
+    /// Starts a command in its own process group. Its output goes to a file, which background processes may keep open.
     fn start(&self, command: &str) -> Child {
         let mut command = command.replace("curl ", "curl --fail --silent --show-error ");
         for default in ["127.0.0.1:9644", "localhost:9644"] {
@@ -162,7 +163,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Those of several nodes, which have a test of their own.
+/// Returns whether a command needs a cluster. Such commands have a test of their own.
 fn of_several_nodes(command: &str) -> bool {
     ["for n in", "katomic serve", "katomic cluster add", "katomic cluster remove", "katomic cluster maintenance"]
         .iter()
@@ -176,6 +177,20 @@ fn of_a_stopped_node(command: &str) -> bool {
 
 fn is_a_script(command: &str) -> bool {
     command.split(' ').any(|word| word.starts_with("scripts/") || word.starts_with("compat-tests/"))
+}
+
+fn is_listed_as_not_run(command: &str) -> bool {
+    NOT_RUN.iter().any(|(listed, _)| *listed == command)
+}
+
+fn needs_a_missing_program(command: &str) -> bool {
+    let is_missing = |program: &str| Command::new(program).arg("--version").output().is_err();
+    command.split(' ').any(|word| OPTIONAL_PROGRAMS.contains(&word) && is_missing(word))
+}
+
+/// Returns whether `/v1/status/{page}` of a node answers 200.
+fn has_status(admin: &str, page: &str) -> bool {
+    asked(admin, "GET", &format!("/v1/status/{page}")).is_some_and(|(code, _)| code == 200)
 }
 
 #[test]
@@ -194,7 +209,8 @@ fn commands_of_the_pages_work() {
         assert!(all.iter().any(|line| line.text == *listed), "`{listed}` is not in the pages any more");
     }
     let run = |line: &&Line| {
-        !(NOT_RUN.iter().any(|(listed, _)| *listed == line.text)
+        !(is_listed_as_not_run(&line.text)
+            || needs_a_missing_program(&line.text)
             || of_several_nodes(&line.text)
             || is_a_script(&line.text))
     };
@@ -253,7 +269,7 @@ fn three_nodes_start_as_the_readme_says_and_another_takes_the_place_of_one() {
         ("NEW-HOST:33145", &format!("{rpc}4")),
     ];
     let mut nodes = 0;
-    for line in commands().iter().filter(|line| of_several_nodes(&line.text)) {
+    for line in commands().iter().filter(|line| of_several_nodes(&line.text) && !is_listed_as_not_run(&line.text)) {
         let command = filled_in.iter().fold(line.text.clone(), |text, (written, typed)| text.replace(written, typed));
         if command.contains("katomic serve") {
             terminal.running.push(terminal.start(&command));
@@ -261,11 +277,10 @@ fn three_nodes_start_as_the_readme_says_and_another_takes_the_place_of_one() {
             // The fourth has no leader before it is added.
             let page = if nodes == 3 { "ready" } else { "live" };
             for n in 1..=nodes {
-                let ask = format!("curl http://{admin}{n}/v1/status/{page}");
-                until(&format!("node {n} of `{command}` is {page}"), || terminal.works(&ask));
+                until(&format!("node {n} of `{command}` is {page}"), || has_status(&format!("{admin}{n}"), page));
             }
         } else {
-            // Who is told of an election, or of a node that is behind, types it again.
+            // The command is refused during an election or while a node is behind, so it is retried.
             until(&format!("`{command}` of {} works", line.page.display()), || {
                 let works = terminal.works(&command);
                 if !works {
@@ -281,7 +296,7 @@ fn three_nodes_start_as_the_readme_says_and_another_takes_the_place_of_one() {
     assert!(voters.len() == 3 && voters[2].starts_with('4') && !said.contains("\n2 "), "{said}");
 }
 
-/// What stands between backquotes and begins with a program of ours, in the pages and in the alerts' texts.
+/// Returns the commands of all blocks, and the commands between backquotes in the pages and the alerts' texts.
 fn mentioned() -> Vec<Line> {
     let alerts = Path::new(env!("CARGO_MANIFEST_DIR")).join("grafana/alerts");
     let alerts = std::fs::read_dir(alerts).expect("they are there").map(|entry| entry.expect("it is there").path());
@@ -329,8 +344,8 @@ fn programs_and_flags_that_the_pages_name_exist() {
     assert!(seen > 20, "the pages name commands");
 }
 
-/// Runs the commands of one procedure in [`PROCEDURES`] on `from`, a stopped member of a cluster. Returns the terminal, in
-/// which the first node that the procedure started still runs.
+/// Runs the commands of one procedure in [`PROCEDURES`] on `from`, a stopped member of a cluster. Returns the terminal,
+/// in which the first node that the procedure started still runs.
 fn follow_procedure(section: &str, from: &Path, name: &str) -> Terminal {
     let mut terminal = Terminal::new(&port(), &port());
     std::os::unix::fs::symlink(from, terminal.dir.path().join(name)).expect("there is room");
@@ -343,8 +358,8 @@ fn follow_procedure(section: &str, from: &Path, name: &str) -> Terminal {
             let (kafka, admin) =
                 if is_first { (terminal.kafka.clone(), terminal.admin.clone()) } else { (port(), port()) };
             terminal.running.push(terminal.start(&format!("{serve} --kafka-addr {kafka} --admin-addr {admin}")));
-            let ask = format!("curl http://{admin}/v1/status/{}", if is_first { "ready" } else { "live" });
-            until(&format!("`{command}` has started"), || terminal.works(&ask));
+            let status = if is_first { "ready" } else { "live" };
+            until(&format!("`{command}` has started"), || has_status(&admin, status));
         } else if command.starts_with("katomic cluster") {
             until(&format!("`{command}` works"), || terminal.works(&command));
         } else if ["katomic unsafe-recover", "katomic fork"].iter().any(|it| command.starts_with(it))
