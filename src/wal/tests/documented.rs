@@ -1,9 +1,9 @@
-//! `src/docs/log_format.md`, the constants in `format.rs` and a dumped file say the same.
+//! Checks `docs/storage.md` against the constants in `format.rs` and against a dumped file.
 
 use super::*;
 use crate::wal::format::*;
 
-const PAGE: &str = include_str!("../../docs/log_format.md");
+const PAGE: &str = include_str!("../../../docs/storage.md");
 
 /// Rows of the tables under a heading: trimmed cells, without the head.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {
