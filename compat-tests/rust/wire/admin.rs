@@ -1,4 +1,4 @@
-//! Topics made and deleted with faults in them, and the versions of what describes a cluster.
+//! Errors of CreateTopics and DeleteTopics, and every version of the requests that describe a cluster.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;

@@ -1,4 +1,4 @@
-//! What is changed of topics that exist: their settings and their partitions; and what they take on disk.
+//! Changes to existing topics (AlterConfigs, IncrementalAlterConfigs, CreatePartitions), and DescribeLogDirs.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;

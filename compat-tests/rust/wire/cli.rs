@@ -1,4 +1,5 @@
-//! What an operator types, against a node: `katomic topic`, `group`, `txn`, and `check` and `dump` once it has stopped.
+//! The command line: `katomic topic`, `group`, `txn` and `bench` against a running node, and `check` and `dump` on the
+//! data of a stopped one.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! A broker to talk to, a connection to it, and record batches to send.
+//! Test helpers: a broker, a raw connection to it, and builders for record batches.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -52,7 +52,8 @@ impl Broker {
         Self::start_at(Command::new(env!("CARGO_BIN_EXE_katomic")), tempfile::tempdir_in(dir).unwrap(), settings)
     }
 
-    /// A node that traces this share of its requests, and those that take longer than a millisecond; None against a broker that runs.
+    /// Starts a node that traces this share of its requests, and all that take over a millisecond. Returns `None` if
+    /// `BOOTSTRAP` is set.
     pub fn start_traced(collector: &str, share: &str) -> Option<Self> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
         command
@@ -498,8 +499,8 @@ pub fn records_of(bytes: Bytes) -> Vec<(i64, String)> {
     committed_of(bytes, &[])
 }
 
-/// The same without the records of aborted transactions, (producer id, first offset), as a client leaves them out: up to
-/// the control record that ends each.
+/// Returns the offset and value of every committed record. `aborted` lists (producer id, first offset) of aborted
+/// transactions. As a client does, this skips their records up to the control record that ends each.
 pub fn committed_of(mut bytes: Bytes, aborted: &[(i64, i64)]) -> Vec<(i64, String)> {
     let sets = RecordBatchDecoder::decode_all(&mut bytes).expect("whole batches");
     let mut open = aborted.to_vec();

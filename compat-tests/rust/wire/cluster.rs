@@ -1,6 +1,6 @@
-//! Three nodes: what each says of the others, where it sends clients, and what it says while the leader changes.
+//! Three-node clusters: each node's metadata, where it sends clients, and its responses during a leader change.
 //!
-//! Against a broker that runs (`BOOTSTRAP`) there are no three nodes to kill, and nothing here runs.
+//! These tests start and kill their own nodes, so they return early if `BOOTSTRAP` is set.
 
 use std::net::TcpStream;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -373,7 +373,7 @@ fn served_beside(cluster: &Cluster, leader: usize) {
     assert_eq!(fetch(&mut at_leader, &topic, 7, &rack).unwrap().error_code, 1);
 }
 
-/// GR13: every answer while the leader changes is an error that clients ask again upon, or true.
+/// During a leader change, every response is either correct or a retriable error (GR13 in `compat-tests/cases-log.md`).
 #[test]
 fn offsets_are_true_or_refused_while_the_leader_dies() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
@@ -522,8 +522,8 @@ fn first_leads(cluster: &Cluster, topic: &TopicName) {
     assert_eq!(codes, [84, 3], "it leads already; there is no partition 9");
 }
 
-/// While nobody leads an administrative request waits at whatever node it came to, and a client is told of a controller:
-/// librdkafka does not ask again for one before its metadata is old.
+/// While there is no leader, an admin request waits at the node that received it, and Metadata still names a
+/// controller. Without one, librdkafka would not ask again until its metadata expired.
 #[test]
 fn a_topic_is_created_while_a_leader_is_elected() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
@@ -538,8 +538,8 @@ fn a_topic_is_created_while_a_leader_is_elected() {
     });
 }
 
-/// librdkafka takes OUT_OF_ORDER_SEQUENCE_NUMBER of a batch as a reason to send those before it under a new epoch, and what
-/// was stored of them is stored twice. So a gap that a refusal of ours made is not called one.
+/// On OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka resends the earlier batches under a new epoch, which duplicates those
+/// that were stored. A sequence gap caused by the broker's own refusal therefore gets a retriable error instead.
 #[test]
 fn what_a_new_leader_refused_as_a_follower_is_no_gap() {
     let Some(cluster) = Cluster::start(&[]) else { return };

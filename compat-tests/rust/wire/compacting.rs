@@ -1,4 +1,4 @@
-//! Compacted topics: records without a key, and what is left once the broker has compacted.
+//! Compacted topics: records without a key, and the records that remain after compaction.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as m;
@@ -78,7 +78,8 @@ fn compacted(broker: &Broker, configs: &[(&str, &str)]) -> m::TopicName {
     broker.topic_with(1, &[&first[..], configs].concat())
 }
 
-/// ID06: Connect, Streams and Debezium write to such topics, and all of them are idempotent.
+/// Connect, Streams and Debezium all write to compacted topics with idempotent producers (ID06 in
+/// `compat-tests/cases-log.md`).
 #[test]
 fn an_idempotent_producer_is_known_when_its_batches_were_compacted() {
     let broker = Broker::start_with(&["log.cleaner.backoff.ms=50"]);
@@ -137,7 +138,7 @@ fn of_each_key_the_last_record_is_left_at_its_offset() {
             assert_eq!(list(&mut client, topic, 0, -2, 5), (0, -1, 0), "the log starts where it did");
             assert_eq!(list(&mut client, topic, 0, -1, 5), (0, -1, 16));
             if !broker.is_kafka() {
-                // There the first time has no answer (findings.md).
+                // Kafka finds no record for a time before all remaining records.
                 assert_eq!(list(&mut client, topic, 0, start, 5), (0, start + 2_000, 4));
                 assert_eq!(list(&mut client, topic, 0, start + 2_001, 5), (0, start + 4_000, 8));
             }
@@ -160,7 +161,8 @@ fn bytes_on_disk(broker: &Broker, topic: &m::TopicName) -> Option<u64> {
     Some(logs.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum())
 }
 
-/// What was replaced goes with the next checkpoint, and there is none without an entry. Compaction ends long after its own.
+/// Replaced segments are deleted at the next checkpoint, and a checkpoint needs a new log entry. Compaction finishes
+/// long after its own entry, so this must work without further writes.
 #[test]
 fn what_compaction_replaced_goes_though_nobody_writes() {
     let broker = Broker::start_with(&["log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1"]);

@@ -1,7 +1,8 @@
-//! Groups of the consumer protocol (KIP-848): ConsumerGroupHeartbeat, ConsumerGroupDescribe, and what other requests say to their members.
+//! Groups of the consumer protocol (KIP-848): ConsumerGroupHeartbeat, ConsumerGroupDescribe, and how other requests
+//! treat their members.
 //!
-//! Kafka works out an assignment at most once a second and looks patterns up in the background, so what follows from a change is
-//! waited for, heartbeat by heartbeat.
+//! Kafka computes an assignment at most once a second and resolves patterns in the background. The tests therefore send
+//! heartbeats until a change takes effect.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;

@@ -1,4 +1,4 @@
-//! A data directory that a node must not use: it ends with a word about what is wrong, and touches nothing.
+//! Locked, damaged or incomplete data directories: the node names the problem and exits without changing them.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

@@ -1,4 +1,4 @@
-//! Deduplicated topics: ids in a header, in every codec, as clients pack them.
+//! Deduplicated topics: a record is dropped if its id header was seen before, in batches of every codec.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages as m;

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics in pages.
+//! DescribeTopicPartitions and its pagination.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};

@@ -1,4 +1,4 @@
-//! Fetch: every version, sessions, epochs, limits, long poll.
+//! Fetch: every version, unknown sessions, leader epochs, size limits and long polls.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Frames that no client sends.
+//! Malformed, truncated and pipelined frames, and clients that do not read their responses.
 
 use std::io::Write;
 use std::os::fd::AsRawFd;

@@ -1,7 +1,7 @@
-//! A node whose disk fills up, by what it is sent or by others: it refuses writes in time, reads go on, nothing that it acknowledged is
-//! lost, and it goes on by itself once there is space.
+//! A node whose disk is filled by its clients or by other programs. It refuses writes in time, keeps serving reads,
+//! loses no acknowledged write, and resumes by itself when space returns.
 //!
-//! The first test needs a file system of some 300 MiB of its own: `scripts/full_disk.sh` makes one and runs it.
+//! The first test needs its own file system of about 300 MiB. `scripts/full_disk.sh` creates one and runs the test.
 
 use std::collections::BTreeMap;
 use std::path::Path;

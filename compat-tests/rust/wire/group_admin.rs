@@ -1,4 +1,4 @@
-//! ListGroups, DescribeGroups, DeleteGroups and OffsetDelete, in every version and in the states a group can be in.
+//! ListGroups, DescribeGroups, DeleteGroups and OffsetDelete, in every version and group state.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;

@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, TxnOffsetCommit and FindCoordinator: codes of what cannot be, in every version.
+//! Error codes of OffsetCommit, OffsetFetch, TxnOffsetCommit and FindCoordinator, in every version.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
@@ -95,7 +95,7 @@ fn offsets_that_are_not_there_are_no_error_in_every_version() {
     assert_eq!(fetch(&mut client, &m::GroupId(fresh("x")), None, 9), (0, vec![]));
 }
 
-/// CO08: the schema allows null, and sarama's decoder did not.
+/// The schema allows null metadata, but sarama's decoder has failed on it (CO08 in `compat-tests/cases-log.md`).
 #[test]
 fn metadata_is_a_text_if_an_empty_one_in_every_version() {
     use m::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
@@ -183,7 +183,7 @@ fn a_coordinator_is_found_for_any_group() {
             assert_eq!(find(fresh("id"), 9, version), 42, "v{version}");
         }
     }
-    // CO09: from v4 on for many at once, each under its own name.
+    // From v4, one request can name many keys, and each gets its own result (CO09 in `compat-tests/cases-log.md`).
     for (version, key_type, code) in [(4, 0, 0), (4, 1, 0), (6, 0, 0), (6, 1, 0), (6, 9, 42)] {
         let keys: Vec<StrBytes> = (0..20).map(|_| fresh("key")).collect();
         let request = m::FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(keys.clone());

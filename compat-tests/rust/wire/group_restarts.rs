@@ -1,4 +1,4 @@
-//! Stable groups across restarts and leader changes: members keep their generation or epoch, and their commits pass.
+//! Stable groups across restarts and leader changes: members keep their generation or epoch, and their commits succeed.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;

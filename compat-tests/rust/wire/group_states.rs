@@ -1,4 +1,4 @@
-//! Classic groups in each of their states: which code every request of a member gets there, and static members (KIP-345).
+//! Classic groups: the error code of each member request in each group state, and static members (KIP-345).
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
@@ -87,8 +87,9 @@ fn commit(
     client.ask(&request, 8).expect("an answer").topics[0].partitions[0].error_code
 }
 
-/// Codes of what a member, a stranger and nobody may ask for in a state: heartbeats and syncs of this generation, another
-/// one, and an unknown member; commits of the same, and of no member.
+/// Returns the error codes of heartbeats, syncs and commits in the group's current state. Each is sent by the member,
+/// by the member with a wrong generation, and by an unknown member. Commits are also sent without a generation, without
+/// a member id, and without both.
 fn matrix(
     client: &mut Client,
     topic: &m::TopicName,
@@ -124,7 +125,8 @@ fn every_request_gets_its_code_in_each_state() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let metadata = subscription(&[&topic]);
-    // A commit without a generation makes the group. What then claims one is of no generation here, and of no member in Kafka.
+    // A commit without a generation creates the group. A later commit with a generation gets ILLEGAL_GENERATION from
+    // Katomic and UNKNOWN_MEMBER_ID from Kafka.
     let claims = if broker.is_kafka() { 25 } else { 22 };
     assert_eq!(
         matrix(&mut client, &topic, &group, 0, &text("m")),
@@ -297,7 +299,8 @@ fn a_static_member_that_offers_something_else_makes_its_group_rebalance() {
     let awaited = joined(&mut client, &again, 9);
     assert_eq!((awaited.error_code, awaited.generation_id, awaited.skip_assignment), (0, 3, false));
     assert_eq!(sync(&mut client, &assigning(&group, 3, &awaited.member_id, &[&awaited.member_id])), 0);
-    // A protocol that nobody offered before is refused, as the member is still there; one beside it, and preferred, is chosen.
+    // A join with only a new protocol is refused, because the old member still counts. If the join also offers the old
+    // protocol, the preferred new one is chosen.
     let mut sticky = range.clone();
     sticky.protocols[0].name = text("sticky");
     assert_eq!(joined(&mut client, &sticky, 9).error_code, 23);

@@ -1,4 +1,4 @@
-//! One round of the classic group protocol: join, sync, heartbeat, leave.
+//! One round of the classic group protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;

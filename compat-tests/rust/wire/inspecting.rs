@@ -1,4 +1,4 @@
-//! What operators ask of transactions and of those who write: ListTransactions, DescribeTransactions, DescribeProducers.
+//! ListTransactions, DescribeTransactions and DescribeProducers.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_producers_response::PartitionResponse;

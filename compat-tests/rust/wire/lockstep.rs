@@ -1,4 +1,5 @@
-//! A worker that asks for its next records before it commits the last ones, as Java's consumer does, and when it gets them.
+//! Fetch lockstep: when a consumer gets its records if it fetches the next ones before it commits the last ones, as the
+//! Java consumer does.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

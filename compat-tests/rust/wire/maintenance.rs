@@ -1,4 +1,4 @@
-//! Maintenance mode, and a node in place of another, as an operator does it, asked of whatever node is at hand.
+//! Maintenance mode and the replacement of a voter, requested through any node.
 
 use std::process::Command;
 

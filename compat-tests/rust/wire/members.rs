@@ -1,4 +1,4 @@
-//! What a group member sends: join, sync, leave, commit.
+//! Test helpers that build and send a group member's requests: join, sync, leave and commit.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;

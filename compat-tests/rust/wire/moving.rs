@@ -1,4 +1,4 @@
-//! Nodes that come back under other ports: what clients are told then, and whether the cluster works.
+//! Nodes that restart on other ports: the cluster keeps working, and clients get the new addresses.
 
 use kafka_protocol::messages::TopicName;
 

@@ -1,4 +1,4 @@
-//! Open transactions across stops and crashes, large ones, and the offsets that they stage.
+//! Open transactions across stops and crashes, large transactions, and transactional offsets.
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::txn_offset_commit_request::{

@@ -1,4 +1,4 @@
-//! Fused outboxes, which an operator switches on: a worker's records and its source offsets become one entry of the log.
+//! The opt-in fused outbox mode, which writes a worker's records and source offsets as one log entry.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;

@@ -1,4 +1,4 @@
-//! The admin address as an operator uses it: the page for people, and what is logged.
+//! The admin port's status page and log levels, and the events that a node logs.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! Produce: codes per partition, every version, acks, idempotence.
+//! Produce: every version, per-partition errors, record validation, acks and idempotence.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
@@ -191,8 +191,8 @@ fn a_retried_batch_is_stored_once_and_a_gap_is_refused() {
     assert_eq!(read_all(&mut client, &topic, 0).len(), 4);
 }
 
-/// A new producer with three batches on their way, the first of which a node refused that did not serve yet: Java 3.7 stood still
-/// until `delivery.timeout.ms` when the one behind it was stored.
+/// A new producer has three batches in flight, and a node that was not ready refused the first. If the second were
+/// stored, Java 3.7 would stall until `delivery.timeout.ms`.
 #[test]
 fn what_comes_behind_a_refused_batch_does_not_begin_a_producer() {
     let broker = Broker::start();

@@ -1,4 +1,4 @@
-//! Cases of public bug reports that no other file shows; `../../cases-log.md` says what became of each.
+//! Cases from public bug reports that no other file covers. Ids such as TX12 refer to `compat-tests/cases-log.md`.
 
 use std::net::TcpStream;
 
@@ -31,8 +31,8 @@ fn listed(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> (i16, i6
     (part.error_code, part.timestamp, part.offset)
 }
 
-/// TX12: the isolation level counts for every answer that has an end. TX13: aborted transactions are told to read_committed
-/// alone. Here there are none; Kafka tells them in the order in which they ended.
+/// TX12: every end offset in a response respects the isolation level. TX13: only `read_committed` gets the list of
+/// aborted transactions. Katomic's list is empty; Kafka's is in the order in which they ended.
 #[test]
 fn open_and_aborted_transactions_move_no_end_for_those_who_read_committed() {
     let mut broker = Broker::start();
@@ -69,7 +69,7 @@ fn open_and_aborted_transactions_move_no_end_for_those_who_read_committed() {
     }
 }
 
-/// TX14
+/// TX14: deleting a topic must not block a transaction that writes to it.
 #[test]
 fn a_transaction_whose_topic_is_deleted_ends_whole_or_not_at_all_and_its_id_goes_on() {
     let broker = Broker::start();
@@ -102,7 +102,7 @@ fn a_transaction_whose_topic_is_deleted_ends_whole_or_not_at_all_and_its_id_goes
     });
 }
 
-/// ID07: a client knows answers by their place.
+/// ID07: clients match responses to requests by their order.
 #[test]
 fn whatever_waits_in_front_answers_come_in_the_order_of_the_requests() {
     let broker = Broker::start();
@@ -143,7 +143,7 @@ fn noise(length: usize) -> String {
     (0..length).map(|_| next()).collect()
 }
 
-/// RE06: Java splits a batch upon exactly this code.
+/// RE06: the Java producer splits a batch only on MESSAGE_TOO_LARGE.
 #[test]
 fn a_batch_over_its_topics_limit_harms_neither_neighbour_nor_transaction() {
     let broker = Broker::start();
@@ -169,7 +169,7 @@ fn a_batch_over_its_topics_limit_harms_neither_neighbour_nor_transaction() {
     until("it is committed", || read_all(&mut client, &topic, 0).len() == 2);
 }
 
-/// RE02: batches are packed anew only if the topic asks for it, and can be read then.
+/// RE02: the broker recompresses a batch only if the topic requires it, and the result is readable.
 #[test]
 fn a_topic_stores_the_codec_that_it_asks_for() {
     let broker = Broker::start();
@@ -194,7 +194,7 @@ fn a_topic_stores_the_codec_that_it_asks_for() {
     }
 }
 
-/// FE07: a consumer that is told OFFSET_OUT_OF_RANGE of the end that it saved reads all again.
+/// FE07: a consumer that gets OFFSET_OUT_OF_RANGE for its saved end offset reads everything again.
 #[test]
 fn a_node_that_starts_never_says_that_its_log_is_shorter() {
     const END: i64 = 2_000;
@@ -233,7 +233,7 @@ fn a_node_that_starts_never_says_that_its_log_is_shorter() {
     });
 }
 
-/// FE04: clients may ask for more than there is memory, and read it as slowly as they like.
+/// FE04: clients may request more data than fits in memory, and read it arbitrarily slowly.
 #[test]
 fn readers_that_take_nothing_cost_a_bounded_amount_of_memory() {
     const PARTITIONS: i32 = 64;
@@ -265,7 +265,7 @@ fn readers_that_take_nothing_cost_a_bounded_amount_of_memory() {
     drop(readers);
 }
 
-/// DU08
+/// DU08: deleting a topic releases its files and file descriptors.
 #[test]
 fn topics_that_come_and_go_leave_no_files_and_no_descriptors() {
     const PARTITIONS: i32 = 20;
@@ -308,7 +308,7 @@ fn topics_that_come_and_go_leave_no_files_and_no_descriptors() {
     assert_eq!(read_all(&mut broker.connect(), &kept, 0).len(), 1);
 }
 
-/// AD02: tools ask for much at once, and each resource has its own answer.
+/// AD02: tools describe many resources in one request, and each resource gets its own result.
 #[test]
 fn settings_of_what_has_none_are_refused_one_by_one() {
     const TOPIC: i8 = 2;
@@ -346,7 +346,7 @@ fn settings_of_what_has_none_are_refused_one_by_one() {
         let told = (result.error_code, result.configs.is_empty());
         assert_eq!(told, (code, code != 0), "{kind} {name}: {:?}", result.error_message);
         if kind == BROKER && code == 0 {
-            // TX19: Flink's default is an hour, and its users look for this name.
+            // TX19: Flink's default timeout of an hour exceeds this limit, so its users look it up by name.
             let limit =
                 result.configs.iter().find(|of| &*of.name == "transaction.max.timeout.ms").expect("Kafka's name");
             assert_eq!(limit.value.as_deref(), Some("900000"));

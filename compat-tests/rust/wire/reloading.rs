@@ -1,4 +1,4 @@
-//! The file of `--config` read again while the node runs: by SIGHUP and over HTTP.
+//! Reloading the `--config` file of a running node, by SIGHUP and over HTTP.
 
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Logs that start later: DeleteRecords, retention by size and by time.
+//! Advancing the log start offset: DeleteRecords, and retention by size and by time.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
@@ -200,7 +200,7 @@ fn segments_leave_by_their_greatest_timestamp_the_last_one_too() {
             6,
         ),
         ("closed by time", vec![old - HOUR_MS, old, now], &[("retention.ms", "3600000"), ("segment.ms", "1800000")], 2),
-        // RE05, DU05: clients may claim any time where the broker's counts.
+        // With LogAppendTime, retention ignores the client's timestamps (RE05, DU05 in `compat-tests/cases-log.md`).
         ("young by the broker's time", vec![old; 4], &[("retention.ms", "3600000"), STAMPED], 0),
         ("old by the broker's time", vec![now + 9_000 * HOUR_MS; 4], &[("retention.ms", "1"), STAMPED], 4),
     ];

@@ -1,4 +1,5 @@
-//! Fetch sessions (KIP-227): what is answered, in which order, and what a client is told whose session does not go on (FE02).
+//! Fetch sessions (KIP-227): the content and order of incremental responses, and the errors for an unknown session or a
+//! wrong epoch (FE02 in `compat-tests/cases-log.md`).
 
 use std::time::{Duration, Instant};
 
@@ -218,8 +219,9 @@ fn errors_are_told_until_they_are_over_and_then_what_there_is() {
 fn a_topic_that_is_gone_is_an_error_and_its_successor_is_read_by_name_only() {
     let broker = Broker::start();
     let mut client = broker.connect();
-    // Of a topic that went during its session Kafka remembers the name: 3, and 103 once another has it. Clients ask for its
-    // new id upon each of them.
+    // Kafka remembers the name of a topic that is deleted during a session. It returns UNKNOWN_TOPIC_OR_PARTITION, and
+    // INCONSISTENT_TOPIC_ID once the name is reused. Katomic returns UNKNOWN_TOPIC_ID. Clients refresh their metadata
+    // on all three.
     let [gone, replaced] = if broker.is_kafka() { [3, 103] } else { [100, 100] };
     for (version, gone, replaced) in [(12, 3, 0), (17, gone, replaced)] {
         let topic = broker.topic(1);

@@ -1,5 +1,6 @@
-//! Traces of requests, as a collector gets them: OTLP over HTTP, read with OpenTelemetry's own types. Against a broker that runs
-//! there is nothing to see: it has its own environment.
+//! Request traces as a collector receives them: OTLP over HTTP, decoded with OpenTelemetry's own types.
+//!
+//! Tracing is configured through the node's environment, so these tests return early if `BOOTSTRAP` is set.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -62,7 +63,8 @@ fn take(stream: TcpStream) -> ExportTraceServiceRequest {
     answer(stream, "200 OK").1
 }
 
-/// Reads one POST and answers with this status line and headers. Returns the request's head in lower case, and its message.
+/// Reads one POST and replies with this status line and headers. Returns the request's head in lower case, and its
+/// decoded body.
 fn answer(mut stream: TcpStream, status: &str) -> (Vec<String>, ExportTraceServiceRequest) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut head = Vec::new();

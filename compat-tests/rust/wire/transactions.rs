@@ -1,4 +1,4 @@
-//! Transactions on the wire: what is acknowledged when, and with which code a producer is sent away.
+//! Transactions on the wire: what each request acknowledges, and the error codes that fence or refuse a producer.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;

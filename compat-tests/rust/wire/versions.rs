@@ -1,4 +1,4 @@
-//! ApiVersions, and requests outside what it advertises.
+//! ApiVersions, and requests with versions that the broker does not support.
 
 use bytes::{Buf, BufMut, BytesMut};
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -54,7 +54,8 @@ fn every_version_of_api_versions_tells_the_same() {
     assert_eq!(produce.min_version, 0, "KAFKA-18659");
 }
 
-/// CO07: clients of both protocols go by this number, not by the versions of the requests.
+/// Clients choose the transaction protocol by the feature `transaction.version`, not by the API versions (CO07 in
+/// `compat-tests/cases-log.md`).
 #[test]
 fn the_protocol_of_transactions_is_the_one_that_was_chosen() {
     for (chosen, told) in [("transaction.version=1", Some(1)), ("transaction.version=0", None)] {

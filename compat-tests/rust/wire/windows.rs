@@ -1,4 +1,5 @@
-//! What operators are told before retention deletes records that a group has not committed, and after it did.
+//! Retention windows: the reports and metrics before and after retention deletes records that a group has not
+//! committed.
 
 use std::collections::BTreeSet;
 
@@ -204,7 +205,7 @@ fn the_leader_tells_and_the_others_say_who_it_is() {
             let (_, page) = page_of(&cluster.admin[node - 1], "/metrics").expect("it runs");
             assert_eq!(page.contains(&series), node == leader, "node {node}");
             assert_eq!(page.contains("katomic_group_lost_records"), node == leader, "node {node}");
-            // OB01: a sum over all nodes counts each group once.
+            // Only the leader reports lag, so a sum over all nodes counts each group once.
             assert_eq!(page.contains("redpanda_kafka_consumer_group_lag_sum{"), node == leader, "node {node}");
             assert_eq!(page.contains("katomic_group_lag_records{"), node == leader, "node {node}");
         }
@@ -215,7 +216,7 @@ fn the_leader_tells_and_the_others_say_who_it_is() {
     cluster.while_led(|next| tells(&cluster, &rest, next));
 }
 
-/// OB01, OB03
+/// Deleted groups and topics leave no series, and no series is per client (OB01, OB03 in `compat-tests/cases-log.md`).
 #[test]
 fn what_is_gone_has_no_series_and_clients_never_had_any() {
     let Some(broker) = started() else { return };
