@@ -1,11 +1,11 @@
-//! Record batches as clients send them, each with a number of its own as its only content, and the replicas' logs of them.
+//! Record batches for the simulation, and the replicas' logs of them. A batch's only content is its unique number.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use katomic::state::command::Appended;
 use katomic::types::record_batch::HEADER_BYTES;
 use katomic::types::{ProducerIdAndEpoch, RecordBatch, TopicPartition};
 
-/// The number of a batch: unique in a run, so that every copy of it can be told.
+/// A batch's number. It is unique within a run, so every copy of the batch can be identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchNumber(pub u64);
 
@@ -14,16 +14,16 @@ pub struct BatchNumber(pub u64);
 pub struct Record {
     /// Offset of its first record.
     pub base: i64,
-    /// Offset behind its last.
+    /// Offset after its last record.
     pub next: i64,
-    /// Which batch.
+    /// The batch's number.
     pub number: BatchNumber,
 }
 
-/// What one replica has of every partition. Persistent, so that a checkpoint is a clone.
+/// One replica's batches in every partition. The collections are persistent, so a checkpoint is a cheap clone.
 pub type Logs = imbl::OrdMap<TopicPartition, imbl::Vector<Record>>;
 
-/// The batch of that number, of `count` records from `sequence` on.
+/// Builds the batch with this number. Its header declares `count` records, starting at `sequence`.
 pub fn batch(
     producer: Option<ProducerIdAndEpoch>,
     sequence: i32,
@@ -52,14 +52,14 @@ pub fn batch(
     RecordBatch::check(out.freeze()).expect("a batch built by the rules is valid")
 }
 
-/// The number of a batch that some client built.
+/// Returns the number of a batch that [`batch`] built.
 pub fn number_of(records: &Bytes) -> BatchNumber {
     let mut raw = [0; 8];
     raw.copy_from_slice(&records[HEADER_BYTES..HEADER_BYTES + 8]);
     BatchNumber(u64::from_be_bytes(raw))
 }
 
-/// What an apply appended, as a record of its partition.
+/// Converts a batch that an applied entry appended into a [`Record`].
 pub fn record(appended: &Appended) -> Record {
     Record { base: appended.base_offset.0, next: appended.next_offset.0, number: number_of(appended.records.bytes()) }
 }

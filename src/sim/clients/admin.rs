@@ -1,4 +1,4 @@
-//! An operator: makes the topics a run needs, deletes one of them now and then and makes it again under the same name.
+//! An admin client. It creates the topics of a run, and repeatedly deletes and recreates the topic `temp`.
 
 use katomic::leader::request::{Request, Response};
 use katomic::state::command::NewTopic;
@@ -7,10 +7,10 @@ use katomic::types::{Refusal, TopicId};
 use super::super::world::World;
 use super::{Class, Client, Session, Tag};
 
-/// Topics, and how many partitions they have.
+/// The names and partition counts of the topics.
 const TOPICS: [(&str, i32); 3] = [("in", 3), ("out", 3), ("temp", 2)];
 
-/// See the module.
+/// The state of the admin client.
 #[derive(Debug, Default)]
 pub struct Admin {
     created: u8,
@@ -57,7 +57,7 @@ impl Client for Admin {
                 let (name, partitions) = TOPICS.into_iter().find(|(name, _)| *name == topics[0].name).expect("ours");
                 let id = match results[0] {
                     Ok(id) => Some(id),
-                    // A retried creation finds the topic it made.
+                    // A retried CreateTopics finds the topic that its first attempt created.
                     Err(Refusal::TopicAlreadyExists) => world.topic_id(name),
                     Err(refusal) => panic!("CreateTopics was answered with {refusal:?}"),
                 };

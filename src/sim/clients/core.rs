@@ -1,8 +1,11 @@
-//! A transactional producer: one transaction after another, as Kafka's clients make them.
+//! A transactional producer that runs one transaction after another, as Kafka's clients do.
 //!
-//! TV1 adds partitions and groups before it uses them, one request at a time; TV2 just produces. Batches are pipelined, the
-//! EndTxn waits until all are acknowledged. After an abort TV1 clients differ: some take a new epoch (Java, librdkafka), some
-//! rewind their sequences (T4), some go on behind them. A client may turn to TV2 after its first transaction (T18).
+//! With transaction protocol v1 (TV1) it adds partitions and groups before it uses them, one request at a time. With v2
+//! (TV2, KIP-890) it just produces. Batches are pipelined, and EndTxn waits until all are acknowledged.
+//!
+//! TV1 clients differ after an abort. Some take a new epoch (Java, librdkafka), some reuse the aborted sequence numbers
+//! for new data, and some continue after them. A client may also switch to TV2 after its first transaction, and keep
+//! its epoch and sequence numbers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +23,7 @@ use super::super::records::{BatchNumber, batch};
 use super::super::world::World;
 use super::{Class, Session, Tag};
 
-/// How far a step is.
+/// The progress of one request of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Todo,
@@ -28,7 +31,7 @@ enum Step {
     Done,
 }
 
-/// Which protocol.
+/// The transaction protocol that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     Tv1,
@@ -50,13 +53,13 @@ pub enum AfterAbort {
 pub struct Style {
     pub protocol: Protocol,
     pub after_abort: AfterAbort,
-    /// Produce requests in flight.
+    /// The maximum number of Produce requests in flight.
     pub pipelined: usize,
     /// `transaction.timeout.ms`.
     pub timeout_ms: i32,
-    /// TxnOffsetCommit goes where the records go (librdkafka), not where EndTxn goes (aiokafka).
+    /// Whether TxnOffsetCommit uses the connection of Produce (librdkafka) instead of that of EndTxn (aiokafka).
     pub offsets_with_records: bool,
-    /// Times of a thousand that it idles in a transaction for a while.
+    /// How many of a thousand transactions stay idle for a while before they end.
     pub idles_per_mille: u64,
 }
 
@@ -70,14 +73,14 @@ struct Part {
     step: Step,
 }
 
-/// What a transaction is to contain.
+/// The planned content of a transaction.
 #[derive(Debug)]
 pub struct Plan {
-    /// Where a batch goes, and what it means.
+    /// For each batch: its target partition, and the source partition and offset that it derives from, if any.
     pub batches: Vec<(TopicPartition, Option<(TopicPartition, i64)>)>,
-    /// Group offsets, with the member on whose behalf.
+    /// The group offsets to commit, and the member that commits them.
     pub offsets: Option<(MemberRef, Vec<Consumed>)>,
-    /// Whether it is to be aborted after all of it was sent.
+    /// Whether to abort after everything was sent.
     pub aborts: bool,
 }
 
@@ -91,7 +94,7 @@ struct Txn {
     group_added: Step,
     offsets: Step,
     commits: bool,
-    /// To be aborted after all of it was sent.
+    /// Whether to abort after everything was sent.
     aborts: bool,
     must_abort: bool,
     ending: Option<bool>,
@@ -99,34 +102,34 @@ struct Txn {
     idle_until_us: u64,
 }
 
-/// What became of a transaction.
+/// The result of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finished {
     Committed,
     Aborted,
 }
 
-/// See the module.
+/// The state of a transactional producer.
 #[derive(Debug)]
 pub struct Core {
     pub id: Arc<str>,
     pub style: Style,
     pair: Option<ProducerIdAndEpoch>,
-    /// The pair its last InitProducerId gave it.
+    /// The producer id and epoch from its last InitProducerId.
     born: Option<ProducerIdAndEpoch>,
-    /// The pair to bump, if a bump is needed.
+    /// The producer id and epoch to send in the next InitProducerId, if it needs an epoch bump.
     given: Option<ProducerIdAndEpoch>,
     tv2: bool,
     sequences: BTreeMap<TopicPartition, i32>,
     txn: Option<Txn>,
-    /// It was fenced, as it should be.
+    /// Whether it got a fatal error, which is legitimate only if another producer fenced it.
     pub dead: bool,
-    /// The group said that the member must join again.
+    /// Whether TxnOffsetCommit was refused, so that the member must rejoin its group.
     pub member_refused: bool,
 }
 
 impl Core {
-    /// A producer that has asked nothing yet.
+    /// Creates a producer that has sent nothing yet.
     pub fn new(id: Arc<str>, style: Style) -> Self {
         Self {
             id,
@@ -142,17 +145,17 @@ impl Core {
         }
     }
 
-    /// Whether a transaction is open.
+    /// Returns whether a transaction is open.
     pub fn is_open(&self) -> bool {
         self.txn.is_some()
     }
 
-    /// Whether a transaction may begin.
+    /// Returns whether a transaction may begin.
     pub fn is_ready(&self) -> bool {
         self.txn.is_none() && self.pair.is_some() && !self.dead
     }
 
-    /// The open transaction is to be aborted, unless its end is on its way.
+    /// Marks the open transaction to be aborted, unless its EndTxn is already in flight.
     pub fn give_up(&mut self) {
         if let Some(txn) = &mut self.txn {
             txn.commits = false;
@@ -208,7 +211,7 @@ impl Core {
         });
     }
 
-    /// Sends what is due.
+    /// Sends the requests that are due.
     pub fn turn(&mut self, world: &mut World, session: &mut Session) {
         if self.dead {
             return;
@@ -221,7 +224,7 @@ impl Core {
         let busy = session.has(|tag| matches!(tag, Tag::Add | Tag::Produce(_) | Tag::AddOffsets | Tag::Offsets));
         let unsent = txn.parts.iter().any(|part| part.step != Step::Done) || txn.offsets != Step::Done;
         if txn.must_abort || !txn.commits {
-            // In flight is waited for; what was not sent yet never is.
+            // Wait for the requests in flight, and never send the remaining ones.
             if !busy {
                 self.end(world, session, pair, false);
             }
@@ -265,7 +268,7 @@ impl Core {
         }
         while session.count(|tag| matches!(tag, Tag::Produce(_))) < pipelined {
             let Some(first) = txn.parts.iter().position(|part| part.step == Step::Todo) else { return };
-            // A second one of another partition goes along, now and then.
+            // Sometimes add a second batch, for another partition.
             let second = (first + 1..txn.parts.len())
                 .find(|at| txn.parts[*at].step == Step::Todo && txn.parts[*at].to != txn.parts[first].to);
             let second = second.filter(|_| world.rng.chance(300));
@@ -318,7 +321,7 @@ impl Core {
         let staged = txn.member.is_some() && (txn.offsets != Step::Todo || !self.tv2 && txn.group_added != Step::Todo);
         let added = !self.tv2 && txn.added != Step::Todo;
         if !added && !staged && txn.parts.iter().all(|part| part.step == Step::Todo) {
-            // Nothing was sent: as Java, which then sends no EndTxn either.
+            // Nothing was sent, so skip EndTxn, as the Java client does.
             world.oracle.ends(txn.number, false);
             world.oracle.ended(txn.number, End::Nothing);
             self.sequences = std::mem::take(&mut txn.before);
@@ -331,7 +334,7 @@ impl Core {
         session.ask(world, Class::Coordinator, Tag::End(commit), Request::EndTxn(end));
     }
 
-    /// Takes an answer; tells if it finished the transaction.
+    /// Handles a response. Returns the result if it finished the transaction.
     pub fn answer(&mut self, world: &mut World, tag: &Tag, request: &Request, response: &Response) -> Option<Finished> {
         match (tag, response) {
             (Tag::Init, Response::ProducerId(pair)) => {
@@ -422,7 +425,7 @@ impl Core {
             match self.style.after_abort {
                 AfterAbort::Rewinds if !unsure => self.sequences = txn.before,
                 AfterAbort::GoesOn if !unsure => {
-                    // Behind what was sent: numbers of batches that never left are used again.
+                    // Continue after the batches that were sent, and reuse the sequence numbers of the unsent ones.
                     self.sequences = txn.before;
                     for part in txn.parts.iter().filter(|part| part.step == Step::Done) {
                         self.sequences.insert(part.to, sequence_plus(part.sequence, part.count));
@@ -440,19 +443,19 @@ impl Core {
         Some(if commit { Finished::Committed } else { Finished::Aborted })
     }
 
-    /// An answer after which this producer is of no use: right only if another one took over.
+    /// Handles a fatal error. The oracle accepts it only if another producer has taken over the transactional id.
     fn fatal(&mut self, world: &mut World, request: &Request, refusal: Refusal) {
         world.oracle.fatal(&self.id, self.born, &format!("{refusal:?} to {request:?}"));
         self.dead = true;
         self.txn = None;
     }
 
-    /// The process dies and starts again.
+    /// Simulates a crash and restart of the process.
     pub fn restart(&mut self) {
         *self = Self::new(self.id.clone(), self.style);
     }
 
-    /// For whoever reads a failure.
+    /// Describes the producer's state for a failure report.
     pub fn describe(&self) -> String {
         format!("{} pair {:?} dead {} txn {:?}", self.id, self.pair, self.dead, self.txn)
     }

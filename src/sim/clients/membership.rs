@@ -1,6 +1,8 @@
-//! A member of a consumer group: joins, assigns if it leads, fetches where its partitions stand, keeps its session alive.
+//! A member of a classic consumer group. It joins, assigns partitions if it leads the group, fetches its committed
+//! offsets and sends heartbeats.
 //!
-//! Assignments are in ConsumerProtocol form, each partition to one member. Several topics are not needed: the group reads `in`.
+//! The group reads only the topic `in`. Assignments use the ConsumerProtocol encoding, and give each partition to one
+//! member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +14,11 @@ use katomic::types::{Refusal, TopicPartition};
 use super::super::world::World;
 use super::{Class, Session, Tag};
 
-/// Between two heartbeats.
+/// The heartbeat interval.
 const HEARTBEAT_US: u64 = 120_000;
 const SESSION_MS: i32 = 1_500;
 
-/// Where a member is.
+/// A member's progress in joining its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Out,
@@ -25,7 +27,7 @@ enum Phase {
     In,
 }
 
-/// See the module.
+/// The state of a group member.
 #[derive(Debug)]
 pub struct Membership {
     group: Arc<str>,
@@ -33,15 +35,15 @@ pub struct Membership {
     phase: Phase,
     member_id: Arc<str>,
     generation: i32,
-    /// What it owns, and from where to read: None until it is fetched.
+    /// The assigned partitions and their read positions. A position is `None` until its offset is fetched.
     pub owned: BTreeMap<TopicPartition, Option<i64>>,
     heartbeat_due_us: u64,
-    /// The group moves on: finish, then join again.
+    /// Whether the member must rejoin once it has finished its current work.
     pub must_rejoin: bool,
 }
 
 impl Membership {
-    /// Not a member yet.
+    /// Creates a member that has not joined yet.
     pub fn new(group: Arc<str>, name: Arc<str>) -> Self {
         Self {
             group,
@@ -55,7 +57,7 @@ impl Membership {
         }
     }
 
-    /// As requests name it.
+    /// Returns the member's identity for requests.
     pub fn member(&self) -> MemberRef {
         MemberRef {
             group: self.group.clone(),
@@ -65,12 +67,12 @@ impl Membership {
         }
     }
 
-    /// Whether it has an assignment.
+    /// Returns whether the member has an assignment.
     pub fn is_in(&self) -> bool {
         self.phase == Phase::In
     }
 
-    /// Joins again; what it owned it may not own any more.
+    /// Starts a rejoin, after which the member may own other partitions.
     pub fn rejoin(&mut self) {
         if self.phase == Phase::In {
             self.phase = Phase::Out;
@@ -78,26 +80,26 @@ impl Membership {
         self.must_rejoin = false;
     }
 
-    /// The group does not know it any more.
+    /// Clears the member id and generation after UNKNOWN_MEMBER_ID, and requests a rejoin.
     pub fn is_forgotten(&mut self) {
         self.member_id = "".into();
         self.generation = -1;
         self.must_rejoin = true;
     }
 
-    /// Positions are to be fetched again. An OffsetFetch in flight may be older than this member's last commit, so its answer
-    /// is ignored.
+    /// Clears the read positions, so that they are fetched again. Ignores the response to an OffsetFetch in flight,
+    /// which may predate this member's last commit.
     pub fn rewind(&mut self, session: &mut Session) {
         session.forget(|tag| matches!(tag, Tag::Fetch(_)));
         self.owned.values_mut().for_each(|position| *position = None);
     }
 
-    /// The process dies and starts again.
+    /// Simulates a crash and restart of the process.
     pub fn restart(&mut self) {
         *self = Self::new(self.group.clone(), self.name.clone());
     }
 
-    /// Sends what is due.
+    /// Sends the requests that are due.
     pub fn turn(&mut self, world: &mut World, session: &mut Session) {
         match self.phase {
             Phase::Out => self.join(world, session),
@@ -135,7 +137,7 @@ impl Membership {
         session.ask(world, Class::Group, Tag::Join, request);
     }
 
-    /// Takes an answer of one of its requests.
+    /// Handles the response to one of the member's requests.
     pub fn answer(&mut self, world: &mut World, session: &mut Session, tag: &Tag, response: &Response) {
         match (tag, response) {
             (Tag::Join, Response::Joined(joined)) => {
@@ -185,7 +187,7 @@ impl Membership {
     }
 }
 
-/// Every partition of `in` to one member, in turn.
+/// Assigns the partitions of `in` to the members, round-robin.
 fn assignments(world: &World, members: &[Arc<str>]) -> Vec<(Arc<str>, Bytes)> {
     let (_, partitions) = world.topics["in"];
     let assign = |(number, member): (usize, &Arc<str>)| {
@@ -195,7 +197,7 @@ fn assignments(world: &World, members: &[Arc<str>]) -> Vec<(Arc<str>, Bytes)> {
     members.iter().enumerate().map(assign).collect()
 }
 
-/// An assignment in ConsumerProtocol form.
+/// Encodes an assignment in the ConsumerProtocol format.
 pub fn encode(topic: &str, partitions: &[i32]) -> Bytes {
     let mut out = 0_i16.to_be_bytes().to_vec();
     out.extend(1_i32.to_be_bytes());
@@ -207,7 +209,7 @@ pub fn encode(topic: &str, partitions: &[i32]) -> Bytes {
     out.into()
 }
 
-/// The partitions of an assignment that [`encode`] made.
+/// Returns the partitions of an assignment from [`encode`].
 fn owned(world: &World, assignment: &Bytes) -> Vec<TopicPartition> {
     let Some(rest) = assignment.get(2 + 4 + 2 + "in".len() + 4..) else { return Vec::new() };
     let numbers = rest.chunks_exact(4).map(|raw| i32::from_be_bytes([raw[0], raw[1], raw[2], raw[3]]));

@@ -1,7 +1,7 @@
-//! Clients: what they do with an answer, and with none, is what Kafka's clients do (table 2 of the transaction rules).
+//! Simulated clients. They react to responses, errors and timeouts as real Kafka clients do.
 //!
-//! [`Session`] is the part all share: connections by class, timeouts, and the same request again until its answer settles
-//! something. What a client wants stands in the files beside.
+//! All of them use a [`Session`], which holds the connections, detects timeouts, and retries a request until it gets a
+//! final response. The other modules implement the individual clients.
 
 pub mod admin;
 pub mod core;
@@ -17,19 +17,19 @@ use super::network::{ConnId, RequestId};
 use super::world::{Event, World};
 pub use session::{Class, Session, Tag};
 
-/// What a client does.
+/// The behaviour of one simulated client.
 pub trait Client {
-    /// Time to send what is due.
+    /// Sends the requests that are due.
     fn turn(&mut self, world: &mut World, session: &mut Session);
-    /// A request got an answer that settles it.
+    /// Handles the final response to a request.
     fn answer(&mut self, world: &mut World, session: &mut Session, tag: Tag, request: Request, response: Response);
-    /// Begin nothing new.
+    /// Stops the client from starting new work.
     fn stop(&mut self);
-    /// Nothing is under way.
+    /// Returns whether the client has no work in progress.
     fn is_idle(&self) -> bool;
-    /// The process dies and starts again.
+    /// Simulates a crash and restart of the client's process.
     fn restart(&mut self, world: &mut World, session: &mut Session);
-    /// What it is doing, for whoever reads a failure.
+    /// Describes the client's state for a failure report.
     fn describe(&self) -> String;
 }
 
@@ -41,12 +41,12 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// A client that has asked nothing yet.
+    /// Creates a client that has sent nothing yet.
     pub fn new(number: usize, logic: Box<dyn Client>) -> Self {
         Self { session: Session::new(number), logic: Some(logic) }
     }
 
-    /// Stands in for one that is acting.
+    /// Returns a placeholder, which takes an actor's slot in the world while that actor runs.
     pub fn away() -> Self {
         Self { session: Session::new(usize::MAX), logic: None }
     }
@@ -55,7 +55,7 @@ impl Actor {
         (&mut self.session, self.logic.as_mut().expect("an actor acts once at a time").as_mut())
     }
 
-    /// Its timer.
+    /// Handles the client's timer: runs retries and due work, then schedules the next wake-up.
     pub fn wake(&mut self, world: &mut World) {
         self.session.pump(world);
         let (session, logic) = self.logic();
@@ -64,7 +64,7 @@ impl Actor {
         world.after(delay_us, Event::Wake(session.client));
     }
 
-    /// An answer.
+    /// Handles a response. The client sees it only if it is final.
     pub fn answered(&mut self, world: &mut World, id: RequestId, response: Response) {
         if let Some((tag, request, response)) = self.session.take(world, id, response) {
             let (session, logic) = self.logic();
@@ -73,7 +73,7 @@ impl Actor {
         }
     }
 
-    /// A connection is gone.
+    /// Handles the loss of a connection.
     pub fn lost(&mut self, world: &mut World, conn: ConnId) {
         self.session.lost(world, conn);
     }
@@ -89,7 +89,7 @@ impl Actor {
         self.logic().1.stop();
     }
 
-    /// Whether it has nothing under way.
+    /// Returns whether the client has no work in progress.
     pub fn is_idle(&self) -> bool {
         self.logic.as_ref().is_none_or(|logic| logic.is_idle())
     }

@@ -1,8 +1,10 @@
-//! Consume, transform, produce: members of a group that read `in` and write one batch to `out` for each they read.
+//! Consume-transform-produce clients: group members that write one batch to `out` for each batch they read from `in`.
 //!
-//! [`Pipeline`] commits what it read in the same transaction (KIP-447): exactly once. [`Worker`] writes, waits until all is
-//! acknowledged, then commits its offsets (what an outbox does): at least once, and never an offset without its records. The same holds
-//! where both are fused into one entry, though then a record is acknowledged before it is written.
+//! [`Pipeline`] commits its offsets in the same transaction as its output (KIP-447), which is exactly-once.
+//!
+//! [`Worker`] follows the outbox pattern: it produces, waits for all acknowledgements, and then commits its offsets.
+//! That is at-least-once, and never commits an offset without its records. The same holds in fused mode, where records
+//! and offsets share one log entry and a record is acknowledged before it is written.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,10 +22,11 @@ use super::membership::Membership;
 use super::plain::Writer;
 use super::{Class, Client, Session, Tag};
 
-/// Batches read at once.
+/// The maximum number of batches per read.
 const READ_MAX: usize = 3;
 
-/// Reads from one of the partitions owned, at any replica that can be reached.
+/// Reads from a random assigned partition at a random replica. Returns `None` if that replica is unreachable or has
+/// nothing new.
 fn read(world: &mut World, membership: &Membership) -> Option<(TopicPartition, i64, Vec<Record>)> {
     let known: Vec<(TopicPartition, i64)> =
         membership.owned.iter().filter_map(|(at, position)| Some((*at, (*position)?))).collect();
@@ -56,17 +59,17 @@ fn is_of_member(tag: &Tag) -> bool {
     matches!(tag, Tag::Join | Tag::Sync | Tag::Heartbeat | Tag::Fetch(_))
 }
 
-/// Exactly once.
+/// An exactly-once client, which uses transactions.
 pub struct Pipeline {
     core: Core,
     membership: Membership,
     stopped: bool,
-    /// Whether it joins again while a transaction is open.
+    /// Whether it rejoins its group while a transaction is open.
     hasty: bool,
 }
 
 impl Pipeline {
-    /// A member of `group` with a transactional id of its own.
+    /// Creates a member of `group` with its own transactional id.
     pub fn new(group: &str, id: Arc<str>, style: Style, hasty: bool) -> Self {
         let membership = Membership::new(group.into(), id.clone());
         Self { core: Core::new(id, style), membership, stopped: false, hasty }
@@ -137,23 +140,24 @@ impl Client for Pipeline {
     }
 }
 
-/// At least once.
+/// An at-least-once client, which commits its offsets after its records are acknowledged.
 pub struct Worker {
     group: Arc<str>,
     writer: Writer,
     membership: Membership,
-    /// Read and to be written, in order.
+    /// The output batches that are not sent yet, in order.
     unsent: VecDeque<(TopicPartition, Meaning)>,
-    /// Written, to be committed once it is acknowledged: partition, next offset.
+    /// The source partition and next offset to commit once all output is acknowledged.
     written: Option<(TopicPartition, i64)>,
     committing: bool,
     stopped: bool,
-    /// Its client joins again in the background, in the middle of a batch too, and sends the commit with what it is by then.
+    /// Whether it runs in fused mode. Its client then rejoins in the background, even in the middle of a batch, and
+    /// sends the commit with its new member id and generation.
     fused: bool,
 }
 
 impl Worker {
-    /// A member of `group`.
+    /// Creates a member of `group`.
     pub fn new(group: &str, name: Arc<str>) -> Self {
         Self {
             group: group.into(),
@@ -167,12 +171,13 @@ impl Worker {
         }
     }
 
-    /// A worker that keeps to A1 of the outbox rules; its `client.id` says that it does.
+    /// Creates a worker for the fused mode, which its `client.id` requests. It keeps the contract in `docs/outbox.md`:
+    /// one synchronous commit at a time, covering all output since the last one.
     pub fn fused(group: &str, name: Arc<str>) -> Self {
         Self { writer: Writer::new(true), fused: true, ..Self::new(group, name) }
     }
 
-    /// It will begin again from the committed offset.
+    /// Abandons the current batch. The worker will start again from the committed offset.
     fn give_up(&mut self) {
         self.written = None;
         self.unsent.clear();
@@ -210,7 +215,8 @@ impl Worker {
                     *position = Some(next);
                 }
             }
-            // O3: it joins again, keeps its position and commits once more, if it still owns the partition.
+            // Like a cooperative consumer, it rejoins, keeps its position, and retries the commit if it still owns the
+            // partition.
             Some(Refusal::RebalanceInProgress) => {
                 self.membership.must_rejoin = true;
                 if self.fused && world.rng.chance(500) {

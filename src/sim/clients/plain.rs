@@ -1,4 +1,5 @@
-//! An idempotent producer outside transactions: batches in flight, sent again in order, never written twice, never lost.
+//! An idempotent, non-transactional producer. It pipelines batches and retries them in order. No batch may be lost or
+//! written twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,31 +15,31 @@ use super::{Class, Client, Session, Tag};
 /// Produce requests in flight (`max.in.flight.requests.per.connection`).
 const PIPELINED: usize = 3;
 
-/// The part that batches of any plain producer have in common.
+/// The sending logic that all non-transactional producers share.
 #[derive(Debug, Default)]
 pub struct Writer {
     pair: Option<ProducerIdAndEpoch>,
     sequences: BTreeMap<TopicPartition, i32>,
-    /// Batches sent again after all before them were acknowledged.
+    /// The batches that got OUT_OF_ORDER_SEQUENCE_NUMBER once although all earlier ones were acknowledged.
     asked_after: BTreeSet<usize>,
-    /// By number of the batch: where it goes.
+    /// The target partition of each unacknowledged batch, by batch number.
     pub unacked: BTreeMap<usize, TopicPartition>,
-    /// It belongs to a worker whose records may be acknowledged before they are written.
+    /// Whether it belongs to a fused worker, whose records may be acknowledged before they are written.
     fused: bool,
 }
 
 impl Writer {
-    /// Nothing is written yet.
+    /// Creates a writer that has sent nothing yet.
     pub fn new(fused: bool) -> Self {
         Self { fused, ..Self::default() }
     }
 
-    /// Whether another batch may be sent there.
+    /// Returns whether another batch may be sent.
     pub fn may_send(&self, session: &Session) -> bool {
         self.pair.is_some() && session.count(|tag| matches!(tag, Tag::Produce(_))) < PIPELINED
     }
 
-    /// Gets a producer id.
+    /// Requests a producer id if the writer has none.
     pub fn turn(&mut self, world: &mut World, session: &mut Session) {
         if self.pair.is_none() && !session.has(|tag| *tag == Tag::Init) {
             let init = InitProducerId { version: 4, transactional_id: None, timeout_ms: 60_000, given: None };
@@ -66,7 +67,7 @@ impl Writer {
         number
     }
 
-    /// Takes an answer.
+    /// Handles a response.
     pub fn answer(
         &mut self,
         world: &mut World,
@@ -87,7 +88,7 @@ impl Writer {
                     Err(Refusal::DuplicateSequenceNumber) => world.oracle.acked(BatchNumber(number as u64), to, -1),
                     Err(Refusal::OutOfOrderSequenceNumber) => {
                         let earlier = self.unacked.range(..number).any(|(_, other)| *other == to);
-                        // The answer may be older than the acknowledgement of the batch before: once is no proof.
+                        // This response may predate the previous batch's acknowledgement, so allow it once.
                         assert!(
                             earlier || self.asked_after.insert(number),
                             "needless fatal: 45 for batch {number}, sent after all before it were acknowledged"
@@ -110,7 +111,7 @@ pub struct Plain {
 }
 
 impl Plain {
-    /// A producer without a producer id yet.
+    /// Creates a producer that has no producer id yet.
     pub fn new() -> Self {
         Self { writer: Writer::default(), stopped: false }
     }

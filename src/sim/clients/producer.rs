@@ -1,4 +1,5 @@
-//! An application that writes transactions, some of which it aborts, over several topics, one of which comes and goes.
+//! An application that commits and aborts transactions over several topics, one of which is repeatedly deleted and
+//! recreated.
 
 use std::sync::Arc;
 
@@ -8,14 +9,14 @@ use super::super::world::World;
 use super::core::{Core, Plan, Style};
 use super::{Client, Session, Tag};
 
-/// See the module.
+/// The state of the transactional application.
 pub struct Producer {
     core: Core,
     stopped: bool,
 }
 
 impl Producer {
-    /// A producer of that transactional id.
+    /// Creates a producer with this transactional id.
     pub fn new(id: Arc<str>, style: Style) -> Self {
         Self { core: Core::new(id, style), stopped: false }
     }
@@ -55,7 +56,7 @@ impl Client for Producer {
 
     fn restart(&mut self, world: &mut World, session: &mut Session) {
         if world.rng.chance(300) {
-            // The old process goes on, a zombie, beside its successor.
+            // The old process keeps running as a zombie beside its successor.
             let (id, style) = (self.core.id.clone(), self.core.style);
             let (shared, timeout_ms) = (session.shared, session.timeout_ms);
             let number = world.add(Box::new(Producer::new(id, style)));

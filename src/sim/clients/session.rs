@@ -1,7 +1,8 @@
-//! A client's connections and its requests without an answer.
+//! A client's connections and its unanswered requests.
 //!
-//! A request is sent again, as it was, until an answer settles it: after «not the leader», after a timeout (which closes the
-//! connection, as Java's and librdkafka's clients do), after a reset. Who leads is asked of any node, which may be wrong.
+//! A request is resent unchanged until it gets a final response. It is retried after a retriable error, a connection
+//! reset or a timeout. A timeout closes the connection, as in the Java client and librdkafka. Before a retry the client
+//! asks a random node for the leader, and that answer may be stale.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use super::super::network::{ConnId, RequestId};
 use super::super::raft::{NODES, NodeId};
 use super::super::world::World;
 
-/// Which connection a request belongs on.
+/// The connection that a request uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     Coordinator,
@@ -20,12 +21,12 @@ pub enum Class {
     Group,
 }
 
-/// What a request was for.
+/// The purpose of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tag {
     Init,
     Add,
-    /// Parts of the transaction, or batches of a plain producer.
+    /// Holds indexes into the transaction's batches, or the batch numbers of a non-transactional producer.
     Produce(Vec<usize>),
     AddOffsets,
     Offsets,
@@ -46,31 +47,31 @@ struct Waiting {
     request: Request,
     conn: ConnId,
     due_us: u64,
-    /// When it was first sent, by number.
+    /// The request's position in the order of first sends.
     order: u64,
 }
 
-/// See the module.
+/// The connections and unanswered requests of one client.
 #[derive(Debug)]
 pub struct Session {
     /// The client's number.
     pub client: usize,
-    /// One connection for everything, as librdkafka has to a broker.
+    /// Whether all requests share one connection, as librdkafka's requests to one broker do.
     pub shared: bool,
-    /// After how long without an answer it gives up a connection.
+    /// How long the client waits for a response before it closes the connection.
     pub timeout_ms: u64,
     leader: NodeId,
     conns: [Option<ConnId>; 3],
     waiting: BTreeMap<RequestId, Waiting>,
-    /// To be sent again, in the order in which they were first sent.
+    /// The requests to retry, each with its due time, in the order of their first sends.
     again: Vec<(u64, Waiting)>,
     last_order: u64,
-    /// Of the request whose answer was taken last.
+    /// The `order` of the request that was answered last.
     taken_order: u64,
 }
 
 impl Session {
-    /// No connections yet.
+    /// Creates a session without connections.
     pub fn new(client: usize) -> Self {
         Self {
             client,
@@ -98,7 +99,7 @@ impl Session {
         }
     }
 
-    /// Sends a request, and sends it again until it is settled.
+    /// Sends a request, and retries it until it gets a final response.
     pub fn ask(&mut self, world: &mut World, class: Class, tag: Tag, request: Request) {
         self.last_order += 1;
         self.send(world, class, tag, request, self.last_order);
@@ -116,36 +117,36 @@ impl Session {
         self.waiting.insert(id, Waiting { tag, class, request, conn, due_us, order });
     }
 
-    /// Whether a request of that kind is without an answer.
+    /// Returns whether a request with a matching tag is unanswered.
     pub fn has(&self, wanted: impl Fn(&Tag) -> bool) -> bool {
         self.waiting.values().chain(self.again.iter().map(|(_, waiting)| waiting)).any(|waiting| wanted(&waiting.tag))
     }
 
-    /// How many of that kind are.
+    /// Counts the unanswered requests with a matching tag.
     pub fn count(&self, wanted: impl Fn(&Tag) -> bool) -> usize {
         let all = self.waiting.values().chain(self.again.iter().map(|(_, waiting)| waiting));
         all.filter(|waiting| wanted(&waiting.tag)).count()
     }
 
-    /// Whether nothing is.
+    /// Returns whether no request is unanswered.
     pub fn is_quiet(&self) -> bool {
         self.waiting.is_empty() && self.again.is_empty()
     }
 
-    /// What is without an answer, for whoever reads a failure.
+    /// Describes the unanswered requests for a failure report.
     pub fn describe(&self) -> String {
         let tags: Vec<_> = self.waiting.values().map(|waiting| &waiting.tag).collect();
         let again: Vec<_> = self.again.iter().map(|(_, waiting)| &waiting.tag).collect();
         format!("leader {} waiting {tags:?} again {again:?}", self.leader)
     }
 
-    /// Forgets a request that nobody wants settled any more.
+    /// Abandons the requests with a matching tag: they are not retried, and their responses are ignored.
     pub fn forget(&mut self, unwanted: impl Fn(&Tag) -> bool) {
         self.waiting.retain(|_, waiting| !unwanted(&waiting.tag));
         self.again.retain(|(_, waiting)| !unwanted(&waiting.tag));
     }
 
-    /// Timeouts, and what is to be sent again.
+    /// Closes the connections of timed-out requests, and sends the retries that are due.
     pub fn pump(&mut self, world: &mut World) {
         while let Some(conn) = self.waiting.values().find(|waiting| waiting.due_us <= world.now_us).map(|w| w.conn) {
             world.close(conn);
@@ -164,15 +165,15 @@ impl Session {
         }
     }
 
-    /// Whether an earlier plain batch is without an answer: a batch that is sent again waits for that one, as Java's
-    /// `RecordAccumulator` has it. It may be on its way to another node.
+    /// Returns whether this is a non-transactional batch and an earlier one is still in flight, possibly to another
+    /// node. The retry then waits for the earlier batch, as in Java's `RecordAccumulator`.
     fn is_behind_another(&self, waiting: &Waiting) -> bool {
         let is_plain = |request: &Request| matches!(request, Request::Produce(of) if of.transactional_id.is_none());
         let mut earlier = self.waiting.values().filter(|other| other.order < waiting.order);
         is_plain(&waiting.request) && earlier.any(|other| is_plain(&other.request))
     }
 
-    /// A connection is gone: what waited on it is sent again on another one.
+    /// Handles the loss of a connection by scheduling its requests for a retry on another one.
     pub fn lost(&mut self, world: &mut World, conn: ConnId) {
         for slot in &mut self.conns {
             slot.take_if(|open| *open == conn);
@@ -188,7 +189,7 @@ impl Session {
     fn send_again(&mut self, world: &mut World, waiting: Waiting) {
         self.find_leader(world);
         let delay_us = world.rng.between(0, 60_000);
-        // All that is sent again is sent together, in the order in which it was first sent.
+        // All retries are sent together, in the order of their first sends.
         let at_us = self.again.iter().map(|(at_us, _)| *at_us).max().unwrap_or(0).max(world.now_us + delay_us);
         self.again.push((at_us, waiting));
         self.again.iter_mut().for_each(|(due_us, _)| *due_us = at_us);
@@ -200,12 +201,13 @@ impl Session {
         let leader = world.leader_hint(asked).unwrap_or_else(|| world.rng.index(NODES));
         if leader != self.leader {
             self.leader = leader;
-            // The old connections stay open: what is on its way there still arrives.
+            // The old connections stay open, so requests in flight on them still arrive.
             self.conns = [None; 3];
         }
     }
 
-    /// An answer: what it settles, or None if the request is sent again.
+    /// Handles a response. Returns it with its request if it is final, and `None` if the request is retried or was
+    /// abandoned.
     pub fn take(&mut self, world: &mut World, id: RequestId, response: Response) -> Option<(Tag, Request, Response)> {
         let waiting = self.waiting.remove(&id)?;
         self.taken_order = waiting.order;
@@ -216,7 +218,7 @@ impl Session {
         None
     }
 
-    /// The process dies: nothing is waited for; what was sent still arrives.
+    /// Simulates the death of the process. It drops all requests, but those already sent can still arrive.
     pub fn die(&mut self, world: &mut World) {
         for (_, waiting) in std::mem::take(&mut self.waiting) {
             world.close(waiting.conn);
@@ -226,7 +228,7 @@ impl Session {
         self.again.clear();
     }
 
-    /// Sends the request again whose answer was taken last, and did not settle it after all.
+    /// Retries the request that was answered last, because its response turned out not to be final.
     pub fn once_more(&mut self, world: &mut World, class: Class, tag: Tag, request: Request) {
         let waiting = Waiting { tag, class, request, conn: ConnId(0), due_us: 0, order: self.taken_order };
         self.send_again(world, waiting);
