@@ -1,11 +1,11 @@
-//! Record batches as clients send them, each with a number of its own as its only content, and the replicas' logs of them.
+//! Record batches for the simulation. A batch's only content is its unique number.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use katomic::state::command::Appended;
 use katomic::types::record_batch::HEADER_BYTES;
 use katomic::types::{ProducerIdAndEpoch, RecordBatch};
 
-/// The number of a batch: unique in a run, so that every copy of it can be told.
+/// A batch's number. It is unique within a run, so every copy of the batch can be identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchNumber(pub u64);
 
@@ -14,16 +14,16 @@ pub struct BatchNumber(pub u64);
 pub struct Record {
     /// Offset of its first record.
     pub base: i64,
-    /// Offset behind its last.
+    /// Offset after its last record.
     pub next: i64,
-    /// Which batch.
+    /// The batch's number.
     pub number: BatchNumber,
 }
 
 /// Stands in front of a batch's number, so that the number can be found in a file.
 const MARK: [u8; 4] = *b"\xb7#n\xe9";
 
-/// The batch of that number, of `count` records from `sequence` on.
+/// Builds the batch with this number. Its header declares `count` records, starting at `sequence`.
 pub fn batch(
     producer: Option<ProducerIdAndEpoch>,
     sequence: i32,
@@ -74,7 +74,7 @@ pub fn records_in(bytes: &Bytes) -> Vec<Record> {
     bytes.chunks(HEADER_BYTES + 8).map(parse).collect()
 }
 
-/// What an apply appended, as a record of its partition.
+/// Converts a batch that an applied entry appended into a [`Record`].
 pub fn record(appended: &Appended) -> Record {
     Record { base: appended.base_offset.0, next: appended.next_offset.0, number: number_of(appended.records.bytes()) }
 }
