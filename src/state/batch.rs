@@ -1,6 +1,6 @@
-//! One record batch of a command, with the keys of its records where its topic is deduplicated.
+//! A record batch inside a command, with its records' keys if the topic is deduplicated.
 //!
-//! Neither records nor keys are part of the encoded metadata: `log/entry.rs` writes them behind it.
+//! Records and keys are not part of the encoded metadata. `log/entry.rs` writes them after it.
 
 use std::sync::Arc;
 
@@ -14,34 +14,34 @@ use crate::types::{BatchKeys, RecordBatch, SentKeys, TopicPartition};
 /// One record batch for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Where it goes.
+    /// The destination partition.
     pub to: TopicPartition,
-    /// Length of the whole batch: the metadata carries it, the bytes follow behind.
+    /// Length of the whole batch in bytes. The metadata holds the length, and the bytes follow the metadata.
     pub records_len: u32,
     /// The batch as the client sent it, or without the records that are duplicates. Not part of the metadata.
     /// A stage whose batches are on disk keeps only the header here.
     #[serde(skip)]
     pub records: Bytes,
-    /// Its keys, where its topic is deduplicated. An entry has them behind the metadata.
+    /// The records' keys, if the topic is deduplicated. An entry stores them after the metadata.
     #[serde(skip)]
     pub keys: Option<Arc<BatchKeys>>,
 }
 
 impl Batch {
-    /// A batch for `to`.
+    /// Creates a batch for the partition `to`.
     pub fn new(to: TopicPartition, records: &RecordBatch) -> Self {
         let records = records.bytes().clone();
         let records_len = u32::try_from(records.len()).expect("a batch is smaller than a request, at most 100 MiB");
         Self { to, records_len, records, keys: None }
     }
 
-    /// The same with its keys.
+    /// Attaches the records' keys.
     #[must_use]
     pub fn with_keys(self, keys: BatchKeys) -> Self {
         Self { keys: Some(Arc::new(keys)), ..self }
     }
 
-    /// The same with the keys that were found in it, if any; nothing is dropped from it yet.
+    /// Attaches the keys that were extracted from the batch, if any, with no record marked as dropped.
     #[must_use]
     pub fn with_sent_keys(self, keys: Option<&SentKeys>) -> Self {
         match keys {
@@ -50,7 +50,7 @@ impl Batch {
         }
     }
 
-    /// Bytes that it takes in an entry, but for a fixed part.
+    /// Returns the batch's size in an entry, without the fixed overhead.
     pub fn size_bytes(&self) -> usize {
         self.records.len() + self.keys.as_ref().map_or(0, |keys| keys.keys.size_bytes() + 4 * keys.dropped().len())
     }
@@ -60,7 +60,7 @@ impl Batch {
         self.keys.is_some() && self.records_len as usize == HEADER_BYTES
     }
 
-    /// The header of the batch as it was sent: what its producer will send again.
+    /// Returns the header as the producer sent it, before deduplication. A retry carries this header.
     pub fn as_sent(&self) -> RecordBatch {
         let view = self.view();
         match self.keys.as_ref().and_then(|keys| keys.cut.as_ref()) {
@@ -69,14 +69,14 @@ impl Batch {
         }
     }
 
-    /// The header view.
+    /// Returns a view for reading the header.
     pub fn view(&self) -> RecordBatch {
         RecordBatch::stored(self.records.clone())
     }
 }
 
 impl Command {
-    /// Every batch of the command, in the order in which their bytes follow the metadata.
+    /// Returns the command's batches, in the order in which their bytes follow the metadata.
     pub fn batches(&self) -> &[Batch] {
         match self {
             Command::Produce(batches) => batches,
@@ -110,7 +110,7 @@ impl Command {
         }
     }
 
-    /// The same, to fill in the bytes after decoding.
+    /// Returns the command's batches mutably, so that the decoder can fill in their bytes.
     pub fn batches_mut(&mut self) -> &mut [Batch] {
         match self {
             Command::Produce(batches) => batches,

@@ -1,10 +1,10 @@
-//! All an entry may say ([`Command`]), all an apply may tell ([`Effects`], [`Outcome`]).
+//! The input of the state machine ([`Command`]) and its output ([`Effects`], [`Outcome`]).
 //!
-//! An [`Entry`] is what one Raft log entry carries: a command and the wall clock of the leader that
-//! decided it. Record bytes are kept out of the encoded metadata (`log/entry.rs` writes them behind it,
-//! as slices), so a batch is never copied between the socket and the disk.
+//! An [`Entry`] is the payload of one Raft log entry: a command, and the wall clock of the leader that proposed it.
+//! Record bytes are not part of the encoded metadata. `log/entry.rs` writes them after it as slices, so a batch is
+//! never copied between the socket and the disk.
 //!
-//! Variants are appended, never reordered: their numbers are part of the log format.
+//! Append new variants and never reorder them: their numbers are part of the log format.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +16,10 @@ pub use super::stage_storage::StageEffects;
 pub use super::step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 
-/// A decision of the leader, with its time: everything an apply may depend on besides the state itself.
+/// A command with the leader's time. Replicas apply it without any other input.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The leader's wall clock when it decided, milliseconds. Replicas read no clock.
+    /// The leader's wall clock when it proposed the command, in milliseconds. Replicas read no clock.
     pub now_ms: i64,
     /// What to do.
     pub command: Command,
@@ -28,66 +28,67 @@ pub struct Entry {
 /// What an entry does when it is applied.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Appends batches outside transactions; each batch is judged alone.
+    /// Appends batches outside transactions. Each batch succeeds or fails on its own.
     Produce(Vec<Batch>),
     /// Commits offsets of one group, outside transactions.
     OffsetCommit(GroupOffsets),
-    /// Gives out a producer id and epoch (transactions.md §1.1).
+    /// Allocates a producer id, or bumps the epoch of a transactional id.
     InitProducerId(InitProducerId),
-    /// The gated begin marker of a TV1 transaction.
+    /// The begin marker of a TV1 transaction. The transaction's requests are acknowledged only once it is committed.
     TxnBegin(TxnBegin),
-    /// Hidden part of a transaction that is larger than one entry. Only earlier builds write it.
+    /// A hidden part of a transaction that is larger than one entry. Only earlier builds write it.
     TxnChunk(TxnChunk),
-    /// EndTxn(commit): all of it or nothing.
+    /// EndTxn(commit), applied atomically.
     TxnCommit(TxnCommit),
-    /// EndTxn(abort), where it changes replicated state.
+    /// EndTxn(abort), if it changes replicated state.
     TxnAbort(TxnAbort),
-    /// Creates topics; each is judged alone.
+    /// Creates topics. Each succeeds or fails on its own.
     CreateTopics(Vec<NewTopic>),
     /// Deletes topics with their records, producer state and committed offsets.
     DeleteTopics(Vec<TopicId>),
     /// Sets or removes settings of topics or of the brokers.
     AlterConfigs(Vec<ConfigChange>),
-    /// Removes what has expired; the leader decides what, so that replicas agree.
+    /// Removes expired state. The leader lists what has expired, so that replicas agree.
     Expire(Expire),
     /// Frees the chunks of stages that cannot commit. Only earlier builds write it.
     DropStages(Vec<LogIndex>),
-    /// Moves log starts up, as retention does. Each is judged alone.
+    /// Advances log start offsets for retention. Each partition succeeds or fails on its own.
     TrimPartitions(Vec<Trim>),
-    /// A planned change of leader: which transactions are open. The leader stages nothing more in its term.
+    /// Lists the open transactions before a planned leader change. The leader stages nothing more in its term.
     HandOver(HandOver),
-    /// Gives topics more partitions; each is judged alone.
+    /// Adds partitions to topics. Each topic succeeds or fails on its own.
     CreatePartitions(Vec<NewPartitions>),
-    /// Plain batches, some of which follow sequences that were acknowledged and dropped; each is judged alone.
+    /// Like [`Command::Produce`], but some batches follow sequences that were acknowledged and then dropped.
     ProduceBehind(ProduceBehind),
-    /// Binds an outbox worker to a member of a group: from here on its leader may acknowledge what is not in the log.
+    /// Arms an outbox worker: binds it to a group member, and lets the leader acknowledge its records before they are
+    /// in the log.
     FusedArm(FusedArm),
-    /// What a worker's leader acknowledged early, with the offsets it stands for or (a flush) without: all of it or nothing.
+    /// Atomically writes an armed worker's acknowledged records and its offset commit. A flush has no offsets.
     Fused(Fused),
-    /// Forgets workers that nobody has heard of for long.
+    /// Removes idle outbox workers.
     FusedForget(FusedForget),
-    /// DeleteRecords: moves log starts up as retention does, and what is below may be written again.
+    /// DeleteRecords: advances log start offsets, and forgets the deduplication keys of the deleted records.
     DeleteRecords(Vec<Trim>),
-    /// DeleteGroups and OffsetDelete: committed offsets that are gone, whatever they are by now.
+    /// DeleteGroups and OffsetDelete: removes committed offsets, whatever their current values.
     DeleteOffsets(Vec<DeletedOffsets>),
-    /// Removes records whose key was written again, from whole segments. Each is judged alone.
+    /// Removes records whose key was written again, from whole segments. Each partition is checked on its own.
     Compact(Vec<Compact>),
-    /// What a replicated stage took in.
+    /// Adds data to a replicated stage.
     TxnStep(TxnStep),
-    /// How this term's leader stages from here on; written only where the term before did otherwise.
+    /// Declares the leader's staging mode. Written only if it differs from the mode that the log last declared.
     TxnStaging {
-        /// In the log, or in memory.
+        /// True for `auto` and `replicated` staging, false for `memory`.
         replicated: bool,
     },
     /// Allows the entry kinds of that level from here on.
     RaiseFeatureLevel(FeatureLevel),
-    /// What a logged transaction took in. Replaces [`Command::TxnStep`] from [`FeatureLevel::RESTARTS`] on.
+    /// Adds data to a replicated stage. Replaces [`Command::TxnStep`] from [`FeatureLevel::RESTARTS`] on.
     StampedStep(StampedStep),
     /// EndTxn(commit) that, if it commits, lets this term's leader keep the id's next transactions in memory.
     TxnCommitAndGrant(TxnCommit),
     /// Revokes this term's grants of these transactional ids.
     RevokeGrants(Vec<String>),
-    /// [`Command::OffsetCommit`] with the stamp of its offsets.
+    /// [`Command::OffsetCommit`] with a stamp, which orders its offsets against those of open transactions.
     StampedOffsetCommit(LogIndex, GroupOffsets),
     /// [`Command::Fused`] with the stamp of its offsets.
     StampedFused(LogIndex, Fused),
@@ -104,7 +105,7 @@ pub struct OffsetWrite {
     pub offset: Offset,
     /// Leader epoch of the last record read, −1 if unknown.
     pub leader_epoch: i32,
-    /// Free text of the client.
+    /// The client's metadata string.
     pub metadata: String,
 }
 
@@ -113,7 +114,7 @@ pub struct OffsetWrite {
 pub struct GroupOffsets {
     /// The group.
     pub group: String,
-    /// What it has read.
+    /// The offsets to commit.
     pub offsets: Vec<OffsetWrite>,
 }
 
@@ -122,7 +123,7 @@ pub struct GroupOffsets {
 pub struct DeletedOffsets {
     /// The group.
     pub group: String,
-    /// Of which partitions; None = all.
+    /// The partitions, or `None` for all.
     pub partitions: Option<Vec<TopicPartition>>,
 }
 
@@ -131,38 +132,38 @@ pub struct DeletedOffsets {
 pub struct StagedOffsets {
     /// The group.
     pub group: String,
-    /// Their stamp ([`CommittedOffset::index`](super::group_offsets::CommittedOffset::index)).
+    /// The offsets' stamp ([`CommittedOffset::index`](super::group_offsets::CommittedOffset::index)).
     pub staged_at: LogIndex,
-    /// What it has read.
+    /// The offsets to commit.
     pub offsets: Vec<OffsetWrite>,
 }
 
-/// Asks for a producer id. Epoch, wrap and the choice of the id are computed at apply.
+/// Requests a producer id. The id and epoch are computed at apply, so two racing requests get different epochs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitProducerId {
     /// None for a producer that is only idempotent.
     pub transactional_id: Option<String>,
     /// The transaction timeout, milliseconds.
     pub timeout_ms: i32,
-    /// The pair the client says it holds (KIP-360), if any.
+    /// The producer id and epoch that the client sent (KIP-360), if any.
     pub given: Option<ProducerIdAndEpoch>,
 }
 
-/// The begin marker of a TV1 transaction; its own log index names the transaction from then on.
+/// The begin marker of a TV1 transaction. Its log index identifies the transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnBegin {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair that must be current at apply.
+    /// The producer id and epoch, which must be current at apply.
     pub producer: ProducerIdAndEpoch,
 }
 
-/// How apply makes sure that a transaction's entry belongs to the transaction that is open.
+/// How apply checks that a commit belongs to the open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnFence {
-    /// TV1: the marker at this index must be the one that is open; apply clears exactly that one.
+    /// TV1: the open begin marker must be the one at this index. The commit clears it.
     Begin(LogIndex),
-    /// TV2: the epoch alone, since each EndTxn bumps it.
+    /// TV2: the epoch is enough, because each EndTxn bumps it.
     Epoch,
 }
 
@@ -171,18 +172,18 @@ pub enum TxnFence {
 pub struct Chunks {
     /// Log index of its begin marker (TV1), or of its first chunk or step.
     pub stage_id: LogIndex,
-    /// How many there must be.
+    /// The number of chunks or steps that must have been applied.
     pub count: u32,
     /// CRC-32C over all their batches, in order.
     pub crc: u32,
 }
 
-/// Hidden part of a large transaction, kept aside until its commit names it.
+/// A part of a large transaction. It stays hidden until a commit refers to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnChunk {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair that must be current at apply.
+    /// The producer id and epoch, which must be current at apply.
     pub producer: ProducerIdAndEpoch,
     /// None on the first chunk of a TV2 transaction: its own index becomes the stage id.
     pub stage_id: Option<LogIndex>,
@@ -195,11 +196,11 @@ pub struct TxnChunk {
 /// EndTxn(commit).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnCommit {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair that must be current at apply.
+    /// The producer id and epoch, which must be current at apply.
     pub producer: ProducerIdAndEpoch,
-    /// How it is tied to its transaction.
+    /// Ties the commit to the open transaction.
     pub fence: TxnFence,
     /// Whether the epoch is bumped (TV2, EndTxn v5).
     pub bump: bool,
@@ -214,19 +215,19 @@ pub struct TxnCommit {
 /// EndTxn(abort).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnAbort {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair that must be current at apply.
+    /// The producer id and epoch, which must be current at apply.
     pub producer: ProducerIdAndEpoch,
     /// TV1: the marker to clear, if there is one. None also for an abort without a begin.
     pub begin: Option<LogIndex>,
     /// Whether the epoch is bumped (TV2, EndTxn v5).
     pub bump: bool,
-    /// Sequence ranges that were acknowledged inside the transaction and now never appear:
-    /// (partition, first, last). Later batches at the same epoch may start behind or inside them.
+    /// Sequence ranges (partition, first, last) that were acknowledged inside the transaction and will never be
+    /// written. Later batches of the same epoch may start inside them or right after them.
     pub skipped: Vec<(TopicPartition, i32, i32)>,
-    /// The transaction began under another leader, or had too many partitions to note: what else it acknowledged is not
-    /// known. In every partition the next batch at this epoch may start anywhere from the expected sequence on.
+    /// Set if the acknowledged sequences are not all known, because the transaction began under another leader or had
+    /// too many partitions to list. In every partition, the next batch of this epoch may then skip ahead.
     pub skips_unknown: bool,
 }
 
@@ -246,9 +247,9 @@ pub struct NewTopic {
 /// More partitions for a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPartitions {
-    /// Which topic.
+    /// The topic.
     pub topic: TopicId,
-    /// How many partitions it has then.
+    /// The new total number of partitions.
     pub count: PartitionId,
 }
 
@@ -257,14 +258,14 @@ pub struct NewPartitions {
 pub enum ConfigResource {
     /// A topic.
     Topic(TopicId),
-    /// All brokers: one log, one set.
+    /// All brokers, which share one set of dynamic settings.
     Broker,
 }
 
-/// Sets or (None) removes one setting.
+/// Sets or removes one setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigChange {
-    /// Of what.
+    /// The resource that the setting belongs to.
     pub resource: ConfigResource,
     /// Its name.
     pub name: String,
@@ -275,52 +276,52 @@ pub struct ConfigChange {
 /// What the leader found expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expire {
-    /// Producer ids without transactional id, idle since before the given time.
+    /// Idle producer ids.
     pub producers: Vec<i64>,
-    /// Transactional ids, likewise.
+    /// Idle transactional ids.
     pub transactional_ids: Vec<String>,
     /// Committed offsets of groups without members.
     pub offsets: Vec<(String, TopicPartition)>,
-    /// Nothing used at or after this time is removed, whatever the lists say.
+    /// Anything that was used at or after this time is kept, even if it is listed.
     pub idle_since_ms: i64,
 }
 
 /// Removes the records of one partition below an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trim {
-    /// Which partition.
+    /// The partition.
     pub of: TopicPartition,
     /// The first offset that stays, or [`Trim::ALL`].
     pub to: Offset,
 }
 
 impl Trim {
-    /// Everything that is there when the entry is applied (DeleteRecords writes −1 for the high watermark).
+    /// Trims up to the log end at the time of apply. DeleteRecords uses −1 for the high watermark.
     pub const ALL: Offset = Offset(-1);
 }
 
-/// What a leader leaves to the next one.
+/// The list of open transactions that a leader leaves for its successor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandOver {
-    /// Every transaction that is open, or must not commit: its id and the pair that opened it.
+    /// The transactional id, producer id and epoch of every transaction that is open or abort-only.
     pub open: Vec<(String, ProducerIdAndEpoch)>,
 }
 
-/// Sequences of one producer at one partition that were acknowledged and are in no entry: a batch right behind them
-/// may follow, if what is written ends right before them.
+/// A range of one producer's sequences in one partition that was acknowledged but is in no entry. A batch may start
+/// right after the range if the written sequences end right before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    /// Where.
+    /// The partition.
     pub at: TopicPartition,
-    /// Whose.
+    /// The producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// The first of them.
+    /// The first missing sequence.
     pub first: i32,
-    /// The last of them.
+    /// The last missing sequence.
     pub last: i32,
 }
 
-/// A plain Produce with gaps in front of some of its batches.
+/// A non-transactional Produce with sequence gaps before some of its batches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProduceBehind {
     /// The gaps, at most one for each producer and partition.
@@ -329,40 +330,40 @@ pub struct ProduceBehind {
     pub batches: Vec<Batch>,
 }
 
-/// An outbox worker: who it is, and the `client.id` that its consumer and its producers share.
+/// Identifies an outbox worker by its principal and the `client.id` that its consumer and producers share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct WorkerId {
-    /// Who it was authenticated as.
+    /// The authenticated principal.
     pub principal: String,
     /// Its `client.id`.
     pub client_id: String,
 }
 
-/// Arms a worker.
+/// Arms an outbox worker, so that the leader may acknowledge its records before they are in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FusedArm {
-    /// Which.
+    /// The worker.
     pub worker: WorkerId,
     /// The group that its consumer is a member of.
     pub group: String,
     /// The member, which has fetched the offsets of all it was assigned.
     pub member: String,
-    /// The member's address: a producer at another one is not the worker's.
+    /// The member's address. A producer at another address does not belong to the worker.
     pub host: String,
-    /// The member's session timeout, milliseconds: so long a new leader waits for it to come back.
+    /// The member's session timeout in milliseconds. A new leader waits this long for the member to return.
     pub session_timeout_ms: u64,
 }
 
-/// Batches that a worker's leader acknowledged before they were in the log, and the offsets that they make true.
+/// Batches that the leader acknowledged before they were in the log, and the input offsets that they cover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fused {
-    /// Whose.
+    /// The worker.
     pub worker: WorkerId,
     /// The index of the entry that armed it.
     pub armed: LogIndex,
-    /// How many of these entries were applied since: it names all that this one builds on.
+    /// The number of `Fused` entries that must have been applied since the worker was armed.
     pub number: u64,
-    /// Gaps in front of batches, at most one for each producer and partition.
+    /// Sequence gaps before batches, at most one for each producer and partition.
     pub gaps: Vec<Gap>,
     /// The batches, in the order of their acknowledgements.
     pub batches: Vec<Batch>,
@@ -370,78 +371,78 @@ pub struct Fused {
     pub offsets: Option<GroupOffsets>,
 }
 
-/// Workers to forget.
+/// Idle outbox workers to remove.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FusedForget {
-    /// Which.
+    /// The workers.
     pub workers: Vec<WorkerId>,
-    /// None that was used at or after this time is forgotten.
+    /// A worker that was active at or after this time is kept.
     pub idle_since_ms: i64,
 }
 
-/// A batch that got its place: what the tails, the segments and the readers need to know.
+/// A batch with its assigned offsets, for the segments and the readers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Where.
+    /// The partition.
     pub to: TopicPartition,
     /// Offset of its first record.
     pub base_offset: Offset,
-    /// Offset behind its last record.
+    /// The offset after its last record.
     pub next_offset: Offset,
-    /// The batch to store: as sent, or with the broker's time. Base offset and leader epoch are patched on the way out.
+    /// The batch to store, as sent or with the broker's timestamp. Its base offset and leader epoch are patched later.
     pub records: RecordBatch,
 }
 
-/// What an apply changed that other rooms must follow.
+/// The changes of an applied entry that other modules must follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The entry's time: segments roll by it where records carry none.
+    /// The entry's time. Segments roll by it if their records have no timestamp.
     pub now_ms: i64,
     /// Batches, in order; all become visible at once.
     pub appended: Vec<Appended>,
-    /// Partitions that exist from now on: topic, name, number of partitions, those included that it had before.
+    /// Topics that were created or got more partitions: id, name and total number of partitions.
     pub created: Vec<(TopicId, String, PartitionId)>,
     /// Topics that are gone.
     pub deleted: Vec<TopicId>,
     /// Topics whose settings changed (the segment writer re-reads them).
     pub reconfigured: Vec<TopicId>,
-    /// Partitions whose log starts at that offset from now on.
+    /// Partitions whose log start offset advanced, with the new offset.
     pub trimmed: Vec<(TopicPartition, Offset)>,
-    /// Partitions whose segments are compacted, by the time of this entry.
+    /// Partitions to compact, using this entry's time.
     pub compacted: Vec<Compact>,
     /// What happened to logged transactions whose batches are on disk.
     pub stages: StageEffects,
 }
 
-/// Where a batch of a plain Produce ended up.
+/// The result of appending one non-transactional batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProduceOutcome {
     /// Offset of its first record; the original's for a duplicate.
     pub base_offset: Offset,
-    /// The broker's time where the topic asks for it, else −1.
+    /// The broker's time if the topic uses LogAppendTime, otherwise −1.
     pub log_append_time_ms: i64,
-    /// First offset that the partition still has.
+    /// The partition's log start offset.
     pub log_start_offset: Offset,
 }
 
-/// What the proposer is told when its entry has been applied.
+/// The result of an applied entry, returned to its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Applied; there is nothing to add (OffsetCommit, AlterConfigs, Expire, DeleteOffsets, blank and membership entries).
+    /// The entry has no result (for example AlterConfigs, Expire, DeleteOffsets, and blank or membership entries).
     Done,
     /// One result per batch of a Produce or ProduceBehind, in order.
     Produced(Vec<Result<ProduceOutcome, Refusal>>),
     /// InitProducerId.
     ProducerId(Result<ProducerIdAndEpoch, Refusal>),
-    /// TxnBegin, TxnChunk or TxnStep: applied, or the pair was not current.
+    /// TxnBegin, TxnChunk, TxnStep or StampedStep: whether it was accepted.
     Staged(Result<(), Refusal>),
-    /// TxnCommit or TxnAbort: the pair to use from now on. A refusal means that nothing was applied.
+    /// TxnCommit or TxnAbort: the producer id and epoch to use next. A refusal means that nothing was applied.
     Ended(Result<ProducerIdAndEpoch, Refusal>),
     /// One result per topic of CreateTopics, DeleteTopics or CreatePartitions, in order.
     Topics(Vec<Result<TopicId, Refusal>>),
     /// OffsetCommit: one result per offset, in order (a topic deleted meanwhile is refused).
     Offsets(Vec<Result<(), Refusal>>),
-    /// TrimPartitions, DeleteRecords: per partition, in order, where its log starts now.
+    /// TrimPartitions or DeleteRecords: the log start offset of each partition, in order.
     Trimmed(Vec<Result<Offset, Refusal>>),
     /// FusedArm or Fused: a refusal means that nothing was applied.
     Fused(Result<(), Refusal>),

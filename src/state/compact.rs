@@ -1,7 +1,7 @@
-//! Compaction, as far as replicas must agree on it: which records, by whose clock.
+//! The replicated part of compaction: which offsets are compacted, and at what time.
 //!
-//! The leader decides what is worth it (`leader/compaction.rs`); every replica's segments carry it out from their own files, which
-//! are the same. Nothing here changes: offsets, log starts, producers and remembered keys stay as they are.
+//! The leader decides when to compact (`leader/compaction.rs`). Each replica then rewrites its own segment files, which
+//! are identical. The state does not change: offsets, log starts, producers and deduplication keys stay as they are.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,25 +9,25 @@ use super::Machine;
 use super::command::Effects;
 use crate::types::{Offset, TopicPartition};
 
-/// Compacts the segments of a partition that end at or in front of an offset.
+/// Compacts the segments of a partition that end at or before an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compact {
-    /// Which partition.
+    /// The partition.
     pub of: TopicPartition,
-    /// Behind the last record that is looked at: where a segment ends.
+    /// The exclusive end of the compacted range. It is a segment boundary.
     pub upto: Offset,
-    /// `delete.retention.ms`: how long tombstones that are compacted for the first time stay, from the entry's time on.
+    /// `delete.retention.ms`: how long after the entry's time a tombstone stays, if this is its first compaction.
     pub delete_retention_ms: i64,
 }
 
 impl Machine {
-    /// Passes over a topic that is gone, or is not compacted any more.
+    /// Skips topics that were deleted or are no longer compacted.
     pub(super) fn apply_compact(&self, list: &[Compact], effects: &mut Effects) {
-        let stands = |compact: &&Compact| {
+        let is_valid = |compact: &&Compact| {
             let is_compacted = self.topics.get(compact.of.topic).is_some_and(|topic| topic.settings.compact);
             let partition = self.topics.partition(compact.of).filter(|_| is_compacted);
             partition.is_some_and(|partition| compact.upto <= partition.next_offset)
         };
-        effects.compacted.extend(list.iter().filter(stands));
+        effects.compacted.extend(list.iter().filter(is_valid));
     }
 }

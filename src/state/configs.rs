@@ -1,4 +1,4 @@
-//! Settings of all brokers that were changed through the log, and the entry that changes settings.
+//! Cluster-wide dynamic broker settings, and the application of AlterConfigs entries.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use super::Machine;
 use super::command::{ConfigChange, ConfigResource, Effects};
 use super::snapshot::ordered;
 
-/// The node in maintenance, kept among the settings of all brokers: every build reads and snapshots those. It is no setting of its
-/// own to clients, who neither see nor change it there.
+/// The key that names the node in maintenance. It is stored with the broker settings because every build reads and
+/// checkpoints those. Clients can neither see nor change it as a setting.
 const MAINTENANCE: &str = "katomic.maintenance.node";
 
 /// Broker settings that differ from the defaults.
@@ -20,23 +20,23 @@ pub struct Configs {
 }
 
 impl Configs {
-    /// A broker setting's changed value.
+    /// Returns the value of a broker setting, if it was set.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.broker.get(name).map(String::as_str)
     }
 
-    /// All changed ones.
+    /// Returns all broker settings that were set.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let settings = self.broker.iter().filter(|(name, _)| *name != MAINTENANCE);
         settings.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The node that shall not lead.
+    /// Returns the node in maintenance, which must not become leader.
     pub fn maintenance(&self) -> Option<u64> {
         self.get(MAINTENANCE)?.parse().ok()
     }
 
-    /// What makes it another one, or none.
+    /// Returns the change that puts `node` into maintenance, or ends maintenance if it is `None`.
     pub fn maintenance_change(node: Option<u64>) -> ConfigChange {
         let value = node.map(|node| node.to_string());
         ConfigChange { resource: ConfigResource::Broker, name: MAINTENANCE.to_owned(), value }
@@ -44,7 +44,7 @@ impl Configs {
 }
 
 impl Machine {
-    /// Values were checked before proposing; a topic deleted meanwhile is passed over.
+    /// Applies setting changes, which the leader has validated. Skips topics that were deleted meanwhile.
     pub(super) fn apply_alter_configs(&mut self, changes: &[ConfigChange], effects: &mut Effects) {
         let mut deduplicated = BTreeSet::new();
         for change in changes {

@@ -1,7 +1,8 @@
-//! EndTxn: compare-and-apply, all of a transaction or nothing (transactions.md §1.3 and §3).
+//! Applies EndTxn entries. Each is checked against the state, and takes effect completely or not at all.
 //!
-//! The pair is compared first (49 another producer id, 90 another epoch: definitive answers). Everything else that does not match means
-//! that this entry is not the end of the transaction that is open, or that its data cannot be written: TransactionLost, and nothing changes.
+//! The producer is checked first: another producer id gets INVALID_PRODUCER_ID_MAPPING, and another epoch gets
+//! PRODUCER_FENCED. Any other mismatch means that the entry does not end the open transaction, or that its data cannot
+//! be written. The outcome is then `Refusal::TransactionLost`, and nothing changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,16 +32,17 @@ impl Machine {
         let in_memory = || chunked.iter().flat_map(|chunks| &chunks.batches).chain(&commit.batches);
         let batches = || steps.iter().map(|(batch, _)| *batch).chain(in_memory());
         self.check_batches(commit.producer, batches())?;
-        // A logged transaction dropped only duplicates of stored records, and clients such as Flink cannot repeat it.
-        let is_sifted = stage.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
-        if !is_sifted && !self.have_originals(at, batches()) {
+        // A logged transaction dropped only duplicates of stored records, so their originals need no second check.
+        // Clients such as Flink could not repeat the transaction if it were refused.
+        let skips_originals_check = stage.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
+        if !skips_originals_check && !self.have_originals(at, batches()) {
             return Err(Refusal::TransactionLost);
         }
         let written = commit.offsets.iter().flat_map(|staged| &staged.offsets);
         if written.into_iter().any(|offset| self.topics.partition(offset.of).is_none()) {
             return Err(Refusal::TransactionLost);
         }
-        // Nothing below can fail: from here on it is all or all.
+        // Nothing below can fail, so the commit is atomic.
         for (batch, location) in &steps {
             let source = stage.as_ref().map(|stage| stage.stage_id).zip(*location);
             self.append_from(at, batch, source, effects);
@@ -70,7 +72,7 @@ impl Machine {
         if known.open_begin.map(|begin| begin.index) != abort.begin {
             return Err(Refusal::TransactionLost);
         }
-        // A new epoch starts at 0 everywhere: only at the old one does it matter what was skipped.
+        // A new epoch starts at sequence 0 everywhere, so skipped sequences matter only if the epoch stays.
         let skipped = if abort.bump { &[][..] } else { &abort.skipped[..] };
         for (partition, first, last) in skipped {
             if self.topics.partition(*partition).is_some() {
@@ -83,9 +85,11 @@ impl Machine {
         Ok(self.end(at, &abort.transactional_id, abort.producer, TxnResult::Abort, abort.bump))
     }
 
-    /// Whether the entry belongs to the transaction that is open. A stage of an earlier term is lost (§2), so its marker
-    /// must be of this one, or its id clean; the leader dooms such a stage before it proposes, this is the second look.
-    /// A replicated one is open in any term: the entry must name exactly what is there of it.
+    /// Returns whether the commit belongs to the open transaction.
+    ///
+    /// An in-memory stage is lost when the term changes. So the begin marker must be of this term (TV1), or the id must
+    /// be clean (TV2). The leader checks the same before it proposes. A replicated stage is open in any term, and the
+    /// commit must name exactly the steps that were applied.
     fn is_open(&self, at: At, known: &TransactionalId, commit: &TxnCommit) -> bool {
         let id = &commit.transactional_id;
         if let Some(stage) = self.transactions.replicated_stage(id) {
@@ -99,7 +103,7 @@ impl Machine {
         }
     }
 
-    /// The chunks that a commit names, which must be exactly those that were applied.
+    /// Returns the chunks that a commit names. They must be exactly those that were applied.
     fn chunks_of(&self, commit: &TxnCommit) -> Result<Option<Arc<StageChunks>>, Refusal> {
         let Some(named) = commit.chunks else { return Ok(None) };
         let stage = self.transactions.chunks.get(&named.stage_id).ok_or(Refusal::TransactionLost)?;
@@ -139,7 +143,7 @@ impl Machine {
         Ok(())
     }
 
-    /// What both ends have in common: the pair to use from now on.
+    /// Records the end of a transaction, and returns the producer id and epoch to use next.
     fn end(
         &mut self,
         at: At,

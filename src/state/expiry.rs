@@ -1,6 +1,6 @@
-//! Expiry: the leader decides what has been idle for too long and says so in an entry, so that replicas agree (transactions.md §4).
+//! Expires idle producer ids, transactional ids and offsets. The leader lists them in an entry, so that replicas agree.
 //!
-//! What was used since the leader looked is kept: the lists are candidates, `idle_since_ms` is the rule.
+//! The lists are only candidates: anything used at or after `idle_since_ms` is kept.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ impl Machine {
         self.transactions.get(transactional_id).is_some_and(|id| id.last_used_ms < expire.idle_since_ms)
     }
 
-    /// An open begin marker does not keep an id alive (T15): a crashed producer's would stay for ever.
+    /// Removes transactional ids with their producer ids. An open begin marker does not keep an id alive, because the
+    /// id of a crashed producer would then never expire.
     fn forget_transactional_ids(&mut self, ids: &BTreeSet<&String>) {
         let transactions = &mut self.transactions;
         let owned = transactions.by_producer_id.iter().filter(|(_, owner)| ids.contains(owner));

@@ -14,7 +14,7 @@ use super::command::Command;
 pub struct FeatureLevel(pub u16);
 
 impl FeatureLevel {
-    /// What builds without feature levels read.
+    /// The entry kinds that builds without feature levels can read.
     pub const INITIAL: Self = Self(0);
     /// Replicated group membership, staging grants, promotion, offset stamps and logged batches on disk.
     pub const RESTARTS: Self = Self(1);

@@ -1,8 +1,8 @@
 //! Grants: which transactional ids may have records acknowledged from a leader's memory.
 //!
 //! Under `katomic.txn.staging=auto` a TV2 transaction stays in memory only if its id holds a grant of the current term.
-//! A later leader therefore knows that an id without a grant has lost nothing, and that an id with an inherited grant may
-//! have. TV1 needs no grant, because its begin marker says the same about each single transaction.
+//! A later leader therefore knows that an id without a grant has lost nothing, and that an id with a grant inherited
+//! from an earlier term may have. TV1 needs no grant, because its begin marker says the same about each transaction.
 //!
 //! An inherited grant is removed only by the end of the transaction, by an InitProducerId that bumps the epoch, or with
 //! its id. Removing it in any other way would let the rest of a lost transaction commit.

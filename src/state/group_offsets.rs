@@ -18,13 +18,14 @@ pub struct CommittedOffset {
     pub offset: Offset,
     /// Leader epoch of the last record read, −1 if unknown.
     pub leader_epoch: i32,
-    /// Free text of the client.
+    /// The client's metadata string.
     pub metadata: String,
-    /// When, for expiry.
+    /// The time of the commit, for expiry.
     pub committed_ms: i64,
-    /// Its stamp. A transaction does not overwrite an offset whose stamp is greater than that of its own (Kafka's
-    /// `CommitRecordMetadataAndOffset.olderThan`). The leader stamps offsets in the order in which they are staged or
-    /// committed plainly. At feature level 0 the stamp is the index of the entry that carried the offset.
+    /// The offset's stamp, which orders it against other commits. A transaction does not overwrite an offset that has a
+    /// greater stamp than its own (Kafka's `CommitRecordMetadataAndOffset.olderThan`). The leader stamps offsets in the
+    /// order in which they are staged or committed outside a transaction. At feature level 0 the stamp is the index of
+    /// the entry that carried the offset.
     pub index: LogIndex,
 }
 
@@ -35,7 +36,7 @@ pub struct GroupOffsetsState {
     pub offsets: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
-/// What an offset takes in memory besides its metadata, and a group besides its name and offsets. Rounded guesses.
+/// Estimated memory overhead of an offset (without its metadata) and of a group (without its name and offsets).
 const OFFSET_BYTES: usize = 160;
 const GROUP_BYTES: usize = 256;
 
@@ -45,33 +46,33 @@ impl CommittedOffset {
     }
 }
 
-/// All groups that committed something.
+/// The committed offsets of all groups.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GroupOffsetsTable {
     #[serde(deserialize_with = "ordered")]
     pub(super) groups: imbl::OrdMap<String, Arc<GroupOffsetsState>>,
-    /// What all of it takes in memory; counted, not stored.
+    /// Estimated memory use. It is recomputed when a checkpoint is loaded.
     #[serde(skip)]
     bytes: usize,
 }
 
 impl GroupOffsetsTable {
-    /// A group's offsets.
+    /// Returns a group's offsets.
     pub fn group(&self, group: &str) -> Option<&GroupOffsetsState> {
         self.groups.get(group).map(|state| &**state)
     }
 
-    /// One committed offset.
+    /// Returns one committed offset.
     pub fn get(&self, group: &str, partition: TopicPartition) -> Option<&CommittedOffset> {
         self.groups.get(group)?.offsets.get(&partition)
     }
 
-    /// What all groups take in memory, about.
+    /// Returns the estimated memory use of all groups.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Counts anew, after the table was read.
+    /// Recomputes the memory use after the table was loaded.
     pub(super) fn count_bytes(&mut self) {
         let of_group = |(name, state): (&str, &GroupOffsetsState)| {
             GROUP_BYTES + name.len() + state.offsets.values().map(CommittedOffset::bytes).sum::<usize>()
@@ -79,7 +80,7 @@ impl GroupOffsetsTable {
         self.bytes = self.iter().map(of_group).sum();
     }
 
-    /// All groups, in order.
+    /// Returns all groups, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &GroupOffsetsState)> {
         self.groups.iter().map(|(group, state)| (group.as_str(), &**state))
     }
@@ -99,7 +100,7 @@ impl GroupOffsetsTable {
         commit.offsets.iter().map(&mut write_one).collect()
     }
 
-    /// Offsets of a transaction that commits: those that a later commit overtook stay as they are.
+    /// Commits a transaction's offsets, except those that a later commit has superseded.
     pub(super) fn apply_staged(&mut self, at: At, staged: &StagedOffsets) {
         for write in &staged.offsets {
             let overtaken = self.get(&staged.group, write.of).is_some_and(|found| found.index > staged.staged_at);
@@ -109,7 +110,7 @@ impl GroupOffsetsTable {
         }
     }
 
-    /// DeleteGroups and OffsetDelete. A transaction that commits later puts back what it staged, with its records.
+    /// Applies DeleteGroups and OffsetDelete. A transaction that commits later still writes the offsets that it staged.
     pub(super) fn apply_delete(&mut self, deleted: &[DeletedOffsets]) {
         for DeletedOffsets { group, partitions } in deleted {
             match partitions {
@@ -141,7 +142,7 @@ impl GroupOffsetsTable {
         }
     }
 
-    /// Removes offsets of a group; one without offsets is no more.
+    /// Removes offsets of a group, and the group itself if none are left.
     fn remove(&mut self, group: &str, partitions: &[TopicPartition]) {
         let Some(state) = self.groups.get_mut(group) else { return };
         let state = Arc::make_mut(state);
@@ -161,7 +162,7 @@ impl GroupOffsetsTable {
         self.remove(group, &[partition]);
     }
 
-    /// Removes the offsets that `gone` names; a group without offsets is no more.
+    /// Removes the offsets that `gone` selects, and the groups that are left empty.
     pub(super) fn forget(&mut self, gone: impl Fn(&str, &TopicPartition, &CommittedOffset) -> bool) {
         let gone_of = |(group, state): (&str, &GroupOffsetsState)| {
             let gone = state.offsets.iter().filter(|(partition, offset)| gone(group, partition, offset));

@@ -1,8 +1,8 @@
 //! Replicated group membership: what a new leader needs to serve every group without a rebalance.
 //!
-//! The leader decides in memory and logs the difference (`leader/groups/writes.rs`). Apply only stores it, so the table
-//! is bounded by the leader's bounds on groups. A difference that exceeds one entry is staged by several and takes
-//! effect with the last, so the table always shows a group as its leader once had it.
+//! The leader changes a group in memory and logs the difference (`leader/groups/writes.rs`). Apply only stores it, so
+//! the leader's limits on groups also bound this table. A difference that exceeds one entry is spread over several and
+//! takes effect with the last, so the table always shows a state that the group really had on the leader.
 
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ pub struct ConsumerMember {
     pub topics: Vec<Arc<str>>,
     /// The pattern that it subscribes to, and the size limit that the pattern was compiled with.
     pub pattern: Option<(Arc<str>, usize)>,
-    /// The name of the assignor that it asks for.
+    /// The name of the assignor that it requests.
     pub assignor: Option<Arc<str>>,
     /// Its member epoch.
     pub epoch: i32,

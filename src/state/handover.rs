@@ -1,8 +1,9 @@
-//! The hand-over list: which transactions a leader with `memory` staging leaves open at a planned stop.
+//! The handover list: the transactions that a leader with `memory` staging leaves open at a planned stop.
 //!
-//! Such a leader's stages are lost with its term, so a transactional id that was last clean in another term counts as lost.
-//! If the leader lists what is open and stages nothing more in its term, every other id stays clean in the next term. A
-//! chain of such terms (a rolling restart) passes that on. The chain ends with the first term that begins without a list.
+//! A transactional id is *clean* if no acknowledged data of its open transaction can have been lost in a leader change.
+//! In-memory stages are lost with their term, so an id is normally clean only in the term of its last InitProducerId or
+//! EndTxn. If the leader lists the open transactions and stages nothing more, every other id stays clean in the next
+//! term. A chain of such terms, as in a rolling restart, passes that on. The first term without a list ends the chain.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,20 +13,21 @@ use super::snapshot::ordered;
 use super::transactions::{TransactionalId, Transactions};
 use crate::types::Term;
 
-/// The last planned transfer, and those right before it.
+/// The combined lists of the latest chain of planned leader transfers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handed {
-    /// The term for which it was made; it means nothing in any other.
+    /// The term that the last list was made for.
     to: Term,
-    /// The first term of the chain: who was clean in it or in a later one is clean in `to`,
+    /// The first term of the chain. An id that was clean in this term or later is clean in `to`, unless it is in
+    /// `open`.
     clean_since: Term,
-    /// unless its transaction was open at the end of this term, and has not ended in a later one.
+    /// Ids whose transaction was open at the end of the given term. Each is unclean until it ends in a later term.
     #[serde(deserialize_with = "ordered")]
     open: imbl::OrdMap<String, Term>,
 }
 
 impl Transactions {
-    /// Whether nothing that the id's producer was acknowledged can have been lost with a term before `term`.
+    /// Returns whether the id is clean: no acknowledged data of its transaction can have been lost before `term`.
     pub fn is_clean(&self, transactional_id: &str, state: &TransactionalId, term: Term) -> bool {
         if self.has_inherited_grant(transactional_id, term) {
             return false;
@@ -34,7 +36,7 @@ impl Transactions {
             return true;
         }
         let handed = &self.handed;
-        // A list also holds for the later terms whose leaders declared that they lose nothing unnoticed.
+        // A list also holds for later terms whose leaders declared `auto` or `replicated` staging.
         (handed.to == term || self.stages.kept_since(handed.to))
             && state.clean_term >= handed.clean_since
             && handed.open.get(transactional_id).is_none_or(|open_in| state.clean_term > *open_in)
@@ -48,11 +50,11 @@ impl Transactions {
         let (clean_since, open) =
             if continues { (last.clean_since, last.open) } else { (at.term, imbl::OrdMap::new()) };
         let clean_since = clean_since.min(declared_since.unwrap_or(at.term));
-        // Whoever ended it since has become clean; what is forgotten cannot be asked for.
+        // Drop the ids that have ended their transaction or expired since the last list.
         let lost = |(id, open_in): &(String, Term)| self.get(id).is_some_and(|state| state.clean_term <= *open_in);
         let mut open: imbl::OrdMap<String, Term> = open.into_iter().filter(lost).collect();
         for (id, producer) in &list.open {
-            // An EndTxn or InitProducerId in flight when the list was made stands before it in the log.
+            // An EndTxn or InitProducerId that was in flight when the list was made precedes it in the log.
             if self.get(id).is_some_and(|state| state.producer == *producer) {
                 open.insert(id.clone(), at.term);
             }

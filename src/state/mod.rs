@@ -1,14 +1,17 @@
-//! The replicated state, PURE: what committed entries made, the same on every replica.
+//! The replicated state machine. Committed entries alone determine it, so it is the same on every replica.
 //!
-//! [`Machine::apply`] takes the next committed entry and returns its [`Effects`] and [`Outcome`].
-//! The contract (compare toydb's `src/raft/state.rs`):
+//! [`Machine::apply`] takes the next committed entry and returns its [`Effects`] and [`Outcome`]. The contract (compare
+//! toydb's `src/raft/state.rs`):
 //!
-//! 1. Deterministic: a function of the state and of the entry only. No clock, no randomness, no unordered map, no I/O.
-//! 2. It cannot fail and cannot wait. A command that must not take effect is a no-op with a refusal as its outcome.
-//! 3. Entries are applied in log order, each exactly once; the applied index goes up with every one.
-//! 4. All or nothing per command where Kafka's meaning demands it: a TxnCommit changes everything or nothing.
+//! 1. It is deterministic: it uses only the state and the entry, and no clock, randomness, unordered map or I/O.
+//! 2. It cannot fail or wait. A command that must not take effect changes nothing and has a refusal as its outcome.
+//! 3. Entries are applied in log order, each exactly once, and each one raises the applied index.
+//! 4. A command is atomic where Kafka's semantics require it: a TxnCommit changes everything or nothing.
 //!
-//! Everything else may read the machine, nobody else may change it.
+//! Other modules may read the machine, but only applying an entry changes it.
+//!
+//! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
+//! and after KIP-890. `docs/transactions.md` describes them.
 
 mod batch;
 pub mod command;
@@ -53,11 +56,11 @@ pub struct Machine {
     pub(crate) transactions: transactions::Transactions,
     /// Committed offsets per group.
     pub(crate) group_offsets: group_offsets::GroupOffsetsTable,
-    /// Settings of all brokers, where they differ from the defaults.
+    /// Cluster-wide broker settings that differ from the defaults.
     pub(crate) configs: configs::Configs,
-    /// Outbox workers whose leader may acknowledge early.
+    /// Outbox workers whose records the leader may acknowledge before they are in the log.
     pub(crate) outbox: outbox::Outbox,
-    /// What deduplicated topics have stored of late.
+    /// The keys that deduplicated topics have stored within their window.
     pub(crate) dedupe: dedupe::Dedupe,
     /// Which kinds of entries the log may contain. State format 6 stores it.
     #[serde(skip)]
@@ -67,7 +70,7 @@ pub struct Machine {
     pub(crate) groups: groups::GroupsTable,
 }
 
-/// Where and when an entry is applied: all that its command may depend on besides itself and the state.
+/// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
 #[derive(Clone, Copy, Debug)]
 struct At {
     index: LogIndex,
@@ -149,7 +152,7 @@ impl Machine {
         }
     }
 
-    /// Notes a blank or membership entry: the applied index moves, and a new term frees what only the old one could commit.
+    /// Applies a blank or membership entry. A new term frees the data that only the previous leader could commit.
     ///
     /// # Panics
     /// If entries come out of order.
@@ -165,8 +168,9 @@ impl Machine {
         effects
     }
 
-    /// The first entry of a term frees all chunks: their stages died with the leader that staged the rest
-    /// (transactions.md §1), and no entry of the old term can follow. Replicated stages have all of it here, and stay.
+    /// Advances the applied index. The first entry of a term frees all chunks: the previous leader held the rest of
+    /// their transactions in memory, so they cannot commit. Replicated stages stay, because the log holds all their
+    /// data.
     fn advance(&mut self, index: LogIndex, term: Term) {
         if let Some((last_index, last_term)) = self.applied {
             assert!(index > last_index && term >= last_term, "entries are applied in log order, each once");
@@ -178,7 +182,7 @@ impl Machine {
         self.applied = Some((index, term));
     }
 
-    /// The last entry applied.
+    /// Returns the index and term of the last entry applied.
     pub fn applied(&self) -> Option<(LogIndex, Term)> {
         self.applied
     }
@@ -188,22 +192,22 @@ impl Machine {
         self.feature_level
     }
 
-    /// Topics and partitions, to read.
+    /// Returns the topics and their partitions.
     pub fn topics(&self) -> &topics::Topics {
         &self.topics
     }
 
-    /// Idempotence state, to read.
+    /// Returns the idempotence state of all producers.
     pub fn producers(&self) -> &producers::Producers {
         &self.producers
     }
 
-    /// Transactional ids, to read.
+    /// Returns the transactional ids.
     pub fn transactions(&self) -> &transactions::Transactions {
         &self.transactions
     }
 
-    /// Committed offsets, to read.
+    /// Returns the committed offsets.
     pub fn group_offsets(&self) -> &group_offsets::GroupOffsetsTable {
         &self.group_offsets
     }
@@ -213,17 +217,17 @@ impl Machine {
         &self.groups
     }
 
-    /// Outbox workers, to read.
+    /// Returns the outbox workers.
     pub fn outbox(&self) -> &outbox::Outbox {
         &self.outbox
     }
 
-    /// Keys of deduplicated topics, to read.
+    /// Returns the keys of deduplicated topics.
     pub fn dedupe(&self) -> &dedupe::Dedupe {
         &self.dedupe
     }
 
-    /// Broker settings, to read.
+    /// Returns the cluster-wide broker settings.
     pub fn configs(&self) -> &configs::Configs {
         &self.configs
     }

@@ -1,10 +1,9 @@
-//! Outbox workers whose leader acknowledges records before they are in the log (outbox.md, «Fused»): who is armed, and
-//! what became of what was acknowledged early.
+//! Replicated state of the fused outbox (`docs/outbox.md`). A worker is *armed* when the leader may acknowledge its
+//! records before they are in the log.
 //!
-//! The arming entry is what a later leader knows of it: whoever was armed in another term may have been acknowledged
-//! records that are in no log. Every entry of an armed worker names the arming and how many such entries it builds on, and is
-//! applied only if exactly those were: one that was lost or refused takes all behind it along, so that no offset is
-//! committed whose records are not there.
+//! The arming entry tells a later leader that the worker's acknowledged records may have been lost. Each entry of an
+//! armed worker names the arming entry and the number of entries since, and is applied only if both match. After one
+//! entry is lost or refused, all later ones are refused too, so no offset is committed without its records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,16 +17,16 @@ use super::snapshot::ordered;
 use super::{At, Machine};
 use crate::types::{LogIndex, Offset, Refusal, Term, TopicPartition};
 
-/// Workers that are remembered: more than clusters have, and some hundred bytes each. A new one beyond is not armed. Part of what entries mean:
-/// replicas with different bounds would diverge.
+/// The limit on stored workers, which take a few hundred bytes each. At the limit, no new worker is armed. Replicas
+/// with different limits would diverge.
 pub const WORKERS_MAX: usize = 10_000;
 
 /// A worker that was armed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Armed {
-    /// The arming entry's own index: the name of this arming.
+    /// The index of the arming entry, which identifies this arming.
     pub index: LogIndex,
-    /// The term whose leader may acknowledge early. What it acknowledged in another one may be lost.
+    /// The only term whose leader may acknowledge early. After that term, acknowledged records may have been lost.
     pub term: Term,
     /// The group of its member.
     pub group: String,
@@ -37,13 +36,13 @@ pub struct Armed {
     pub host: String,
     /// The member's session timeout.
     pub session_timeout_ms: u64,
-    /// Entries of this arming that were applied.
+    /// The number of entries applied since the worker was armed.
     pub next: u64,
-    /// Wall clock of the last entry about it, for expiry.
+    /// The time of the worker's last entry, for expiry.
     pub last_used_ms: i64,
 }
 
-/// All workers that were armed and are not forgotten yet.
+/// All workers that were armed and have not expired.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outbox {
     #[serde(deserialize_with = "ordered")]
@@ -51,12 +50,12 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// A worker's last arming.
+    /// Returns a worker's latest arming.
     pub fn get(&self, worker: &WorkerId) -> Option<&Armed> {
         self.armed.get(worker).map(|armed| &**armed)
     }
 
-    /// All, in order.
+    /// Returns all workers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (&WorkerId, &Armed)> {
         self.armed.iter().map(|(worker, armed)| (worker, &**armed))
     }
@@ -89,8 +88,8 @@ impl Outbox {
 }
 
 impl Machine {
-    /// A flush, or a worker's OffsetCommit with its records. 25 where it may not be applied: the worker starts anew from
-    /// the offsets that are committed.
+    /// Applies a flush, or a worker's OffsetCommit with its records. A refusal is UNKNOWN_MEMBER_ID, which makes the
+    /// worker start again from its committed offsets.
     pub(super) fn apply_fused(
         &mut self,
         at: At,
@@ -108,7 +107,7 @@ impl Machine {
         if written.any(|offset| self.topics.partition(offset.of).is_none()) {
             return Err(Refusal::UnknownMemberId);
         }
-        // Nothing below can fail: from here on it is all or all.
+        // Nothing below can fail, so the entry is atomic.
         for batch in &fused.batches {
             self.append(at, batch, effects);
         }
@@ -122,7 +121,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Whether every batch may be written, in this order.
+    /// Checks that every batch may be written, in this order.
     fn check_fused(&self, fused: &Fused) -> Result<(), Refusal> {
         let gaps = by_producer(&fused.gaps);
         let mut written: BTreeMap<(i64, TopicPartition), PartitionProducer> = BTreeMap::new();

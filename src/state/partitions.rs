@@ -1,4 +1,4 @@
-//! One partition's replicated numbers: where its log starts and ends, and which term wrote what.
+//! The replicated state of one partition: its log start, its log end and its leader epochs.
 //!
 //! Invariants: `log_start_offset <= next_offset`; offsets are dense (each batch starts where the one before it ended);
 //! `leader_epochs` ascends strictly in term and never descends in offset.
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Offset, Term};
 
-/// How many terms of one partition are remembered. A consumer that asks about an older one is told the start of the oldest known, as after
-/// Kafka's own truncation of its epoch file; a thousand leader changes between two polls of a consumer do not happen.
+/// The number of leader epochs kept per partition. A query about an older epoch gets the start of the oldest known one,
+/// as it does after Kafka truncates its epoch file. No consumer is expected to miss a thousand leader changes.
 pub const LEADER_EPOCHS_MAX: usize = 1_000;
 
 /// What replicas agree on about one partition.
@@ -18,12 +18,12 @@ pub struct Partition {
     pub log_start_offset: Offset,
     /// Offset that the next record gets: the log end, and the high watermark of what is applied.
     pub next_offset: Offset,
-    /// (term, first offset written in it), ascending: answers OffsetForLeaderEpoch (KIP-101).
+    /// Each term and the first offset written in it, ascending. Used for OffsetForLeaderEpoch (KIP-101).
     pub leader_epochs: Vec<(Term, Offset)>,
 }
 
 impl Partition {
-    /// Takes `count` offsets for a batch: (its base offset, the offset behind it).
+    /// Assigns `count` offsets to a batch. Returns its base offset and the offset after its last record.
     pub(super) fn append(&mut self, term: Term, count: i32) -> (Offset, Offset) {
         assert!(count > 0, "a checked batch has records");
         let base = self.next_offset;
@@ -41,9 +41,10 @@ impl Partition {
         (base, self.next_offset)
     }
 
-    /// Moves the log's start up to `to`, which lies in the log.
+    /// Advances the log start offset to `to`, which must be within the log.
     ///
-    /// As Kafka's `LeaderEpochFileCache.truncateFromStart`: the term that wrote what is now first begins there, older ones are forgotten.
+    /// As in Kafka's `LeaderEpochFileCache.truncateFromStart`, older epochs are dropped and the epoch of the new first
+    /// record starts at `to`.
     pub(super) fn trim(&mut self, to: Offset) {
         assert!(self.log_start_offset < to && to <= self.next_offset, "the log's start moves up, within the log");
         self.log_start_offset = to;
@@ -54,10 +55,10 @@ impl Partition {
         }
     }
 
-    /// Where the epoch that is `<= leader_epoch` and known ends: (that epoch, its end offset).
+    /// Returns the greatest known epoch that is `<= leader_epoch`, and its end offset.
     ///
-    /// As Kafka's `LeaderEpochFileCache.endOffsetFor`: a newer epoch than any known yields None. `current` counts as known from
-    /// the log end on: Kafka's leader notes its epoch when it is elected, ours when it first writes.
+    /// As in Kafka's `LeaderEpochFileCache.endOffsetFor`, an epoch newer than `current` yields `None`. Kafka records an
+    /// epoch at election and Katomic at its first write, so `current` counts as known even if it has written nothing.
     pub fn end_offset_for(&self, leader_epoch: i32, current: i32) -> Option<(i32, Offset)> {
         if leader_epoch < 0 || leader_epoch > current {
             return None;

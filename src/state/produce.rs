@@ -1,7 +1,7 @@
-//! Appending: plain Produce, and the one way in which any batch gets its offset.
+//! Applies non-transactional Produce entries, and assigns offsets to batches of every kind.
 //!
-//! The same judgement ([`producers::judge`](super::producers::judge)) is made by `leader/admission` before proposing, over applied and
-//! in-flight state; here it is made again on applied state, which alone decides.
+//! Before it proposes, the leader checks sequences with [`producers::judge`](super::producers::judge) against applied
+//! and in-flight state. Apply repeats the check against applied state, and that result is final.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Machine {
         let view = batch.view();
         let topic = self.topics.get(batch.to.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
         let partition = self.topics.partition(batch.to).ok_or(Refusal::UnknownTopicOrPartition)?;
-        // Transactional data has one way in: the commit of its transaction.
+        // Transactional data is appended only by the commit of its transaction.
         if view.is_transactional() || self.transactions.owner_of(view.producer_id()).is_some() {
             return Err(Refusal::InvalidTxnState);
         }
@@ -58,7 +58,7 @@ impl Machine {
         }
     }
 
-    /// Whether the records that were dropped from batches of one entry as duplicates are stored, or come with it.
+    /// Returns whether every record dropped as a duplicate has an original, either stored or in the same entry.
     pub(super) fn have_originals<'a>(&self, at: At, batches: impl Iterator<Item = &'a Batch> + Clone) -> bool {
         let keys = batches.filter_map(|batch| Some((batch.to, batch.keys.as_deref()?)));
         let mut originals = Originals::new(&self.topics, &self.dedupe, at.now_ms);
@@ -66,7 +66,7 @@ impl Machine {
             || keys.into_iter().all(|(to, keys)| originals.are_there(to, keys))
     }
 
-    /// The answer for a batch of which every record is a duplicate: where the first of them is stored.
+    /// Returns the outcome for a batch that holds only duplicates: the offset of its first record's original.
     fn acknowledge_original(&self, at: At, to: TopicPartition, keys: &BatchKeys) -> ProduceOutcome {
         let topic = self.topics.get(to.topic).expect("the caller found the partition");
         let partition = self.topics.partition(to).expect("the caller found the partition");
@@ -80,8 +80,8 @@ impl Machine {
         }
     }
 
-    /// Gives a batch the next offsets of a partition that is known to exist, and remembers its producer and its keys. A
-    /// batch of which every record was dropped takes none.
+    /// Assigns the next offsets of an existing partition to a batch, and records its sequences and keys. A batch whose
+    /// records were all dropped takes no offsets.
     pub(super) fn append(&mut self, at: At, batch: &Batch, effects: &mut Effects) -> ProduceOutcome {
         self.append_from(at, batch, None, effects)
     }
@@ -124,7 +124,7 @@ impl Machine {
                 ProduceOutcome { base_offset, log_append_time_ms, log_start_offset }
             }
         };
-        // Of the batch as sent: a retry carries that one, not the stamped one, nor the one without duplicates.
+        // Record the batch as it was sent, because a retry has neither the broker's timestamp nor duplicates removed.
         let sent = batch.as_sent();
         if let Some(producer) = sent.producer() {
             let written = WrittenBatch {

@@ -1,7 +1,8 @@
-//! Idempotence: what each producer last wrote to each partition (transactions.md §4).
+//! Idempotence state: the last batches that each producer wrote to each partition.
 //!
-//! A pure function of the log. [`judge`] is the one rule for plain batches: `leader/admission` asks it over applied and in-flight
-//! state, apply over applied state. [`may_start`] is the rule for the first batch of a transaction at a partition.
+//! The log alone determines this state. [`judge`] checks the sequences of non-transactional batches. The leader calls
+//! it on applied and in-flight state, and apply calls it again on applied state. [`may_start`] checks the first batch
+//! of a transaction in a partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use super::snapshot::ordered;
 use crate::types::record_batch::sequence_plus;
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicPartition};
 
-/// How many batches per producer and partition are remembered to recognise retries (Kafka's `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
+/// Batches kept per producer and partition to recognise retries (Kafka's `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_REMEMBERED: usize = 5;
 
-/// Sequences up to this far behind count as the past, all others as the future: sequences wrap.
+/// Sequences wrap, so those up to this far behind count as past and all others as future.
 pub const SEQUENCE_WINDOW: i32 = 1 << 30;
 
 /// One remembered batch.
@@ -26,7 +27,7 @@ pub struct WrittenBatch {
     pub first_sequence: i32,
     /// Sequence of its last record.
     pub last_sequence: i32,
-    /// Its CRC as sent: the same sequences with another CRC are other data.
+    /// Its CRC as sent. A batch with the same sequences and another CRC holds different data.
     pub crc: u32,
     /// Offset of its first record.
     pub base_offset: Offset,
@@ -35,8 +36,8 @@ pub struct WrittenBatch {
 }
 
 impl WrittenBatch {
-    /// Whether `batch` is this one, but for the time at which its client stamped it. (Under `LogAppendTime` the client's time is
-    /// not remembered: there the CRC must be equal.)
+    /// Returns whether `batch` is a retry of this one, allowing for a new client timestamp. Under `LogAppendTime` the
+    /// client's timestamp is not stored, so the CRC must be equal.
     pub fn is(&self, batch: &RecordBatch) -> bool {
         self.first_sequence == batch.base_sequence()
             && self.last_sequence == batch.last_sequence()
@@ -51,42 +52,42 @@ pub struct PartitionProducer {
     pub epoch: i16,
     /// The last batches of that epoch, oldest first; at most [`BATCHES_REMEMBERED`].
     pub batches: VecDeque<WrittenBatch>,
-    /// First sequence of this epoch that was written and is not remembered any more: from here to the oldest remembered batch,
-    /// a batch is an old duplicate. Before it nothing was written, so it would be a gap.
+    /// The first sequence of the range that was written in this epoch but is no longer in `batches`. A batch inside
+    /// that range is an old duplicate. A batch before it may never have been written, so it is out of order.
     pub forgotten_from: Option<i32>,
     /// One interval of sequences (first, last) that was acknowledged in a transaction and aborted.
     pub aborted: Option<(i32, i32)>,
 }
 
-/// What becomes of a plain batch.
+/// The result of the sequence check on a non-transactional batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It follows: append it.
+    /// The batch is next in sequence, and is appended.
     New,
-    /// It was written before, at this offset: acknowledge it and do not write it again.
+    /// The batch was already written at this offset. It is acknowledged but not written again.
     Duplicate(Offset),
     /// It must not be written.
     Refused(Refusal),
 }
 
-/// Judges a batch outside transactions against what its producer last wrote to its partition.
+/// Checks the epoch and sequences of a non-transactional batch against its producer's state in the partition.
 pub fn judge(last: Option<&PartitionProducer>, batch: &RecordBatch) -> Verdict {
     let Some(producer) = batch.producer() else { return Verdict::New };
     if producer.epoch < 0 || batch.base_sequence() < 0 {
         return Verdict::Refused(Refusal::InvalidRecord);
     }
-    // Unknown or expired: any sequence (KIP-360).
+    // An unknown or expired producer may start at any sequence (KIP-360).
     let Some(last) = last else { return Verdict::New };
     match producer.epoch.cmp(&last.epoch) {
         std::cmp::Ordering::Less => Verdict::Refused(Refusal::InvalidProducerEpoch),
         std::cmp::Ordering::Greater if batch.base_sequence() == 0 => Verdict::New,
         std::cmp::Ordering::Greater => Verdict::Refused(Refusal::OutOfOrderSequenceNumber),
-        std::cmp::Ordering::Equal => last.judge_sequence(batch),
+        std::cmp::Ordering::Equal => last.check_sequence(batch),
     }
 }
 
-/// The same, where sequences before the batch may have been acknowledged and dropped (outbox.md): behind exactly those, if
-/// what is written ends right before them, it follows.
+/// Works like [`judge`], but also accepts a batch that starts right after `gap`, if the written sequences end right
+/// before it. A gap is a range that the outbox acknowledged and then dropped (`docs/outbox.md`).
 pub fn judge_behind(last: Option<&PartitionProducer>, gap: Option<&Gap>, batch: &RecordBatch) -> Verdict {
     let passes = |gap: &&Gap| {
         batch.producer() == Some(gap.producer)
@@ -96,10 +97,10 @@ pub fn judge_behind(last: Option<&PartitionProducer>, gap: Option<&Gap>, batch: 
     if gap.filter(passes).is_some() { Verdict::New } else { judge(last, batch) }
 }
 
-/// Whether the first batch of a transaction at a partition may start with `first_sequence`.
+/// Returns whether the first batch of a transaction in a partition may start at `first_sequence`.
 ///
-/// Contiguity starts behind the last committed sequence of this epoch, at 0 only if nothing is committed at it (T18). After an
-/// abort a client either rewinds to there or goes on behind what was aborted (T4); it may also restart inside it.
+/// It must follow the last committed sequence of this epoch, or start at 0 if the epoch has committed nothing. After an
+/// abort, a client may rewind to that point, continue after the aborted range, or restart inside that range.
 pub fn may_start(last: Option<&PartitionProducer>, epoch: i16, first_sequence: i32) -> bool {
     let Some(last) = last.filter(|last| last.epoch == epoch) else { return first_sequence == 0 };
     let expected = last.last_sequence().map_or(0, |sequence| sequence_plus(sequence, 1));
@@ -109,24 +110,25 @@ pub fn may_start(last: Option<&PartitionProducer>, epoch: i16, first_sequence: i
     first_sequence == expected || inside_aborted
 }
 
-/// How many steps lead from `from` to `to`, going up and wrapping: 0 to 2³¹−1.
+/// Returns the wrapping distance from `from` up to `to`, between 0 and 2³¹−1.
 pub fn sequences_between(from: i32, to: i32) -> i32 {
     let steps = (i64::from(to) - i64::from(from)).rem_euclid(i64::from(i32::MAX) + 1);
     i32::try_from(steps).expect("a remainder of 2³¹ fits")
 }
 
 impl PartitionProducer {
-    /// A producer that has written nothing at `epoch` yet.
+    /// Returns the state of a producer that has written nothing at `epoch`.
     pub fn starting(epoch: i16) -> Self {
         Self { epoch, batches: VecDeque::new(), forgotten_from: None, aborted: None }
     }
 
-    /// Sequence of the last record written at this epoch, None if nothing was.
+    /// Returns the sequence of the last record written in this epoch, if any.
     pub fn last_sequence(&self) -> Option<i32> {
         self.batches.back().map(|batch| batch.last_sequence)
     }
 
-    /// The sequence that must come next at `epoch`; None where any may, or none.
+    /// Returns the next sequence for `epoch`. Returns `None` if `epoch` is stale, or is current and has written
+    /// nothing.
     pub fn expected(&self, epoch: i16) -> Option<i32> {
         match epoch.cmp(&self.epoch) {
             std::cmp::Ordering::Less => None,
@@ -135,12 +137,12 @@ impl PartitionProducer {
         }
     }
 
-    /// The remembered batch of the same epoch that this one repeats.
+    /// Returns the stored batch of the same epoch that `batch` repeats.
     pub fn find(&self, batch: &RecordBatch) -> Option<&WrittenBatch> {
         self.batches.iter().filter(|_| batch.producer_epoch() == self.epoch).find(|written| written.is(batch))
     }
 
-    fn judge_sequence(&self, batch: &RecordBatch) -> Verdict {
+    fn check_sequence(&self, batch: &RecordBatch) -> Verdict {
         let (Some(oldest), Some(newest)) = (self.batches.front(), self.batches.back()) else { return Verdict::New };
         if batch.base_sequence() == sequence_plus(newest.last_sequence, 1) {
             return Verdict::New;
@@ -148,7 +150,7 @@ impl PartitionProducer {
         if let Some(original) = self.find(batch) {
             return Verdict::Duplicate(original.base_offset);
         }
-        // Clients take 46 for success, so it is said only of sequences that were certainly written.
+        // Clients treat DUPLICATE_SEQUENCE_NUMBER as success, so it is only for sequences that were certainly written.
         let forgotten = self.forgotten_from.is_some_and(|from| {
             let length = sequences_between(from, oldest.first_sequence);
             sequences_between(from, batch.base_sequence()) < length
@@ -158,7 +160,7 @@ impl PartitionProducer {
         Verdict::Refused(refusal)
     }
 
-    /// Remembers a batch that was written (or, in the leader's overlay, proposed) at `epoch`.
+    /// Records a batch that was written at `epoch`. The leader also calls this on its own copy for proposed batches.
     pub fn write(&mut self, epoch: i16, batch: WrittenBatch) {
         if epoch != self.epoch {
             *self = Self::starting(epoch);
@@ -169,7 +171,7 @@ impl PartitionProducer {
             let from = self.forgotten_from.unwrap_or(gone.first_sequence);
             let far = sequences_between(from, batch.first_sequence) >= SEQUENCE_WINDOW;
             self.forgotten_from = Some(if far { gone.first_sequence } else { from });
-            // Behind a gap nothing older was certainly written.
+            // The range of sequences known to be written cannot span a gap.
             let next = self.batches.front().map_or(batch.first_sequence, |front| front.first_sequence);
             if next != sequence_plus(gone.last_sequence, 1) {
                 self.forgotten_from = None;
@@ -186,7 +188,7 @@ impl PartitionProducer {
             *self = Self::starting(epoch);
         }
         let joined = self.aborted.filter(|(start, end)| {
-            // One aborted right behind, or rewound into, another: still one interval.
+            // A range that starts inside the previous one or right after it is merged with it.
             sequences_between(*start, first) <= sequences_between(*start, sequence_plus(*end, 1))
         });
         self.aborted = Some(match joined {
@@ -202,60 +204,60 @@ impl PartitionProducer {
 pub struct Producer {
     /// Per partition.
     pub partitions: BTreeMap<TopicPartition, PartitionProducer>,
-    /// The epoch at which a transaction was aborted that may have used any sequence in any partition; tells about those
-    /// that have no state at it.
+    /// The epoch in which a transaction with unknown sequences was aborted. Partitions without state for that epoch
+    /// accept any first sequence.
     pub unknown_epoch: Option<i16>,
     /// Wall clock of the last write, for expiry.
     pub last_used_ms: i64,
 }
 
-/// All producer ids that wrote something, and the counter of ids given out.
+/// The state of every producer id that has written, and the allocator of new ids.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Producers {
     #[serde(deserialize_with = "ordered")]
     pub(super) by_id: imbl::OrdMap<i64, Arc<Producer>>,
-    /// The next producer id to give out.
+    /// The next producer id to allocate.
     pub(super) next_producer_id: i64,
 }
 
 impl Producers {
-    /// A producer's state, if it wrote anything that is still remembered.
+    /// Returns a producer's state, if it has any.
     pub fn get(&self, producer_id: i64) -> Option<&Producer> {
         self.by_id.get(&producer_id).map(|producer| &**producer)
     }
 
-    /// Whether the first batch of a transaction of `producer` at a partition may start with `first_sequence`.
+    /// Returns whether the first batch of `producer`'s transaction in a partition may start at `first_sequence`.
     pub fn may_start(&self, producer: ProducerIdAndEpoch, at: TopicPartition, first_sequence: i32) -> bool {
         let last = self.at(producer.producer_id, at).filter(|last| last.epoch == producer.epoch);
         may_start(last, producer.epoch, first_sequence) || last.is_none() && self.may_skip(producer)
     }
 
-    /// Whether `producer` may have used any sequence in partitions where it has no state.
+    /// Returns whether `producer` may have used any sequence in partitions where it has no state.
     pub fn may_skip(&self, producer: ProducerIdAndEpoch) -> bool {
         self.get(producer.producer_id).is_some_and(|known| known.unknown_epoch == Some(producer.epoch))
     }
 
-    /// Its state at one partition.
+    /// Returns a producer's state in one partition.
     pub fn at(&self, producer_id: i64, partition: TopicPartition) -> Option<&PartitionProducer> {
         self.get(producer_id)?.partitions.get(&partition)
     }
 
-    /// All, by id.
+    /// Returns all producers, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.by_id.iter().map(|(id, producer)| (*id, &**producer))
     }
 
-    /// How many are remembered.
+    /// Returns the number of producers with state.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether none is.
+    /// Returns whether no producer has state.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// A producer id that was never given out before, at epoch 0.
+    /// Allocates a new producer id at epoch 0.
     pub(super) fn fresh(&mut self) -> ProducerIdAndEpoch {
         let producer_id = self.next_producer_id;
         self.next_producer_id = producer_id.checked_add(1).expect("2⁶³ producer ids are never used up");
@@ -276,7 +278,7 @@ impl Producers {
         state.skip(by.epoch, first, last);
     }
 
-    /// A transaction was aborted that may have used any sequences from the expected ones on.
+    /// Records the abort of a transaction whose sequences are unknown, so that the next one may skip ahead.
     pub(super) fn skip_unknown(&mut self, now_ms: i64, by: ProducerIdAndEpoch) {
         let producer = Arc::make_mut(self.by_id.entry(by.producer_id).or_default());
         producer.last_used_ms = producer.last_used_ms.max(now_ms);
@@ -287,7 +289,7 @@ impl Producers {
         }
     }
 
-    /// Forgets what anybody wrote to topics that are gone.
+    /// Removes all producers' state for deleted topics.
     pub(super) fn forget_topics(&mut self, gone: impl Fn(&TopicPartition) -> bool) {
         let touched: Vec<i64> = self.iter().filter(|(_, p)| p.partitions.keys().any(&gone)).map(|(id, _)| id).collect();
         for id in touched {
@@ -327,7 +329,8 @@ mod tests {
 
     #[test]
     fn a_sequence_that_was_never_written_is_a_gap_and_not_an_old_duplicate() {
-        // The first batch was lost with its connection, the second came first: 46 would be taken for success.
+        // The first batch was lost with its connection, so the second arrived first. The client would take
+        // DUPLICATE_SEQUENCE_NUMBER for success.
         let started_at_10 = state(0, &[(10, 5)]);
         let verdict = judge(Some(&started_at_10), &sent(0, 0, 10, b"x"));
         assert_eq!(verdict, Verdict::Refused(Refusal::OutOfOrderSequenceNumber));

@@ -1,18 +1,19 @@
-//! The machine as bytes, for the checkpoint, and back.
+//! Encodes the state machine for a checkpoint, and decodes it.
 //!
 //! ```text
 //! 0 format u8 | 1 crc32c u32, little-endian, of all that follows | 5 the Machine in postcard
 //! | from format 5 on: the replicated stages in postcard
 //! | format 6 only: feature level, grants, details of the stages and group members in postcard
-//! | of the batches of all open chunks, by stage id, in order, and of all replicated stages, by transactional id:
+//! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
 //! Format 6 is written from feature level 1 on. At level 0 the state stays readable for builds without feature levels: format 5
 //! if logged transactions are in use, otherwise format 4.
 //!
-//! The checksum comes first of all. What it does not catch, bytes of a build with a fault, is read within their size all the same.
-//! Keys and record bytes stand behind the rest, as in an entry: lengths are in the metadata (`Batch::records_len`).
+//! The checksum is verified before anything is decoded. Decoding also stays within the size of the input, in case a
+//! faulty build wrote it. As in an entry, keys and record bytes follow the metadata, which holds their lengths
+//! (`Batch::records_len`).
 
 mod format2;
 
@@ -34,7 +35,7 @@ use crate::types::{BatchKeys, Term};
 /// Why checkpointed state cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The bytes are not a machine of a version we know.
+    /// The bytes do not decode as the format that they name.
     #[error("the checkpoint's state cannot be decoded: {0}")]
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
@@ -57,7 +58,7 @@ pub enum SnapshotError {
 
 /// The format of a state without replicated stages.
 pub const FORMAT: u8 = 4;
-/// The format of one with them.
+/// The format of a state with replicated stages.
 pub const FORMAT_WITH_STAGES: u8 = 5;
 /// The format of a state above feature level 0.
 const FORMAT_WITH_FEATURES: u8 = 6;
@@ -73,7 +74,7 @@ struct Extension {
 }
 
 impl Extension {
-    /// Shares the machine's persistent maps, so it copies nothing.
+    /// Builds the extension. It shares the machine's persistent maps and copies nothing.
     fn of(machine: &Machine) -> Self {
         Self {
             feature_level: machine.feature_level,
@@ -93,11 +94,11 @@ impl Extension {
 
 const BODY_AT: usize = 5;
 
-/// What the state takes at first, but for the keys of deduplicated topics.
+/// Initial buffer size for the encoded state, not counting deduplication keys.
 const STATE_BYTES: usize = 1 << 16;
 
 impl Machine {
-    /// The whole state as bytes.
+    /// Encodes the whole state.
     ///
     /// # Panics
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
@@ -107,7 +108,7 @@ impl Machine {
             FeatureLevel::INITIAL => FORMAT_WITH_STAGES,
             _ => FORMAT_WITH_FEATURES,
         };
-        // A buffer that grows by and by is copied again and again.
+        // Reserve space up front, to avoid repeated copies as the buffer grows.
         let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + self.dedupe.packed_bytes());
         head.extend_from_slice(&[format, 0, 0, 0, 0]);
         let storage = &self.transactions.stages.extension.storage;
@@ -136,13 +137,13 @@ impl Machine {
         out
     }
 
-    /// A copy for [`Machine::to_bytes`] alone: it lacks what is made from the rest, which the machine then changes without
-    /// having to copy it first.
+    /// Returns a copy that is only good for [`Machine::to_bytes`]. It omits the derived indexes, so the live machine
+    /// can keep changing them without copying them first.
     pub fn cut(&self) -> Self {
         Self { dedupe: self.dedupe.cut(), ..self.clone() }
     }
 
-    /// The state that [`Machine::to_bytes`] wrote.
+    /// Decodes the state that [`Machine::to_bytes`] wrote.
     ///
     /// # Errors
     /// If the bytes are of another format or damaged.
@@ -181,18 +182,18 @@ impl Machine {
     }
 }
 
-/// Gives batches their keys and records, which stand behind the state.
+/// Fills in the keys and records of batches, which follow the encoded state.
 fn read_batches(
     batches: &mut [Batch],
     keys: &mut impl Iterator<Item = Option<Arc<BatchKeys>>>,
     records: &mut &[u8],
 ) -> Result<(), SnapshotError> {
     for batch in batches {
-        let (own, behind) = records.split_at_checked(batch.records_len as usize).ok_or(SnapshotError::Truncated)?;
+        let (own, rest) = records.split_at_checked(batch.records_len as usize).ok_or(SnapshotError::Truncated)?;
         // Copied: a slice would keep the whole checkpoint in memory.
         batch.records = Bytes::copy_from_slice(own);
         batch.keys = keys.next().ok_or(SnapshotError::Truncated)?;
-        *records = behind;
+        *records = rest;
     }
     Ok(())
 }
@@ -203,19 +204,19 @@ fn read_headers(
     keys: &mut impl Iterator<Item = Option<Arc<BatchKeys>>>,
     records: &mut &[u8],
 ) -> Result<(), SnapshotError> {
-    let (headers, behind) = records.split_at_checked(batches.len() * HEADER_BYTES).ok_or(SnapshotError::Truncated)?;
+    let (headers, rest) = records.split_at_checked(batches.len() * HEADER_BYTES).ok_or(SnapshotError::Truncated)?;
     keep_headers(batches, Bytes::copy_from_slice(headers));
-    *records = behind;
+    *records = rest;
     for batch in batches {
         batch.keys = keys.next().ok_or(SnapshotError::Truncated)?;
     }
     Ok(())
 }
 
-/// Reads a map entry by entry. The maps' own readers reserve room for as many entries as the bytes claim to have.
+/// Deserializes a map entry by entry. The map's own deserializer would allocate for whatever length the input claims.
 ///
 /// # Errors
-/// If the bytes are no such map.
+/// If the bytes are not such a map.
 pub(super) fn ordered<'de, D, K, V>(from: D) -> Result<imbl::OrdMap<K, V>, D::Error>
 where
     D: Deserializer<'de>,
@@ -243,7 +244,7 @@ where
     from.deserialize_map(Entries(PhantomData))
 }
 
-/// The machine, the keys of all open transactions' batches, and what follows.
+/// The machine, the keys of all open transactions' batches, and the remaining bytes.
 type Decoded<'a> = (Machine, Vec<Option<Arc<BatchKeys>>>, &'a [u8]);
 
 fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {

@@ -1,11 +1,11 @@
 //! Decides where the batches of a logged transaction are kept: inline in the state, or on disk.
 //!
-//! A stage starts inline. A step that takes it over the bound for one stage, or all inline stages over their common bound,
-//! spills it: its batches, and those of its later steps, are appended to a hidden partition. The state then keeps only the
-//! header, keys and length of each batch. The commit refers to the batches by their place in the hidden partition.
+//! A stage starts inline. It is *spilled* when a step takes it over the limit for one stage, or takes all inline stages
+//! over their common limit. Its batches, and those of its later steps, are then appended to a hidden partition, and the
+//! state keeps only their headers, keys and lengths. The commit refers to the batches by their location there.
 //!
-//! The bounds decide which files a replica has, so they are part of what entries mean. Changing them needs a feature level.
-//! `src/docs/large_transactions.md` describes the files.
+//! The limits determine which files a replica has, so all replicas must agree on them, and changing them needs a
+//! feature level. `docs/transactions.md` describes the files.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ impl StageEffects {
         if self.committed.last().is_none_or(|run| run.to != to) {
             self.committed.push(start());
         }
-        let run = self.committed.last_mut().expect("a run was just made sure of");
+        let run = self.committed.last_mut().expect("a run was just added");
         Arc::make_mut(&mut run.batches).push(batch);
     }
 }
@@ -132,7 +132,7 @@ impl StageStorage {
         self.spilled.contains_key(&stage_id)
     }
 
-    /// Stores the last `added` batches of a stage, which a step has just brought.
+    /// Stores the last `added` batches of a stage, which a step has just added.
     pub(super) fn store(&mut self, stage: &mut ReplicatedStage, added: usize, may_spill: bool) {
         if added == 0 {
             return;

@@ -1,10 +1,12 @@
-//! Logged transactions: open transactions that outlive their leader.
+//! Replicated stages, also called logged transactions: open transactions that survive a leader change.
 //!
-//! The log receives such a transaction in steps. Everything that its client was acknowledged is applied here first. The
-//! next leader resumes the transaction from here, and one commit entry makes all of it visible. The stage is removed by
-//! its EndTxn, by a new epoch, or with its id.
+//! The log receives such a transaction in entries called *steps*. A request is acknowledged only after its step is
+//! applied. The next leader resumes the transaction from here, and one commit entry makes all of it visible. The stage
+//! is removed by its EndTxn, by a new epoch, or with its id. *Promotion* turns an in-memory stage into a replicated
+//! one.
 //!
-//! An aborted stage keeps its name and loses its data. Without the name, the rest of its transaction would pass for a new one.
+//! An abort-only stage drops its data but keeps its id. Otherwise the rest of its transaction would look like a new
+//! one.
 //!
 //! `Run` records the terms whose leaders acknowledged nothing from memory without a grant or a begin marker.
 
@@ -23,16 +25,16 @@ use super::step::{StagingMember, StampedStep};
 use super::transactions::{Transactions, chunks_crc};
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term, TopicPartition};
 
-/// An open transaction as the log has it.
+/// An open transaction that is stored in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicatedStage {
     /// Index of its first step.
     pub stage_id: LogIndex,
-    /// The pair it was staged under.
+    /// The producer id and epoch of the transaction.
     pub producer: ProducerIdAndEpoch,
     /// When it began, by the wall clock.
     pub started_ms: i64,
-    /// It must never commit, and holds nothing any more.
+    /// The transaction is abort-only, and its data has been dropped.
     pub doomed: bool,
     /// Steps applied so far.
     pub count: u32,
@@ -42,7 +44,7 @@ pub struct ReplicatedStage {
     pub partitions: BTreeSet<TopicPartition>,
     /// Groups added by AddOffsetsToTxn.
     pub groups: BTreeSet<String>,
-    /// Offsets, each once, with their stamp. Those of a [`TxnStep`] have its index for a stamp.
+    /// The latest offset for each group and partition, with its stamp. A [`TxnStep`] uses its own index as the stamp.
     pub offsets: Vec<StagedOffsets>,
     /// Batches, in the order in which they came. A small stage has their records here and in the checkpoint. A large one has
     /// only their headers, and the records are on disk.
@@ -71,11 +73,11 @@ pub(super) struct StagesExtension {
 struct Run {
     /// The first of them.
     since: Term,
-    /// This term began to stage in memory again, with nothing lost yet: the run ends with it.
+    /// The current leader has switched to `memory` staging. Nothing is lost yet, but the run ends with this term.
     ends: bool,
 }
 
-/// All of them, one for each transactional id at the most.
+/// All replicated stages, at most one for each transactional id.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stages {
     #[serde(deserialize_with = "ordered")]
@@ -101,7 +103,7 @@ impl ReplicatedStage {
         }
     }
 
-    /// What its commit must name.
+    /// Returns the stage id, step count and CRC that the stage's commit must name.
     pub fn named(&self) -> Chunks {
         Chunks { stage_id: self.stage_id, count: self.count, crc: self.crc }
     }
@@ -155,7 +157,7 @@ impl Stages {
         batches
     }
 
-    /// Whether there is nothing to tell of them.
+    /// Returns whether there is no stage and no run, so that a checkpoint can omit them.
     pub(super) fn are_unused(&self) -> bool {
         self.by_id.is_empty() && self.run.is_none()
     }
@@ -165,7 +167,7 @@ impl Stages {
         self.run.map(|run| run.since)
     }
 
-    /// Whether nothing can have been lost since that term.
+    /// Returns whether the current run includes `term` and all terms since, so that no data was lost unnoticed.
     pub(super) fn kept_since(&self, term: Term) -> bool {
         self.run.is_some_and(|run| run.since <= term)
     }
@@ -192,19 +194,19 @@ impl Stages {
         }
     }
 
-    /// Returns whether the log holds only a part of what the stage's client was acknowledged.
+    /// Returns whether the log holds only part of the stage's acknowledged data.
     pub(super) fn is_partial(&self, transactional_id: &str) -> bool {
         self.extension.details.get(transactional_id).is_some_and(|details| details.partial)
     }
 }
 
 impl Transactions {
-    /// The open transaction of an id, if the log has it.
+    /// Returns the replicated stage of an id, if it has one.
     pub fn replicated_stage(&self, transactional_id: &str) -> Option<&Arc<ReplicatedStage>> {
         self.stages.by_id.get(transactional_id)
     }
 
-    /// All that the log has, by transactional id.
+    /// Returns all replicated stages, ordered by transactional id.
     pub fn replicated_stages(&self) -> impl Iterator<Item = (&str, &ReplicatedStage)> {
         self.stages.by_id.iter().map(|(id, stage)| (id.as_str(), &**stage))
     }
@@ -222,7 +224,7 @@ impl Transactions {
 
     pub(super) fn apply_staging(&mut self, at: At, replicated: bool) {
         match &mut self.stages.run {
-            // Once is enough: what was staged in memory meanwhile is lost with this term.
+            // Switching back does not revive the run: what was staged in memory meanwhile is lost with this term.
             Some(run) => run.ends |= !replicated,
             run => *run = replicated.then_some(Run { since: at.term, ends: false }),
         }
@@ -285,7 +287,7 @@ impl Transactions {
         }
         self.edit(&step.transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
         let begun = || Arc::new(ReplicatedStage::begin(at, step.producer));
-        // In place: a stage has many steps, and is copied only while a checkpoint holds on to it.
+        // Update in place: a stage has many steps, and is copied only while a checkpoint shares it.
         let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
         stage.take(at, step);
         let storage = &mut self.stages.extension.storage;

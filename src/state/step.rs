@@ -5,18 +5,18 @@ use serde::{Deserialize, Serialize};
 use super::command::{Batch, GroupOffsets, StagedOffsets};
 use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
-/// What a stage took in since the step before.
+/// The data that was added to a stage since the previous step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnStep {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair that must be current at apply.
+    /// The producer id and epoch, which must be current at apply.
     pub producer: ProducerIdAndEpoch,
     /// None on the first step: its own index becomes the stage id.
     pub stage_id: Option<LogIndex>,
     /// Number of this step, from 0.
     pub number: u32,
-    /// The transaction must never commit: what is there of it is freed.
+    /// Marks the transaction abort-only, and frees its data.
     pub doomed: bool,
     /// Partitions added by AddPartitionsToTxn.
     pub partitions: Vec<TopicPartition>,
@@ -28,7 +28,8 @@ pub struct TxnStep {
     pub batches: Vec<Batch>,
 }
 
-/// A step whose offsets name their stamp and member, and that can be part of a promotion.
+/// A step whose offsets name their stamp and member. It can be part of a promotion, which moves an in-memory stage into
+/// the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StampedStep {
     /// Partitions, groups and batches. Its own list of offsets is empty.

@@ -1,7 +1,7 @@
 //! Topics by id and by name, with their partitions and settings.
 //!
-//! Invariant: `by_id`, `by_name` and `by_metric_name` have the same members. A topic created again under an old name is another
-//! topic, with another id.
+//! Invariant: `by_id`, `by_name` and `by_metric_name` hold the same topics. A topic that is recreated under an old name
+//! is a different topic with a new id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::types::codec::Packing;
 use crate::types::settings::TopicSettings;
 use crate::types::{Refusal, TopicId, TopicPartition};
 
-/// Partitions of the cluster: each is state in memory and a folder on every node. More is refused (44). Part of what entries
-/// mean: replicas with different bounds would diverge.
+/// The limit on partitions in the cluster. Each takes memory and a directory on every node. A request beyond the limit
+/// gets POLICY_VIOLATION. Replicas with different limits would diverge.
 pub const PARTITIONS_MAX: usize = 200_000;
 
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Topic {
-    /// Its id, for ever.
+    /// Its id, which never changes.
     pub id: TopicId,
     /// Its name.
     pub name: String,
@@ -32,18 +32,18 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// Settings that were given, by name; everything else has its default.
     pub configs: BTreeMap<String, String>,
-    /// The settings the broker acts on, worked out from `configs`.
+    /// The effective settings, derived from `configs`.
     pub settings: TopicSettings,
 }
 
 impl Topic {
-    /// The codec that its batches are stored in; None if they stay as they are sent (`compression.type`).
+    /// Returns the codec that batches are stored in (`compression.type`), or `None` if they are stored as sent.
     pub fn packing(&self) -> Option<Packing> {
         Packing::asked_for(|name| self.configs.get(name).map(String::as_str))
     }
 
-    /// Bytes of the greatest batch that it takes: its own word (`max.message.bytes`), else that of all brokers together, else this node's
-    /// (`message.max.bytes`).
+    /// Returns the maximum batch size: the topic's `max.message.bytes` if it is set, else the cluster-wide
+    /// `message.max.bytes`, else this node's value `node`.
     pub fn message_bytes_max(&self, brokers: &Configs, node: u32) -> u32 {
         if self.configs.contains_key("max.message.bytes") {
             return self.settings.max_message_bytes;
@@ -55,12 +55,12 @@ impl Topic {
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Topics {
-    /// `Arc`: a checkpoint shares what does not change meanwhile.
+    /// The `Arc` lets a checkpoint share the topics that do not change while it is written.
     #[serde(deserialize_with = "ordered")]
     pub(super) by_id: imbl::OrdMap<TopicId, Arc<Topic>>,
     #[serde(deserialize_with = "ordered")]
     pub(super) by_name: imbl::OrdMap<String, TopicId>,
-    /// By the name that metrics show, in which `.` and `_` are one character: two topics must not share it.
+    /// By name with `.` replaced by `_`, as in Kafka's metric names. Two topics must not collide here.
     #[serde(deserialize_with = "ordered")]
     pub(super) by_metric_name: imbl::OrdMap<String, TopicId>,
 }
@@ -70,38 +70,38 @@ fn metric_name(name: &str) -> String {
 }
 
 impl Topics {
-    /// The topic of that id.
+    /// Returns the topic with this id.
     pub fn get(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
     }
 
-    /// The topic of that name.
+    /// Returns the topic with this name.
     pub fn named(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_name.get(name).and_then(|id| self.by_id.get(id))
     }
 
-    /// The partition, if topic and partition exist.
+    /// Returns the partition, if it exists.
     pub fn partition(&self, of: TopicPartition) -> Option<&Partition> {
         let topic = self.by_id.get(&of.topic)?;
         topic.partitions.get(usize::try_from(of.partition).ok()?)
     }
 
-    /// All topics in the order of their names.
+    /// Returns all topics, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.iter().filter_map(|(_, id)| self.by_id.get(id))
     }
 
-    /// How many topics there are.
+    /// Returns the number of topics.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no topics.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// The topic whose name differs from `name` at most in `.` and `_` (Kafka's `Topic.hasCollision`).
+    /// Returns the topic whose name differs from `name` at most in `.` and `_` (Kafka's `Topic.hasCollision`).
     pub fn colliding(&self, name: &str) -> Option<&Arc<Topic>> {
         self.by_metric_name.get(&metric_name(name)).and_then(|id| self.by_id.get(id))
     }
@@ -110,18 +110,18 @@ impl Topics {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
 
-    /// Each topic is judged alone: of two requests that raced for a name, the second is refused here.
+    /// Creates each topic on its own. If two requests raced for a name, the second is refused here.
     pub(super) fn apply_create(&mut self, topics: &[NewTopic], effects: &mut Effects) -> Vec<Result<TopicId, Refusal>> {
-        let mut room = self.room();
-        topics.iter().map(|new| self.create_one(new, &mut room, effects)).collect()
+        let mut left = self.partitions_left();
+        topics.iter().map(|new| self.create_one(new, &mut left, effects)).collect()
     }
 
-    /// How many partitions there may be more.
-    fn room(&self) -> usize {
+    /// Returns how many more partitions the cluster may have.
+    fn partitions_left(&self) -> usize {
         PARTITIONS_MAX.saturating_sub(self.by_id.iter().map(|(_, topic)| topic.partitions.len()).sum())
     }
 
-    fn create_one(&mut self, new: &NewTopic, room: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
+    fn create_one(&mut self, new: &NewTopic, left: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
         if self.named(&new.name).is_some() || self.get(new.id).is_some() {
             return Err(Refusal::TopicAlreadyExists);
         }
@@ -130,7 +130,7 @@ impl Topics {
         }
         let count =
             usize::try_from(new.partitions).ok().filter(|count| *count > 0).ok_or(Refusal::InvalidPartitions)?;
-        *room = room.checked_sub(count).ok_or(Refusal::PolicyViolation)?;
+        *left = left.checked_sub(count).ok_or(Refusal::PolicyViolation)?;
         let configs: BTreeMap<String, String> = new.configs.iter().cloned().collect();
         let settings = settings_of(&configs);
         let partitions = vec![Partition::default(); count];
@@ -143,21 +143,21 @@ impl Topics {
         Ok(new.id)
     }
 
-    /// Of two requests that raced for the same number, the second is refused here.
+    /// Adds partitions. If two requests raced for the same count, the second is refused here.
     pub(super) fn apply_grow(
         &mut self,
         more: &[NewPartitions],
         effects: &mut Effects,
     ) -> Vec<Result<TopicId, Refusal>> {
-        let mut room = self.room();
-        more.iter().map(|more| self.grow_one(more, &mut room, effects)).collect()
+        let mut left = self.partitions_left();
+        more.iter().map(|more| self.grow_one(more, &mut left, effects)).collect()
     }
 
-    fn grow_one(&mut self, more: &NewPartitions, room: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
+    fn grow_one(&mut self, more: &NewPartitions, left: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
         let known = self.get(more.topic).ok_or(Refusal::UnknownTopicOrPartition)?.partitions.len();
         let count = usize::try_from(more.count).ok().filter(|count| *count > known);
         let count = count.ok_or(Refusal::InvalidPartitions)?;
-        *room = room.checked_sub(count - known).ok_or(Refusal::PolicyViolation)?;
+        *left = left.checked_sub(count - known).ok_or(Refusal::PolicyViolation)?;
         let topic = self.get_mut(more.topic).expect("it was just found");
         topic.partitions.resize(count, Partition::default());
         effects.created.push((more.topic, topic.name.clone(), more.count));
@@ -172,7 +172,7 @@ impl Topics {
         Ok(id)
     }
 
-    /// Works the settings out as this build understands them: every replica does, whatever checkpoint it began from.
+    /// Derives the settings from `configs` again, so that replicas agree whichever build wrote their checkpoint.
     pub(super) fn read_settings_again(&mut self) {
         let now = |topic: &Topic| settings_of(&topic.configs);
         let other = self.by_id.iter().filter(|(_, topic)| now(topic) != topic.settings).map(|(id, _)| *id);
@@ -182,7 +182,7 @@ impl Topics {
         }
     }
 
-    /// Sets or removes a setting; false if there is no such topic.
+    /// Sets or removes a setting. Returns false if the topic does not exist.
     pub(super) fn apply_config(&mut self, id: TopicId, name: &str, value: Option<&str>) -> bool {
         let Some(topic) = self.get_mut(id) else { return false };
         match value {
@@ -199,22 +199,22 @@ pub(super) fn settings_of(configs: &BTreeMap<String, String>) -> TopicSettings {
 }
 
 impl Machine {
-    /// Topics were made, or got more partitions: those that are deduplicated share the room for keys.
+    /// Recomputes the shares of deduplication keys after topics were created or got more partitions.
     pub(super) fn follow_partitions(&mut self, effects: &Effects) {
-        let made = effects.created.iter().map(|(id, ..)| *id);
-        let asks = |id: &TopicId| self.topics.get(*id).is_some_and(|topic| topic.settings.dedupe_header.is_some());
-        let made: BTreeSet<TopicId> = made.filter(asks).collect();
-        if !made.is_empty() {
-            self.dedupe.follow(&self.topics, &made);
+        let created = effects.created.iter().map(|(id, ..)| *id);
+        let is_deduplicated = |id: &TopicId| self.topics.get(*id).is_some_and(|topic| topic.settings.dedupe_header.is_some());
+        let created: BTreeSet<TopicId> = created.filter(is_deduplicated).collect();
+        if !created.is_empty() {
+            self.dedupe.follow(&self.topics, &created);
         }
     }
 
-    /// A topic takes its producer state and its committed offsets with it: nothing of them means anything under another id.
+    /// Deletes topics with their producer state, committed offsets and deduplication keys.
     pub(super) fn apply_delete_topics(&mut self, ids: &[TopicId], effects: &mut Effects) -> Outcome {
         let results: Vec<_> = ids.iter().map(|id| self.topics.remove(*id)).collect();
         effects.deleted.extend(results.iter().flatten());
         if !effects.deleted.is_empty() {
-            // A set: each is looked for in every producer's and every group's partitions.
+            // A set, because every partition of every producer and group is looked up in it.
             let gone: BTreeSet<TopicId> = effects.deleted.iter().copied().collect();
             self.producers.forget_topics(|partition| gone.contains(&partition.topic));
             self.group_offsets.forget(|_, partition, _| gone.contains(&partition.topic));
@@ -238,7 +238,7 @@ mod tests {
             partitions: i32::try_from(partitions).unwrap(),
             configs: Vec::new(),
         };
-        // One entry of several, as Metadata makes them.
+        // One entry with several topics, as auto-creation by Metadata proposes.
         let results = topics.apply_create(&[new(1, PARTITIONS_MAX - 3), new(2, 4), new(3, 1)], &mut effects);
         assert_eq!(results, [Ok(TopicId([1; 16])), Err(Refusal::PolicyViolation), Ok(TopicId([3; 16]))]);
         let grow = |count: i32| NewPartitions { topic: TopicId([3; 16]), count };

@@ -1,8 +1,8 @@
-//! Transactional ids: the replicated half of a transaction (transactions.md §2, «Replicated per transactional id»),
-//! and the hidden chunks of large open ones. How a transaction ends is in `end_txn.rs`.
+//! The replicated state of transactional ids, and the hidden chunks of large open transactions. `end_txn.rs` applies
+//! commits and aborts.
 //!
-//! Invariants: the current producer id of every transactional id is owned by it in `by_producer_id`, and so is every earlier one until
-//! it expires; chunks belong to the pair that is current, for any bump frees them.
+//! Invariants: `by_producer_id` maps the current producer id of every transactional id to that id, and every earlier
+//! one until it expires. Chunks always belong to the current producer id and epoch, because any bump frees them.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use super::stages::Stages;
 use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term};
 
-/// The last epoch a producer id is given: the next bump takes a new id at epoch 0. Kafka keeps 32,767 for itself
-/// (`TransactionMetadata.isEpochExhausted`), and clients know that edge.
+/// The highest epoch that a producer id gets. The next bump allocates a new id at epoch 0. Kafka reserves 32,767 in the
+/// same way (`TransactionMetadata.isEpochExhausted`), so clients expect it.
 pub const EPOCH_MAX: i16 = i16::MAX - 1;
 
 /// [`EPOCH_MAX`], or a smaller one under test. The same on all replicas, so not part of the state.
@@ -40,7 +40,7 @@ pub enum TxnResult {
     Abort,
 }
 
-/// The last EndTxn that was applied for an id: what a retry of it is answered from.
+/// The last EndTxn that was applied for an id. It is used to answer a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastEnd {
     /// The epoch the client sent.
@@ -52,9 +52,9 @@ pub struct LastEnd {
 /// The begin marker of an open TV1 transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenBegin {
-    /// The marker's own log index: the transaction's name.
+    /// The marker's log index, which identifies the transaction.
     pub index: LogIndex,
-    /// The term that began it: in another term its stage is gone and it is doomed.
+    /// The term in which it began. In any later term the stage is lost, and the transaction can only abort.
     pub term: Term,
     /// When it began, for DescribeTransactions.
     pub started_ms: i64,
@@ -63,9 +63,10 @@ pub struct OpenBegin {
 /// One transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionalId {
-    /// The pair that may write now.
+    /// The current producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// The pair before the last bump, None after an InitProducerId without a pair: fences its holder.
+    /// The producer id and epoch before the last bump, to recognise retries. An InitProducerId that names no producer
+    /// id clears it, which fences the previous holder.
     pub previous: Option<ProducerIdAndEpoch>,
     /// `transaction.timeout.ms` of the producer.
     pub timeout_ms: i32,
@@ -73,28 +74,30 @@ pub struct TransactionalId {
     pub last_end: Option<LastEnd>,
     /// The open marker of a TV1 transaction.
     pub open_begin: Option<OpenBegin>,
-    /// Term of the last InitProducerId or EndTxn entry; another term's stage is lost (but see [`super::handover`]).
+    /// The term of the last InitProducerId or EndTxn entry. In a later term, an in-memory stage may have been lost (see
+    /// [`super::handover`]).
     pub clean_term: Term,
-    /// Wall clock of the last entry about it, for expiry.
+    /// The time of the id's last entry, for expiry.
     pub last_used_ms: i64,
 }
 
-/// How a transactional id stands, in Kafka's words (`TransactionState`). Between a transaction that is open and one that has
-/// ended is nothing that a replica could see: its end is one entry, so Kafka's states in between have no counterpart.
+/// The state of a transactional id, named as in Kafka's `TransactionState`. A transaction ends in one entry, so Kafka's
+/// `Prepare*` states do not exist here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
     /// No transaction since the last InitProducerId.
     Empty,
-    /// One is open and may commit.
+    /// A transaction is open and may commit.
     Ongoing,
-    /// The last one was committed.
+    /// The last transaction was committed.
     CompleteCommit,
-    /// The last one was aborted, or can only be.
+    /// The last transaction was aborted, or is abort-only.
     CompleteAbort,
 }
 
 impl TransactionalId {
-    /// How it stands where no transaction is open that may commit. What a marker opened and the leader no longer holds is lost.
+    /// Returns the id's state, given that it has no transaction that can still commit. An open begin marker then means
+    /// that its transaction was lost.
     pub fn ended(&self) -> Phase {
         match self.last_end.map(|end| end.result) {
             _ if self.open_begin.is_some() => Phase::CompleteAbort,
@@ -108,15 +111,15 @@ impl TransactionalId {
 /// The hidden chunks of one open transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageChunks {
-    /// Whose.
+    /// The transactional id.
     pub transactional_id: String,
-    /// The pair it was staged under.
+    /// The producer id and epoch of the transaction.
     pub producer: ProducerIdAndEpoch,
     /// Chunks applied so far.
     pub count: u32,
     /// CRC-32C over their batches so far.
     pub crc: u32,
-    /// Their batches. Record bytes are part of the checkpoint (`snapshot.rs` writes them out of line).
+    /// Their batches. The checkpoint includes the record bytes (`snapshot.rs` writes them after the metadata).
     pub batches: Vec<Batch>,
 }
 
@@ -125,15 +128,15 @@ pub struct StageChunks {
 pub struct Transactions {
     #[serde(deserialize_with = "ordered")]
     pub(super) by_id: imbl::OrdMap<String, Arc<TransactionalId>>,
-    /// Which transactional id a producer id belongs to, fenced ones included while their state is remembered.
+    /// The transactional id of each producer id, including fenced producer ids that have not expired.
     #[serde(deserialize_with = "ordered")]
     pub(super) by_producer_id: imbl::OrdMap<i64, String>,
     /// Chunks by stage id.
     #[serde(deserialize_with = "ordered")]
     pub(super) chunks: imbl::OrdMap<LogIndex, Arc<StageChunks>>,
-    /// What the last planned transfer left.
+    /// The handover lists of the latest planned leader transfers.
     pub(super) handed: Handed,
-    /// Stages that outlive their leader. `snapshot.rs` writes them, where there are any.
+    /// Stages that survive a leader change. `snapshot.rs` writes them separately.
     #[serde(skip)]
     pub(super) stages: Stages,
     /// The term that gave each grant ([`super::grants`]). State format 6 stores them.
@@ -141,34 +144,34 @@ pub struct Transactions {
     pub(super) grants: imbl::OrdMap<String, Term>,
     #[serde(skip)]
     pub(super) epoch_max: EpochMax,
-    /// What the ids take as names, each once for itself and once for every producer id; counted, not stored.
+    /// The bytes of the names in `by_id` and `by_producer_id`. Recomputed when a checkpoint is loaded.
     #[serde(skip)]
     name_bytes: usize,
 }
 
-/// The running checksum over chunked batches: `crc` over those before, then each batch's bytes as sent. 0 over none.
+/// Extends the running checksum `crc` of a stage with the bytes of `batches`. The checksum of no batches is 0.
 pub fn chunks_crc(crc: u32, batches: &[Batch]) -> u32 {
     crc32c_append(crc, batches.iter().map(|batch| &batch.records))
 }
 
 impl Transactions {
-    /// The replicated state of a transactional id.
+    /// Returns the replicated state of a transactional id.
     pub fn get(&self, transactional_id: &str) -> Option<&TransactionalId> {
         self.by_id.get(transactional_id).map(|id| &**id)
     }
 
-    /// The transactional id that a producer id belongs or belonged to.
+    /// Returns the transactional id that a producer id belongs or belonged to.
     pub fn owner_of(&self, producer_id: i64) -> Option<&str> {
         self.by_producer_id.get(&producer_id).map(String::as_str)
     }
 
-    /// Every producer id that belongs or belonged to a transactional id, with that id.
+    /// Returns every producer id that belongs or belonged to a transactional id, with that id.
     pub fn owned_producer_ids(&self) -> impl Iterator<Item = (i64, &str)> {
         self.by_producer_id.iter().map(|(id, owner)| (*id, owner.as_str()))
     }
 
-    /// A producer id that some transactional id uses, or used just before: its state lives as long as that id.
-    /// The ids that wraps of the epoch left behind (one in 6.5 s at full speed) do expire.
+    /// Returns whether this is the current or previous producer id of a transactional id, and so must live as long as
+    /// that id. Older producer ids, left behind by epoch overflow (every 6.5 s at 5,000 transactions/s), do expire.
     pub fn may_still_write(&self, producer_id: i64) -> bool {
         let owner = self.owner_of(producer_id).and_then(|owner| self.get(owner));
         owner.is_some_and(|id| {
@@ -177,68 +180,68 @@ impl Transactions {
         })
     }
 
-    /// Open chunks of a stage.
+    /// Returns the open chunks of a stage.
     pub fn chunks(&self, stage_id: LogIndex) -> Option<&StageChunks> {
         self.chunks.get(&stage_id).map(|chunks| &**chunks)
     }
 
-    /// All transactional ids, in order.
+    /// Returns all transactional ids, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &TransactionalId)> {
         self.by_id.iter().map(|(id, state)| (id.as_str(), &**state))
     }
 
-    /// Stage ids of all open chunks.
+    /// Returns all open chunks with their stage ids.
     pub fn open_chunks(&self) -> impl Iterator<Item = (LogIndex, &StageChunks)> {
         self.chunks.iter().map(|(id, chunks)| (*id, &**chunks))
     }
 
-    /// How many ids there are.
+    /// Returns the number of transactional ids.
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no transactional ids.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// Bytes of all names, those beside producer ids included.
+    /// Returns the bytes of all stored names, including the copy kept for each producer id.
     pub fn name_bytes(&self) -> usize {
         self.name_bytes
     }
 
-    /// Counts anew, after the ids were read.
+    /// Recomputes `name_bytes` after the ids were loaded.
     pub(super) fn count_names(&mut self) {
         let owners = self.by_producer_id.iter().map(|(_, owner)| owner.len());
         self.name_bytes = self.by_id.iter().map(|(id, _)| id.len()).chain(owners).sum();
     }
 
-    /// A producer id belongs to a transactional id from now on.
+    /// Assigns a producer id to a transactional id.
     pub(super) fn own(&mut self, producer_id: i64, transactional_id: &str) {
         self.name_bytes += transactional_id.len();
         let before = self.by_producer_id.insert(producer_id, transactional_id.to_owned());
         self.name_bytes -= before.map_or(0, |before| before.len());
     }
 
-    /// A producer id belongs to nobody.
+    /// Detaches a producer id from its transactional id.
     pub(super) fn disown(&mut self, producer_id: i64) {
         self.name_bytes -= self.by_producer_id.remove(&producer_id).map_or(0, |owner| owner.len());
     }
 
-    /// Forgets a transactional id; its producer ids are the caller's to disown.
+    /// Removes a transactional id. The caller must disown its producer ids.
     pub(super) fn forget(&mut self, transactional_id: &str) {
         self.name_bytes -= self.by_id.remove(transactional_id).map_or(0, |_| transactional_id.len());
         self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
     }
 
-    /// Shrinks the greatest epoch, so that a test meets the edge soon.
+    /// Lowers the highest epoch, so that a test reaches epoch overflow quickly.
     #[cfg(test)]
     pub(crate) fn set_epoch_max(&mut self, epoch_max: i16) {
         self.epoch_max = EpochMax(epoch_max);
     }
 
-    /// Gives out a producer id and epoch (transactions.md §1.1).
+    /// Applies InitProducerId. A new epoch ends the id's open transaction.
     pub(super) fn apply_init(
         &mut self,
         at: At,
@@ -248,12 +251,12 @@ impl Transactions {
         let Some(transactional_id) = &init.transactional_id else { return Ok(producers.fresh()) };
         let known = self.by_id.get(transactional_id).map(|known| (known.producer, known.previous));
         let (producer, previous) = match (known, init.given) {
-            // Never seen, or expired: whatever the client holds is worth nothing any more, as in Kafka.
+            // The id is new or expired. As in Kafka, the producer id that the client sent is ignored.
             (None, _) => (producers.fresh(), None),
-            // Without a pair: whoever held the id is fenced, the previous pair included.
+            // No producer id was sent: fence the current holder, and do not accept its epoch as a retry.
             (Some((current, _)), None) => (self.bumped(current, producers), None),
             (Some((current, _)), Some(given)) if given == current => (self.bumped(current, producers), Some(current)),
-            // The retry of an answered request. Whatever is open at the current epoch is left alone.
+            // A retry of a request that was already applied. A transaction at the current epoch stays open.
             (Some((current, previous)), Some(given)) if previous == Some(given) => {
                 self.edit(transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
                 return Ok(current);
@@ -278,7 +281,7 @@ impl Transactions {
         Ok(producer)
     }
 
-    /// The pair after `current`: the next epoch, or a new id where the epochs are used up.
+    /// Returns `current` with the next epoch, or a new producer id if its epochs are exhausted.
     pub(super) fn bumped(&self, current: ProducerIdAndEpoch, producers: &mut Producers) -> ProducerIdAndEpoch {
         if current.epoch >= self.epoch_max.0 {
             return producers.fresh();
@@ -286,7 +289,7 @@ impl Transactions {
         ProducerIdAndEpoch { epoch: current.epoch + 1, ..current }
     }
 
-    /// The id's state, if `producer` is its current pair.
+    /// Returns the id's state, if `producer` is its current producer id and epoch.
     pub(super) fn current(
         &self,
         transactional_id: &str,
@@ -307,7 +310,8 @@ impl Transactions {
         change(Arc::make_mut(state));
     }
 
-    /// Opens a TV1 transaction. A marker that is still open is not replaced: it may be what dooms its transaction.
+    /// Opens a TV1 transaction. An open marker is never replaced, because it may be the only sign of a lost
+    /// transaction.
     pub(super) fn apply_begin(&mut self, at: At, begin: &TxnBegin) -> Result<(), Refusal> {
         let known = self.current(&begin.transactional_id, begin.producer)?;
         if known.open_begin.is_some() || self.replicated_stage(&begin.transactional_id).is_some() {
@@ -320,7 +324,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Puts part of a large transaction aside. A chunk that does not continue its stage (T8, T9) is refused, which dooms it.
+    /// Stores a chunk of a large transaction. A chunk is refused unless it is the next one of its stage, and the
+    /// transaction then cannot commit.
     pub(super) fn apply_chunk(&mut self, at: At, chunk: &TxnChunk) -> Result<(), Refusal> {
         let known = self.current(&chunk.transactional_id, chunk.producer)?;
         let begin = known.open_begin.map(|begin| begin.index);
@@ -331,7 +336,7 @@ impl Transactions {
                     && stage.producer == chunk.producer
                     && stage.count == chunk.number
             }
-            // The first chunk: of the TV1 transaction that is open, or of a TV2 one while no TV1 one is.
+            // A first chunk must name the open TV1 begin marker, or no stage if there is no marker (TV2).
             None => {
                 let replicated = self.replicated_stage(&chunk.transactional_id).is_some();
                 chunk.number == 0 && chunk.stage_id == begin && !replicated
@@ -340,7 +345,7 @@ impl Transactions {
         if !fits {
             return Err(Refusal::TransactionLost);
         }
-        // In place: it is copied only while a checkpoint holds on to it.
+        // Update in place: the stage is copied only while a checkpoint shares it.
         let stage = self.chunks.entry(stage_id).or_insert_with(|| {
             Arc::new(StageChunks {
                 transactional_id: chunk.transactional_id.clone(),
@@ -364,13 +369,13 @@ impl Transactions {
         }
     }
 
-    /// Another term begins: what only the last one's leader could commit is gone.
+    /// Frees the data that only the previous term's leader could commit.
     pub(super) fn begin_term(&mut self) {
         self.chunks.clear();
         self.stages.begin_term();
     }
 
-    /// A transactional id has one transaction open at a time, so all its chunks and steps are of that one.
+    /// Frees all chunks and steps of an id. It has one open transaction at a time, so they all belong to that one.
     pub(super) fn free_stage_of(&mut self, transactional_id: &str) {
         self.stages.remove(transactional_id);
         if self.chunks.is_empty() {

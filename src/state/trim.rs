@@ -1,11 +1,10 @@
-//! Where a log starts: retention and DeleteRecords move it up, by entries alone.
+//! Advances log start offsets, for retention and DeleteRecords. Only entries move them.
 //!
-//! Retention leaves the keys of deduplicated topics alone: their own window tells how long they count. DeleteRecords takes
-//! them with the records, which may be written again.
+//! Retention keeps the keys of deduplicated topics, which have their own window. DeleteRecords removes the keys with
+//! the records, so those records can be written again.
 //!
-//! The leader decides what has expired from what it sees (`leader/retention.rs`); here it only says «the log of this
-//! partition starts at that offset». Sequences of producers are remembered for longer than the records that carried them, as in
-//! Kafka: nothing about producers changes.
+//! The leader decides what has expired (`leader/retention.rs`), and the entry names only the new start offset. As in
+//! Kafka, producer state outlives the records that it describes.
 
 use super::Machine;
 use super::command::{Effects, Outcome, Trim};
@@ -26,7 +25,8 @@ impl Machine {
         Outcome::Trimmed(results)
     }
 
-    /// As Kafka's `Partition.deleteRecordsOnLeader`: beyond the log's end is refused, below its start changes nothing.
+    /// Trims one partition. As in Kafka's `Partition.deleteRecordsOnLeader`, an offset beyond the log end is refused,
+    /// and one below the log start changes nothing.
     fn trim_one(&mut self, trim: Trim, effects: &mut Effects) -> Result<Offset, Refusal> {
         let topic = self.topics.get(trim.of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
         let partition = self.topics.partition(trim.of).ok_or(Refusal::UnknownTopicOrPartition)?;

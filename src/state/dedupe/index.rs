@@ -1,61 +1,62 @@
-//! Where in a queue a key may stand, made for a million of them: a lookup touches one cache line that is not at hand.
+//! A hash index from a key to its place in the queue. It is sized for a million keys, at one cache miss per lookup.
 //!
-//! A slot has 32 bits of the key and its place in the queue, which has the key itself: so a whole partition takes some 16 MB,
-//! and of a key that is not there hardly ever more is read than its slots. The place may be out of the queue by now; whoever
-//! looks compares keys.
+//! A slot holds 32 bits of the key and the key's place in the queue, which holds the whole key. A full partition
+//! therefore takes about 16 MB, and a lookup of an absent key rarely reads the queue. A slot can be stale, so the
+//! caller must check the place and compare the keys.
 //!
-//! Linear hashing: buckets are added one by one, and each new one takes its part of one older one, so that no insert has
-//! more to do than one bucket. What takes time is memory, not counting: so the slots of many keys are fetched together. Keys are
-//! a hash, so their first bits tell the bucket and the next ones the slot. Keys chosen to meet in one bucket
-//! only make that one grow. Nothing that can be found depends on the order of the slots, and none of this is stored.
+//! The index uses linear hashing: buckets are added one at a time, and each new one takes its keys from one older
+//! bucket, so a split never rehashes more than one bucket. Memory latency is the main cost, so the slots of many keys
+//! are prefetched together. Keys are already hashes: their low bits select the bucket and the next bits the slot. Keys
+//! that are crafted to collide only make their one bucket grow.
+//!
+//! Lookup results do not depend on the order of the slots, and the index is never stored.
 
 use std::sync::Arc;
 
 use crate::types::Key;
 
-/// Keys that a bucket has on average: some 8 KB, which the allocator has at hand.
+/// The average number of keys in a bucket. That is about 8 KB, which is cheap to allocate.
 const BUCKET_KEYS: usize = if cfg!(test) { 48 } else { 512 };
 const BUCKET_SLOTS_MIN: usize = 8;
 
-/// Slots that are fetched from memory side by side, before they are used one by one. More would push each other out of the processor's
-/// caches.
+/// The number of slots that are prefetched together. More would evict each other from the CPU caches.
 pub const FETCHED: usize = 256;
 
-/// The hash of a key in the upper half, its place in the lower; [`FREE`] where there is none.
+/// A key's hash in the upper half and its place in the lower half, or [`FREE`].
 type Slot = u64;
 const FREE: Slot = 0;
 
-/// A key's hash is never 0, so no slot that is taken looks free.
+/// Set in every hash, so that an occupied slot never equals [`FREE`].
 const HASH_NEVER_0: u32 = 1 << 31;
-/// The bits below tell the bucket: enough for 4096.
+/// The hash bits below this one select the bucket. They are enough for 4096 buckets.
 const WITHIN_BUCKET_FROM: u32 = 12;
 
-/// The places that are in the queue. They count on for ever, and begin again behind the last number.
+/// The range of places that the queue holds. A place is a wrapping counter of the keys ever added.
 #[derive(Clone, Copy, Debug)]
 pub struct Places {
-    /// Of the oldest.
+    /// The place of the oldest key.
     pub first: u32,
-    /// How many there are.
+    /// The number of keys.
     pub count: usize,
 }
 
 impl Places {
-    /// How many are older than this one; None if it is not there any more.
+    /// Returns the position of `place` in the queue, or `None` if it has been removed.
     pub fn position(self, place: u32) -> Option<usize> {
         Some(place.wrapping_sub(self.first) as usize).filter(|at| *at < self.count)
     }
 }
 
-/// See the module.
+/// Maps keys to their places in the queue.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
-    /// Shared as a whole until one of two copies changes.
+    /// Clones share the buckets until one of them changes.
     buckets: Arc<Vec<Bucket>>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Bucket {
-    /// A power of two of them, or none; open addressing, never more than three quarters taken.
+    /// Open addressing. The length is zero or a power of two, and at most three quarters of the slots are taken.
     slots: Vec<Slot>,
     taken: usize,
 }
@@ -72,12 +73,12 @@ fn place_of(slot: Slot) -> u32 {
     slot as u32
 }
 
-/// Where the search for a hash begins in its bucket; the caller masks it.
+/// Returns where probing for a hash starts in its bucket. The caller masks the result.
 fn home(hash: u32) -> usize {
     (hash >> WITHIN_BUCKET_FROM) as usize
 }
 
-/// The bucket of a hash among `count`.
+/// Returns the bucket of a hash, given `count` buckets.
 fn bucket_of(hash: u32, count: usize) -> usize {
     let (hash, mask) = (hash as usize, count.next_power_of_two() - 1);
     let at = hash & mask;
@@ -85,7 +86,7 @@ fn bucket_of(hash: u32, count: usize) -> usize {
 }
 
 impl Index {
-    /// Where this key may stand: with it are found those of equal hashes, and places that are gone.
+    /// Returns the candidate places of a key. They can include hash collisions and stale places.
     pub fn places(&self, key: &Key) -> impl Iterator<Item = u32> {
         let hash = hash(key);
         let slots = match self.buckets.len() {
@@ -97,15 +98,15 @@ impl Index {
         ahead.take_while(|slot| *slot != FREE).filter(move |slot| hash_of(*slot) == hash).map(place_of)
     }
 
-    /// Fetches the slots of these keys, [`FETCHED`] at the most, before they are looked up.
+    /// Prefetches the slots of at most [`FETCHED`] keys, before they are looked up.
     pub fn warm(&self, keys: impl Iterator<Item = Key>) {
         if !self.buckets.is_empty() {
-            touch(&self.buckets, keys);
+            prefetch(&self.buckets, keys);
         }
     }
 
-    /// Adds keys that stand one behind the other from `place` on, as the last of `queue`. What is not in it goes where room is
-    /// needed: so whoever forgets keys does not have to look for each.
+    /// Adds the keys at the end of `queue`, which have consecutive places from `place` on. Stale slots are reused when
+    /// space is needed, so removing a key from the queue needs no work here.
     pub fn insert_all(&mut self, mut new: impl Iterator<Item = Key> + Clone, mut place: u32, queue: Places) {
         let buckets = Arc::make_mut(&mut self.buckets);
         if buckets.is_empty() {
@@ -116,7 +117,7 @@ impl Index {
         }
         let count = buckets.len();
         while new.clone().next().is_some() {
-            touch(buckets, new.clone().take(FETCHED));
+            prefetch(buckets, new.clone().take(FETCHED));
             for key in new.by_ref().take(FETCHED) {
                 let hash = hash(&key);
                 buckets[bucket_of(hash, count)].insert(Slot::from(hash) << 32 | Slot::from(place), queue);
@@ -126,8 +127,8 @@ impl Index {
     }
 }
 
-/// Has the first slot of each key fetched. They do not wait for each other, as lookups do.
-fn touch(buckets: &[Bucket], keys: impl Iterator<Item = Key>) {
+/// Loads the first slot of each key into the cache. Unlike lookups, these loads do not wait for each other.
+fn prefetch(buckets: &[Bucket], keys: impl Iterator<Item = Key>) {
     let touched = keys.map(|key| {
         let hash = hash(&key);
         let slots = &buckets[bucket_of(hash, buckets.len())].slots;
@@ -136,17 +137,17 @@ fn touch(buckets: &[Bucket], keys: impl Iterator<Item = Key>) {
     std::hint::black_box(touched.fold(0, |all, one| all ^ one));
 }
 
-/// One bucket more: it takes from the one whose part it is.
+/// Adds a bucket by splitting an existing one.
 fn split(buckets: &mut Vec<Bucket>, queue: Places) {
     let added = buckets.len();
     let from = bucket_of(added as u32, added);
-    let goes = |slot: &Slot| bucket_of(hash_of(*slot), added + 1) == added;
-    let new = Bucket::of(buckets[from].in_queue(queue).filter(goes), queue);
-    buckets[from] = Bucket::of(buckets[from].in_queue(queue).filter(|slot| !goes(slot)), queue);
+    let moves = |slot: &Slot| bucket_of(hash_of(*slot), added + 1) == added;
+    let new = Bucket::of(buckets[from].in_queue(queue).filter(moves), queue);
+    buckets[from] = Bucket::of(buckets[from].in_queue(queue).filter(|slot| !moves(slot)), queue);
     buckets.push(new);
 }
 
-/// Puts a slot into the first one from its home on that is free, or whose key is gone: there is one. Tells what was there.
+/// Stores `slot` in the first free or stale slot from its home on, which must exist. Returns the slot's old value.
 fn put(slots: &mut [Slot], slot: Slot, queue: Places) -> Slot {
     let mask = slots.len() - 1;
     let mut at = home(hash_of(slot)) & mask;
@@ -157,7 +158,7 @@ fn put(slots: &mut [Slot], slot: Slot, queue: Places) -> Slot {
 }
 
 impl Bucket {
-    /// Of these, which are in the queue, with room for more.
+    /// Builds a bucket from live slots, with spare capacity.
     fn of(kept: impl Iterator<Item = Slot> + Clone, queue: Places) -> Self {
         let taken = kept.clone().count();
         let mut slots = vec![FREE; slots_for(taken + 1)];
@@ -171,13 +172,14 @@ impl Bucket {
 
     fn insert(&mut self, slot: Slot, queue: Places) {
         if (self.taken + 1) * 4 > self.slots.len() * 3 {
-            self.make_room(queue);
+            self.rebuild(queue);
         }
         self.taken += usize::from(put(&mut self.slots, slot, queue) == FREE);
     }
 
-    /// Removes what is not in the queue. The size changes only where it is far from what is needed: near a bound it would with each call.
-    fn make_room(&mut self, queue: Places) {
+    /// Rebuilds the bucket without stale slots. It shrinks only by a factor of 4 or more, so that its size does not
+    /// flap.
+    fn rebuild(&mut self, queue: Places) {
         let taken = self.in_queue(queue).count();
         let fits = slots_for(taken + 1);
         let size = if fits > self.slots.len() || fits * 4 <= self.slots.len() { fits } else { self.slots.len() };
@@ -187,7 +189,7 @@ impl Bucket {
     }
 }
 
-/// Slots for so many keys, with room for more.
+/// Returns the number of slots for `keys` keys, with spare capacity.
 fn slots_for(keys: usize) -> usize {
     (keys * 8).div_ceil(5).next_power_of_two().max(BUCKET_SLOTS_MIN)
 }
@@ -226,7 +228,7 @@ mod tests {
             self.first = self.first.wrapping_add(gone as u32);
         }
 
-        /// Every position of a key, as the index tells them.
+        /// Returns every position of a key, according to the index.
         fn find(&self, key: &Key) -> Vec<usize> {
             let at = self.index.places(key).filter_map(|place| self.places().position(place));
             let mut at: Vec<_> = at.filter(|at| self.queue[*at] == *key).collect();
@@ -243,8 +245,8 @@ mod tests {
         key_of(TopicId::default(), "id", &number.to_be_bytes())
     }
 
-    /// One that meets all others of its kind in one bucket and one slot.
-    fn meeting(number: u32) -> Key {
+    /// Returns a key that has the same hash as every other key from this function.
+    fn colliding(number: u32) -> Key {
         let mut key = [7; 16];
         key[12..].copy_from_slice(&number.to_be_bytes());
         key
@@ -259,7 +261,7 @@ mod tests {
             let mut now = Indexed { first, ..Indexed::default() };
             let mut copies = Vec::new();
             for (at, (numbers, gone)) in steps.into_iter().enumerate() {
-                let keys = numbers.iter().map(|number| if number % 7 == 0 { meeting(*number) } else { key(*number) });
+                let keys = numbers.iter().map(|number| if number % 7 == 0 { colliding(*number) } else { key(*number) });
                 now.push(&keys.collect::<Vec<_>>());
                 now.pop(gone);
                 if at % 20 == 0 {
@@ -268,7 +270,7 @@ mod tests {
             }
             copies.push(now);
             for now in copies {
-                for key in (0..300).flat_map(|number| [key(number), meeting(number)]) {
+                for key in (0..300).flat_map(|number| [key(number), colliding(number)]) {
                     let stands: Vec<usize> = (0..now.queue.len()).filter(|at| now.queue[*at] == key).collect();
                     prop_assert_eq!(now.find(&key), stands);
                 }

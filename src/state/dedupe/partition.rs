@@ -1,4 +1,4 @@
-//! The keys of one partition: a queue in the order in which they were stored, and an index made from it.
+//! The deduplication keys of one partition: a queue in storage order, and an index derived from it.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,41 +7,41 @@ use super::queue::{Queue, Remembered};
 use crate::types::keys::KEY_BYTES;
 use crate::types::{Key, Offset};
 
-/// See the module. Copies share what does not change.
+/// The deduplication keys of one partition. Clones share unchanged data.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(into = "Stored", from = "Stored")]
 pub struct PartitionKeys {
-    /// Oldest first; neither offsets nor times go back.
+    /// Oldest first. Offsets and times never decrease.
     queue: Queue,
-    /// The place of the first, counted since there is an index.
+    /// The place of the first key in the queue, counted from when the index was built.
     first: u32,
-    /// Key to place, of all in the queue.
+    /// Maps each key in the queue to its place.
     index: Index,
     /// The latest time at which something was stored.
     newest_ms: i64,
-    /// Below it DeleteRecords removed the records.
+    /// DeleteRecords has removed the records below this offset.
     floor: i64,
 }
 
 impl PartialEq for PartitionKeys {
     fn eq(&self, other: &Self) -> bool {
-        // The index is made from the queue.
+        // The index is derived from the queue.
         (self.newest_ms, self.floor) == (other.newest_ms, other.floor) && self.queue == other.queue
     }
 }
 
 impl PartitionKeys {
-    /// How many keys there are, those among them whose time has passed.
+    /// Returns the number of keys, including expired ones that are not evicted yet.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether no key is stored.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// The same without its index: nothing can be looked up.
+    /// Returns a copy without the index. It can be serialized but not searched.
     pub(super) fn cut(&self) -> Self {
         Self { queue: self.queue.clone(), index: Index::default(), ..*self }
     }
@@ -50,14 +50,14 @@ impl PartitionKeys {
         Places { first: self.first, count: self.queue.len() }
     }
 
-    /// Where the last record with that key is stored.
+    /// Returns the offset of the last record with this key.
     fn offset_of(&self, key: &Key) -> Option<i64> {
         let places = self.places();
         let found = self.index.places(key).filter_map(|place| self.queue.get(places.position(place)?));
         found.filter(|one| one.key == *key).map(|one| one.offset).max()
     }
 
-    /// Remembers keys of records that were stored from `base` on; tells how many.
+    /// Adds the keys of a batch that was stored at `base`, and returns their number.
     pub(super) fn remember(&mut self, now_ms: i64, base: Offset, kept: impl Iterator<Item = (u32, Key)>) -> usize {
         self.newest_ms = self.newest_ms.max(now_ms);
         let before = self.queue.len();
@@ -75,8 +75,8 @@ impl PartitionKeys {
         self.queue.len() - before
     }
 
-    /// Forgets the oldest, up to so many, while their window has passed or there are more than `keys_max`; tells how many
-    /// went before their time.
+    /// Evicts up to `most` of the oldest keys, while they are expired or there are more than `keys_max`. Returns how
+    /// many of them had not expired.
     pub(super) fn forget(&mut self, window_ms: i64, keys_max: usize, most: usize) -> u64 {
         let since = self.newest_ms.saturating_sub(window_ms);
         let (mut early, mut gone) = (0, 0);
@@ -98,21 +98,21 @@ impl PartitionKeys {
         early
     }
 
-    /// The records below are gone for good.
+    /// Expires the keys of all records below `to`.
     pub(super) fn raise_floor(&mut self, to: Offset) {
         self.floor = self.floor.max(to.0);
     }
 
-    /// The first offset whose key still counts.
+    /// Returns the first offset whose key has not expired.
     fn live_from(&self, since_ms: i64) -> i64 {
-        // Usually the first: what has passed is removed with every write.
+        // It is usually the first one, because every write evicts expired keys.
         let is_first = self.queue.front().is_some_and(|oldest| oldest.at_ms >= since_ms);
         let first = if is_first { 0 } else { self.queue.partition_point(|one| one.at_ms < since_ms) };
         self.queue.get(first).map_or(i64::MAX, |first| first.offset).max(self.floor)
     }
 }
 
-/// What a partition remembers at some time.
+/// The live keys of a partition at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Window<'a> {
     keys: Option<&'a PartitionKeys>,
@@ -128,19 +128,19 @@ impl<'a> Window<'a> {
         Self { keys, live_from }
     }
 
-    /// Where the record with that key is stored.
+    /// Returns the offset of the record with this key.
     pub fn find(&self, key: &Key) -> Option<Offset> {
         self.keys?.offset_of(key).filter(|offset| *offset >= self.live_from).map(Offset)
     }
 
-    /// Before [`Window::find`] is asked for many keys.
+    /// Prefetches index slots. Call it before calling [`Window::find`] for many keys.
     pub fn warm(&self, keys: impl Iterator<Item = Key>) {
         if let Some(of) = self.keys {
             of.index.warm(keys);
         }
     }
 
-    /// When the record at that offset was stored.
+    /// Returns the time at which the record at `offset` was stored.
     pub fn time_of(&self, offset: Offset) -> Option<i64> {
         let queue = &self.keys?.queue;
         let found = queue.get(queue.partition_point(|one| one.offset < offset.0))?;
@@ -148,7 +148,7 @@ impl<'a> Window<'a> {
     }
 }
 
-/// As the checkpoint has it.
+/// The checkpoint form of [`PartitionKeys`].
 #[derive(Serialize, Deserialize)]
 struct Stored {
     newest_ms: i64,
@@ -156,7 +156,7 @@ struct Stored {
     queue: Packed,
 }
 
-/// The queue as bytes: key, offset and time of each, little-endian. Field by field it would take ten times as long.
+/// The queue as bytes: key, offset and time of each record, little-endian. Serializing each field is ten times slower.
 struct Packed(Vec<u8>);
 
 /// Bytes of one key in a checkpoint.

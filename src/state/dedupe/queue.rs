@@ -1,4 +1,4 @@
-//! The stored records of one partition, oldest first: appended behind, forgotten in front, and looked at by their place.
+//! A queue of one partition's keys with their offsets and times, oldest first, with access by position.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ pub struct Remembered {
     pub at_ms: i64,
 }
 
-/// See the module. Copies share what does not change: all chunks but the last.
+/// A queue stored in chunks. Clones share the chunks, and an append copies at most the last one.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    /// All full but the last, and none without a record that is remembered.
+    /// All chunks but the last are full, and each holds at least one record that is still in the queue.
     chunks: VecDeque<Arc<Vec<Remembered>>>,
-    /// Those at the beginning of the first chunk that are forgotten: fewer than a chunk has.
+    /// The number of removed records at the start of the first chunk. It is less than that chunk's length.
     gone: usize,
 }
 
@@ -56,7 +56,7 @@ impl Queue {
             if self.chunks.back().is_none_or(|last| last.len() == CHUNK) {
                 self.chunks.push_back(Arc::default());
             }
-            let last = Arc::make_mut(self.chunks.back_mut().expect("it was just made sure of"));
+            let last = Arc::make_mut(self.chunks.back_mut().expect("a chunk was just added"));
             let (fits, rest) = new.split_at(new.len().min(CHUNK - last.len()));
             last.extend_from_slice(fits);
             new = rest;
@@ -74,12 +74,12 @@ impl Queue {
         }
     }
 
-    /// How many at the beginning are so, if all behind them are not.
-    pub fn partition_point(&self, is_so: impl Fn(&Remembered) -> bool) -> usize {
+    /// Returns the number of leading records that satisfy `predicate`. No later record may satisfy it.
+    pub fn partition_point(&self, predicate: impl Fn(&Remembered) -> bool) -> usize {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            if self.get(middle).is_some_and(&is_so) { low = middle + 1 } else { high = middle }
+            if self.get(middle).is_some_and(&predicate) { low = middle + 1 } else { high = middle }
         }
         low
     }

@@ -1,4 +1,4 @@
-//! The state as format 2 has it, before there were outbox workers and deduplicated topics: read, never written.
+//! Reads state format 2, which has no outbox workers or deduplicated topics. This build never writes it.
 //!
 //! ```text
 //! …| 5 the machine in postcard | the records of all open chunks, by stage id, in order
@@ -45,7 +45,7 @@ struct OldTopic {
     name: String,
     partitions: Vec<Partition>,
     configs: BTreeMap<String, String>,
-    /// Worked out anew from `configs`.
+    /// Ignored, and recomputed from `configs`.
     _settings: (u64, u32, bool, i64, i64, bool, bool, i64, u32),
 }
 
