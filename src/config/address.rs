@@ -1,4 +1,4 @@
-//! `host:port`, optionally with a listener name in front as Redpanda writes it: `internal://host:port`.
+//! Parses `host:port`, with an optional listener name in front as Redpanda writes it: `internal://host:port`.
 
 /// Where to listen or to connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,15 +13,15 @@ impl Address {
     /// Parses one address.
     ///
     /// # Errors
-    /// What would do, in words.
+    /// A description of the expected form.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         Self::parse_or(text, None)
     }
 
-    /// Parses one address; where no port is given it is this one, if there is one.
+    /// Parses one address, using `port` if the text has none.
     ///
     /// # Errors
-    /// What would do, in words.
+    /// A description of the expected form.
     pub fn parse_or(text: &str, port: Option<u16>) -> Result<Self, &'static str> {
         const EXPECTED: &str = "one host:port (a name:// in front is accepted)";
         let bare = text.split_once("://").map_or(text, |(_, rest)| rest);
@@ -31,19 +31,19 @@ impl Address {
             (_, None) => return Err(EXPECTED),
         };
         let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
-        // A comma separates addresses wherever there are several.
+        // Commas separate the addresses in a list, so a host cannot contain one.
         if host.is_empty() || host.contains(',') {
             return Err(EXPECTED);
         }
         Ok(Self { host: host.into(), port })
     }
 
-    /// Whether only this machine reaches it.
+    /// Returns whether the host is `localhost` or a loopback address.
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
-    /// Whether it means «every interface»: good to listen on, useless to connect to.
+    /// Returns whether the host means "all interfaces". One can listen on such an address, but not connect to it.
     pub fn is_unspecified(&self) -> bool {
         self.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }

@@ -1,24 +1,28 @@
-//! Every bound, with its reason. What happens when one is reached stands beside it.
+//! Resource limits, each with its reason and what happens when it is reached.
+//!
+//! "Refused as overloaded" means a retriable error (`Refusal::Overloaded`). Many limits are smaller under test.
 
-/// Greatest request (Kafka's `socket.request.max.bytes`). A larger length closes the connection before anything is allocated.
+/// Size of a request (Kafka's `socket.request.max.bytes`). A larger length closes the connection before any allocation.
 pub const REQUEST_BYTES_MAX: usize = 100 << 20;
 
-/// Greatest Raft entry (storage.md): a plain Produce over it is split by partition, a transaction is logged in steps.
+/// Size of a Raft entry. A larger Produce is split by partition, and a larger transaction is logged in steps.
 pub const ENTRY_BYTES_MAX: usize = 16 << 20;
 
-/// Groups with members or a remembered generation. When full, the group that has been empty for longest is forgotten; if none is empty, a new group is refused as overload.
+/// Groups with members or a stored generation. At the limit, the group that has been empty longest is removed. If none
+/// is empty, a new group is refused as overloaded.
 pub const GROUPS_MAX: usize = if cfg!(test) { 1_000 } else { 100_000 };
 
-/// Member ids handed out by a group and not used yet (KIP-394). When full, the oldest id is forgotten: its owner gets 25 and asks again.
+/// Unused member ids that one group has handed out (KIP-394). The oldest is dropped, and its client joins again.
 pub const GROUP_PENDING_MEMBERS_MAX: usize = 1_000;
 
-/// Protocol names and metadata of one member; Streams, the largest known, sends some 100 KiB. More is refused (42).
+/// Protocol names and metadata of one member. Kafka Streams, the largest known, sends about 100 KiB. More is refused
+/// with INVALID_REQUEST.
 pub const GROUP_METADATA_BYTES_MAX: usize = 4 << 20;
 
-/// All assignments of one SyncGroup by a leader. More is refused (42).
+/// All assignments in one SyncGroup. More is refused with INVALID_REQUEST.
 pub const GROUP_ASSIGNMENT_BYTES_MAX: usize = 32 << 20;
 
-/// The assignment of one member. With its metadata it must fit into one entry. More is refused with INVALID_REQUEST.
+/// One member's assignment, which must fit into one entry with its metadata. More is refused with INVALID_REQUEST.
 pub(crate) const GROUP_MEMBER_ASSIGNMENT_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
 /// Groups with a membership entry in flight. Further groups wait in order, which leaves proposals for other requests.
@@ -27,101 +31,101 @@ pub(crate) const GROUP_WRITES_IN_FLIGHT_MAX: usize = 256;
 /// The pause before a group's discarded write is repeated, unless a request of the group repeats it sooner.
 pub(crate) const GROUP_WRITE_RETRY_MS: u64 = 500;
 
-/// Metadata, assignments and names of all groups together. Over it, groups are forgotten that have been empty for longest; if
-/// none is, joins and assignments are refused as overload, and heartbeats and commits go on.
+/// Metadata, assignments and names of all groups. Above it, the groups that have been empty longest are removed. If
+/// none is empty, joins and assignments are refused as overloaded, while heartbeats and commits continue.
 pub const GROUPS_BYTES_MAX: usize = if cfg!(test) { 16 << 20 } else { 256 << 20 };
 
-/// Committed offsets of all groups, with their metadata and names, in the replicated state. Over it, what a group has not
-/// committed before is refused as overload; commits of the others go on. They leave with their groups, after
-/// `offsets.retention.minutes`.
+/// Committed offsets of all groups, with metadata and names. Above it, offsets that a group has not committed before
+/// are refused as overloaded, while updates continue. Offsets expire after `offsets.retention.minutes`.
 pub const COMMITTED_OFFSETS_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 1 << 30 };
 
-/// How long a member without an answer to its first join is kept (Kafka's `NEW_MEMBER_JOIN_TIMEOUT_MS`): it cannot send heartbeats yet, and its retries would add up (GR03).
+/// How long a new member may wait for its first JoinGroup response (Kafka's `NEW_MEMBER_JOIN_TIMEOUT_MS`). It cannot
+/// send heartbeats yet, and each retry would add another member.
 pub const GROUP_NEW_MEMBER_JOIN_MS: u64 = 5 * 60_000;
 
-/// Bytes of metadata that an entry may have beyond [`ENTRY_BYTES_MAX`] of records; a larger proposal is discarded before it is sent.
+/// Metadata that an entry may have on top of [`ENTRY_BYTES_MAX`] of records. A larger proposal is discarded unsent.
 pub const ENTRY_METADATA_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes by which an entry may grow beyond that when duplicates are taken out of its batches: they are packed anew, less tightly than
-/// some clients do (zstd's highest level against its default saves a fifth, lz4's a quarter).
+/// How much more an entry may grow when deduplication recompresses its batches, which may be less tight than the
+/// client's compression. The highest level saves a fifth over the default for zstd, and a quarter for lz4.
 pub const ENTRY_REPACKED_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
-/// Bytes of entries proposed and not applied yet (storage.md). When reached, connections are not read until there is room.
+/// Bytes of entries proposed but not applied. At the limit, connections are not read.
 pub const PROPOSED_BYTES_MAX: usize = 64 << 20;
 
-/// Entries proposed and not applied yet, at which connections are not read until there is room: a memory bound for tiny
-/// entries. Below the leader's own bound, so that clients wait rather than be refused.
+/// Entries proposed but not applied, at which connections are not read. It bounds the memory of tiny entries, and is
+/// below [`PROPOSALS_IN_FLIGHT_MAX`] so that clients wait instead of being refused.
 pub const PROPOSALS_ADMITTED_MAX: usize = 4096;
 
-/// Entries proposed and not applied yet, whatever they come from; above it a proposal is discarded before it is sent.
-/// Below half of openraft's API channel, so that sending never waits.
+/// Entries proposed but not applied, from any source. Above it, a proposal is discarded unsent. It is half of
+/// [`RAFT_CHANNEL`], so that sending never waits.
 pub const PROPOSALS_MAX: usize = 32_768;
 
 /// Capacity of openraft's API channel.
 pub const RAFT_CHANNEL: u64 = 65_536;
 
-/// Requests that wait for their answer; above it a request is refused as overloaded.
+/// Requests that wait for a response. Further ones are refused as overloaded.
 pub const REQUESTS_WAITING_MAX: usize = 262_144;
 
-/// Entries in one hold of the machine's write lock (storage.md, «Apply»): readers wait no longer.
+/// Entries applied under one hold of the state machine's write lock. It bounds how long readers wait.
 pub const APPLY_ENTRIES_MAX: usize = 64;
 
-/// Time of one hold of the machine's write lock, microseconds.
+/// Duration of one hold of the state machine's write lock, in microseconds.
 pub const APPLY_MICROS_MAX: u64 = 1_000;
 
-/// Bytes that one read of the log returns: openraft asks again for the rest.
+/// Bytes that one read of the Raft log returns. openraft requests the rest afterwards.
 pub const LOG_READ_BYTES_MAX: usize = 4 << 20;
 
-/// What an entry takes in the tail cache besides its bytes, so that the bound holds for tiny entries too: its place in a
-/// queue that may be half empty, the command behind its `Arc`, and the headers of some five allocations.
+/// Memory overhead of an entry in the entry cache, so that the cache's limit holds for tiny entries too: its slot in a
+/// queue that may be half empty, the command behind its `Arc`, and the headers of about five allocations.
 pub const TAIL_ENTRY_OVERHEAD_BYTES: usize = 512;
 
-/// What each piece of such an entry takes besides its bytes: a batch is named once in the command and once among the
-/// pieces to write.
+/// Memory overhead of each piece of a cached entry. A batch is listed in the command and among the pieces to write.
 pub const TAIL_PIECE_OVERHEAD_BYTES: usize = 96;
 
-/// What a batch takes in a partition's tail and in the segment writer's queue besides its bytes: its place in both, of
-/// which half may be empty, and its share of the headers of the buffer that it lies in.
+/// Memory overhead of a batch in a partition's tail and the segment writer's queue: a slot in both, which may be half
+/// empty, and its share of its buffer's headers.
 pub const SEGMENT_BATCH_OVERHEAD_BYTES: usize = 384;
 
 /// Entries that openraft sends to a follower in one message; bytes are bounded by [`LOG_READ_BYTES_MAX`].
 pub const RAFT_PAYLOAD_ENTRIES_MAX: u64 = 1024;
 
-/// Greatest message between nodes: one read of the log ([`LOG_READ_BYTES_MAX`]) whose last entry is the greatest. A larger
-/// length closes the connection.
+/// Size of a message between nodes: one read of the log ([`LOG_READ_BYTES_MAX`]) that ends with an entry of maximum
+/// size. A larger length closes the connection.
 pub const PEER_FRAME_BYTES_MAX: usize =
     ENTRY_BYTES_MAX + ENTRY_METADATA_BYTES_MAX + ENTRY_REPACKED_BYTES_MAX + LOG_READ_BYTES_MAX + (1 << 20);
 
-/// Bytes of appends that a follower has not answered (storage.md); when reached, its log is not read further.
+/// Bytes of appends that a follower has not acknowledged. At the limit, no more are read from the log for it.
 pub const PEER_UNACKNOWLEDGED_BYTES_MAX: usize = 16 << 20;
 
-/// Appends that a follower has not answered: what openraft buffers on the other side.
+/// Appends that a follower has not acknowledged. It matches what openraft buffers on the follower.
 pub const PEER_APPENDS_MAX: usize = 64;
 
-/// Connections from other nodes: four classes each, while some are opened anew. One more is closed.
+/// Connections from other nodes: four kinds per peer, and some spare for reconnects. Further ones are closed.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
 
-// --- leader: open transactions and what waits; smaller under test, so that scripts reach them ------------------------------------------------------
+// --- leader: open transactions and waiting requests ---------------------------------------------------
 
-/// Proposals whose fate is not known yet. The Raft core's channel is longer, so proposing never blocks; a request beyond is refused as overloaded.
+/// Proposals with no result yet. Further requests are refused as overloaded. [`RAFT_CHANNEL`] is larger, so proposing
+/// never blocks.
 pub const PROPOSALS_IN_FLIGHT_MAX: usize = if cfg!(test) { 512 } else { 8192 };
 
-/// Open transactions of one leader. A stage costs about 1 KiB besides its records; a new one beyond is refused as overloaded.
+/// Open transactions of one leader, about 1 KiB each besides their records. Further ones are refused as overloaded.
 pub const STAGES_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
 
-/// Bytes of the list of open transactions that a leader leaves to the next one. A longer one is not made: all are lost then.
+/// Size of the handover list of open transactions. A longer list is not written, so all ids are treated as lost.
 pub const HAND_OVER_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;
 
-/// Not used: a leader that drains keeps no request waiting. It stays for programs that name it.
+/// Unused. It remains for programs that refer to it.
 pub const QUEUED_WHILE_DRAINING_MAX: usize = if cfg!(test) { 10 } else { 65_536 };
 
-/// Partitions, and groups, of one transaction: what its entry lists. A transaction beyond is doomed, since it could never commit.
+/// Partitions, groups and offsets of one transaction. A larger one could never commit, so it is marked abort-only.
 pub const STAGE_PARTITIONS_MAX: usize = if cfg!(test) { 40 } else { 50_000 };
 
-/// Partitions whose sequences a doomed transaction notes, for its abort. A larger one says that it does not know them.
+/// Partitions whose sequences an abort-only transaction tracks. With more, its abort reports them as unknown.
 pub const DOOMED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 100 };
 
-/// What a staged batch or offset costs besides its own bytes, so that many tiny ones count too.
+/// Memory overhead of a staged batch or offset, so that many tiny ones count too.
 pub const STAGED_OVERHEAD_BYTES: usize = 128;
 
 /// The default of `katomic.txn.bytes.max`.
@@ -139,317 +143,310 @@ pub(crate) const LOGGED_INDEX_BYTES_MAX: usize = 512 << 20;
 /// A limit that all transactions share refuses only those that take more than this fraction of it themselves.
 pub(crate) const LARGE_SHARE: usize = 256;
 
-/// Room in an entry for its metadata when batches are packed into it.
+/// Bytes added to the size of each batch or other item in an entry, to allow for its metadata.
 pub const ENTRY_OVERHEAD_BYTES: usize = 64;
 
-/// Requests of one transactional id that wait behind its EndTxn, InitProducerId, begin marker or step. Clients keep 5 in
-/// flight on a connection; one beyond is refused as overloaded.
+/// Requests of one transactional id that wait behind its EndTxn, InitProducerId, begin marker or step. Clients keep 5
+/// in flight per connection. Further ones are refused as overloaded.
 pub const QUEUED_PER_TRANSACTIONAL_ID_MAX: usize = 256;
 
-/// OffsetFetches that wait for an EndTxn or an OffsetCommit; one beyond is refused as overloaded.
+/// OffsetFetch requests that wait for an EndTxn or an OffsetCommit. Further ones are refused as overloaded.
 pub const WAITING_OFFSET_FETCHES_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// Outbox workers that a leader keeps in mind, those included that are not armed. One beyond is served as ordered.
+/// Outbox workers that a leader tracks, armed or not. Further ones are served like any other client.
 pub const OUTBOX_WORKERS_MAX: usize = if cfg!(test) { 8 } else { 10_000 };
 
-/// Producers of one outbox worker whose newest connection is noted; a worker has one or two, and leaves their ids behind when it
-/// restarts. Beyond, the one not heard of for longest is forgotten: its sequences still tell what is late.
+/// Producers per outbox worker whose newest connection is tracked. A worker has one or two, and gets new ids at each
+/// restart. The one idle longest is dropped, and its sequences still reveal late requests.
 pub const OUTBOX_PRODUCERS_PER_WORKER_MAX: usize = if cfg!(test) { 3 } else { 64 };
 
-/// For how long a tainted outbox worker is not forgotten, however long it was idle before: many times what a client repeats a commit
-/// for. One that was idle for longer than idle workers are kept may have been acknowledged something just before its leader changed.
+/// How long a tainted outbox worker, one that may have lost acknowledged records, is kept after the loss, even if it
+/// was idle before. It is many times as long as a client retries a commit.
 pub const OUTBOX_TAINT_KEPT_MS: u64 = 86_400_000;
 
-/// For how long at least what a tainted outbox worker produces is acknowledged and dropped, unless it begins anew: Java's default
-/// `delivery.timeout.ms`. A batch that was on its way when the leader changed may come so late, and will be produced again, too.
+/// Minimum time for which a tainted worker's records are acknowledged and dropped, unless it rejoins. It is Java's
+/// default `delivery.timeout.ms`: a batch sent before a leader change can arrive that late, and will be produced again.
 pub const OUTBOX_DROP_MS: u64 = if cfg!(test) { 10_000 } else { 120_000 };
 
-/// Connections on which one outbox worker was told to begin anew: of one each in work. The oldest is forgotten, and is told again.
+/// Connections on which one outbox worker got UNKNOWN_MEMBER_ID. The oldest is dropped, and gets the error again.
 pub const OUTBOX_CONNECTIONS_TOLD_MAX: usize = 16;
 
-/// Batches in a row in the middle of which an outbox worker may ask for its offsets and be told to begin anew. One more, and it is taken
-/// for a worker that only looks, as for a metric: what is staged is written.
+/// Consecutive batches during which an outbox worker may fetch its offsets and be made to start again. After that it is
+/// assumed to fetch them only for monitoring, and its staged records are written.
 pub const OUTBOX_ASKED_IN_A_ROW_MAX: u32 = 2;
 
-/// Gaps that dropped records left, one for each producer and partition, some hundred bytes each. Beyond, none is noted, and
-/// an idempotent producer meets 45 and begins a new epoch.
+/// Sequence gaps left by dropped outbox records, one per producer and partition, a few hundred bytes each. Further gaps
+/// are not recorded, so the producer gets OUT_OF_ORDER_SEQUENCE_NUMBER and starts a new epoch.
 pub const OUTBOX_GAPS_MAX: usize = if cfg!(test) { 20 } else { 100_000 };
 
-/// Producers without state whose first batch was refused once, some 60 bytes for each partition. Beyond, such a batch is taken
-/// at once.
+/// Unknown producers whose first batch was refused once because it did not start at sequence 0, about 60 bytes per
+/// partition. At the limit, such a batch is accepted at once.
 pub const BEGINNINGS_MAX: usize = if cfg!(test) { 5 } else { 100_000 };
 
-/// How often those are forgotten: far longer than a client takes to send a batch again.
+/// How often those producers are forgotten. It is far longer than a client takes to retry.
 pub const BEGINNINGS_MS: u64 = 60_000;
 
-/// Least time that a Produce gets, whatever its timeout says: some clients send 0, which no disk can meet.
+/// Minimum timeout of a Produce. Some clients send 0, which no disk can meet.
 pub const PRODUCE_TIMEOUT_MS_MIN: u64 = 1_000;
 
-/// Produce requests that wait for their entries; one beyond is refused as overloaded. Their bytes have bounds of their own (storage.md).
+/// Produce requests that wait for their entries. Further ones are refused as overloaded.
 pub const WAITING_PRODUCES_MAX: usize = 65_536;
 
-/// Transactional ids in the replicated state. They expire after 7 days; a new one beyond is refused as overloaded.
+/// Transactional ids in the replicated state, which expire after 7 days by default. More are refused as overloaded.
 pub const TRANSACTIONAL_IDS_MAX: usize = if cfg!(test) { 300 } else { 1_000_000 };
 
-/// Names of all transactional ids together, each of which may have 32 KiB. A new id beyond is refused likewise.
+/// Total size of all transactional ids, each of which may have 32 KiB. More are refused as overloaded.
 pub const TRANSACTIONAL_ID_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 256 << 20 };
 
-/// Producer ids in the replicated state; beyond, those idle longest leave first (ID04).
+/// Producer ids in the replicated state. Above the limit, those idle longest expire early.
 pub const PRODUCER_IDS_MAX: usize = if cfg!(test) { 200 } else { 1_000_000 };
 
-/// Partitions that producer ids have written to, over all ids: some 300 bytes each. Beyond, the ids idle longest leave likewise.
+/// Partition states of all producer ids, about 300 bytes each. Above the limit, the ids idle longest expire early.
 pub const PRODUCER_PARTITIONS_MAX: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 
-/// Unused since group membership is replicated.
+/// Unused. It remains for programs that refer to it.
 #[doc(hidden)]
 pub const GROUP_MEMBERS_RETURN_MS: u64 = 45_000;
 
-/// Unused since group membership is replicated.
+/// Unused. It remains for programs that refer to it.
 #[doc(hidden)]
 pub const GROUP_MEMBERS_ASKED_MAX: usize = 100_000;
 
-/// Unused since group membership is replicated.
+/// Unused. It remains for programs that refer to it.
 #[doc(hidden)]
 pub const GROUP_MEMBERS_HEARD_MS: u64 = 6_000;
 
-/// How far the wall clock may go ahead of the one for timers between two looks, some minutes, and still be believed where data is deleted
-/// by it.
+/// How far the wall clock may jump ahead of the monotonic clock between two checks and still be used to delete data.
 pub const CLOCK_LEAP_MS: i64 = 600_000;
 
-/// How long a leap of the wall clock is not believed there: time for somebody to see the warning.
+/// How long a larger jump is ignored for deletion. It gives an operator time to see the warning.
 pub const CLOCK_DOUBT_MS: u64 = 3_600_000;
 
-/// How often expiry is looked at: expiry times are hours, a look costs one pass over the ids.
+/// How often expiry is checked. Expiry times are hours, and a check is one pass over the ids.
 pub const EXPIRY_INTERVAL_MS: u64 = 60_000;
 
-/// Ids removed by one expiry entry. When full, the rest follows as soon as it is applied.
+/// Ids removed by one expiry entry. The rest follow as soon as it is applied.
 pub const EXPIRED_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// Bytes of the names in one expiry entry: ids and groups may be 32 KiB long. When full, the rest follows likewise.
+/// Bytes of names in one expiry entry, since an id or group may have 32 KiB. The rest follow in the next entry.
 pub const EXPIRED_NAME_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;
 
-/// Groups of one DeleteGroups (the others are refused as overload, and clients ask for them again) and partitions of one
-/// OffsetDelete (more is refused, 42): an apply of them takes some milliseconds.
+/// Groups per DeleteGroups and partitions per OffsetDelete, which keeps apply to a few milliseconds. Further groups are
+/// refused as overloaded, so clients retry them. More partitions are refused with INVALID_REQUEST.
 pub const DELETED_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// Bytes of the names of the groups that one entry deletes: each may be 32 KiB long. The others are refused likewise.
+/// Bytes of group names that one entry deletes, since each may have 32 KiB. The rest are refused as overloaded.
 pub const DELETED_NAME_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;
 
-/// Partitions whose log starts one entry moves: retention's (the rest follows in further entries) and DeleteRecords' (more is
-/// refused, 42). An apply of them takes some milliseconds.
+/// Partitions that one entry trims, which keeps apply to a few milliseconds. Retention puts the rest in further
+/// entries. A larger DeleteRecords is refused with INVALID_REQUEST.
 pub const TRIMS_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 
-/// Committed offsets whose retention is looked at together, some 50 bytes each. The rest follows in further looks.
+/// Committed offsets that one pass of the retention window check reads, about 50 bytes each. Further passes follow.
 pub const RETENTION_LOOK_OFFSETS_MAX: usize = if cfg!(test) { 3 } else { 100_000 };
 
-/// Rows that one page about retention lists, some 400 bytes each. The most urgent are, and the rest is counted.
+/// Rows on one page of retention windows, about 400 bytes each. The most urgent are listed, and the rest are counted.
 pub const RETENTION_WINDOWS_MAX: usize = if cfg!(test) { 3 } else { 10_000 };
 
-/// Free space below which nothing new is admitted, what is in flight and what is not in segments yet taken off: a manifest, indexes, zeros
-/// ahead of the log and what takes no records still have to fit.
+/// Free disk space below which no write is admitted, after subtracting data in flight or not yet in segments. It is
+/// reserved for a manifest, indexes, log preallocation and entries without records.
 pub const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// Fetches times partitions that wait to be woken, over all clients: about 100 bytes each. A fetch beyond it waits out
-/// its time without being woken by new data.
+/// Partitions that waiting fetches watch, over all clients, about 100 bytes each. A further fetch is not woken by new
+/// data, and waits for its timeout.
 pub const FETCH_WAITS_MAX: usize = 1 << 18;
 
-/// Partitions in all fetch sessions together, about 100 bytes each. When full, a client gets no session, or loses it when it adds
-/// to it, and names all partitions in each fetch.
+/// Partitions in all fetch sessions, about 100 bytes each. At the limit, a client gets no session, or loses it when it
+/// adds partitions, and sends full fetch requests.
 pub const FETCH_SESSION_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 1 << 19 };
 
-/// How long a fetch session must have been unused, or must have lasted where a larger one wants its place, before it may be
-/// evicted (Kafka's `min.incremental.fetch.session.eviction.ms`).
+/// How long a fetch session must have been idle before it may be evicted, or have existed before a larger session may
+/// evict it (Kafka's `min.incremental.fetch.session.eviction.ms`).
 pub const FETCH_SESSION_EVICTION_MS_MIN: u64 = 120_000;
 
-/// Partitions that one request may create (Kafka's controller stops at 10,000 too): an entry must not keep apply busy for long. More is refused (44).
+/// Partitions that one request may create, as in Kafka. It keeps apply short. More is refused with POLICY_VIOLATION.
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Longest name of a topic (Kafka's `Topic.MAX_NAME_LENGTH`): with `-<partition>` it still is a file name.
+/// Length of a topic name (Kafka's `Topic.MAX_NAME_LENGTH`). With `-<partition>` it is still a valid file name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// Settings given to one topic: Kafka has some forty, and those of Redpanda that mean nothing here are kept too. More is refused (44).
+/// Settings of one topic. Kafka has about forty, and Redpanda's are stored too. More is refused with POLICY_VIOLATION.
 pub const TOPIC_CONFIGS_MAX: usize = 256;
 
 // --- deduplicated topics ------------------------------------------------------------------------------
 
-/// Keys remembered by one partition and by all; when full, the oldest are forgotten before their time. Named in `types`, since
-/// they are part of what entries mean.
+/// Keys stored per partition and in total. They are defined in `types` because the state machine depends on them.
 pub use crate::types::keys::{DEDUPE_KEYS_MAX, DEDUPE_KEYS_PER_PARTITION_MAX};
 
-/// Records of one batch whose keys are looked for: 16 bytes each in the entry, which together must not outgrow
-/// [`ENTRY_METADATA_BYTES_MAX`]. A batch beyond is refused (10), and Java's producer splits it.
+/// Records in one batch of a deduplicated topic. Their keys, 16 bytes each, must fit into [`ENTRY_METADATA_BYTES_MAX`].
+/// A larger batch is refused with MESSAGE_TOO_LARGE, and Java's producer splits it.
 pub const DEDUPE_RECORDS_MAX: usize = 32_768;
 
-/// Bytes that a batch of a deduplicated topic may unpack to, in memory while it is looked at. A batch beyond is refused (10).
+/// Decompressed size of a batch of a deduplicated topic. A larger one is refused with MESSAGE_TOO_LARGE.
 pub const DEDUPE_UNPACKED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
 // --- compaction -----------------------------------------------------------------------------------------
 
-/// Keys that one pass of a compaction knows: some 50 MB. With more of them it goes over the log in further passes.
+/// Keys that one compaction pass holds, about 50 MB. More keys need further passes over the log.
 pub const COMPACTION_KEYS_MAX: usize = if cfg!(test) { 40 } else { 1_800_000 };
 
-/// Bytes that a batch may unpack to, in memory, while its keys are looked at. A batch beyond is neither refused without
-/// keys nor compacted: it stays as it is.
+/// Decompressed size of a batch of a compacted topic whose keys are read. A larger batch is neither checked for
+/// missing keys nor compacted.
 pub const COMPACTION_UNPACKED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
-/// Greatest batch that a segment can hold: one that a client sent, or that compaction packed anew, which may have come out larger. A
-/// header that claims more is damage, and nothing is allocated on its word.
+/// Size of a batch in a segment. Recompression by compaction can make a batch larger than it was sent. A header that
+/// claims more is treated as damage, and nothing is allocated for it.
 pub const STORED_BATCH_BYTES_MAX: u64 = if cfg!(test) { 32 << 20 } else { 64 << 20 };
 
-/// Bytes that compaction reads and writes a second: what clients wait for has the rest of the disk.
+/// Bytes per second that compaction reads and writes, which leaves the rest of the disk's bandwidth to clients.
 pub const COMPACTION_BYTES_PER_SECOND: u64 = if cfg!(test) { 1 << 40 } else { 64 << 20 };
 
-/// Compactions of one partition that a replica may be behind. One more takes the place of the last, which it covers: only
-/// tombstones stay for longer.
+/// Compactions of one partition that a replica may have queued. A further one replaces the last, which it covers. The
+/// only effect is that tombstones stay longer.
 pub const COMPACTIONS_WAITING_MAX: usize = 100;
 
-/// Bytes that a batch may unpack to, in memory, where its topic asks for another codec. A batch beyond is refused (10).
+/// Decompressed size of a batch that is recompressed for its topic. A larger one is refused with MESSAGE_TOO_LARGE.
 pub const REPACKED_UNPACKED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
-/// Records that one Produce is told one by one as the reason why their batches are refused. Of those beyond, the batch's
-/// message tells the number.
+/// Record errors that one Produce response lists. For the rest, the batch's error message gives only their number.
 pub const RECORD_ERRORS_MAX: usize = 1_000;
 
 // --- net, api ---------------------------------------------------------------------------------------
 
-/// Partitions that one DescribeTopicPartitions answers (Kafka's `max.request.partition.size.limit`); the cursor leads on.
+/// Partitions in one DescribeTopicPartitions response (Kafka's `max.request.partition.size.limit`). A cursor follows.
 pub const DESCRIBED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 2_000 };
 
-/// Bytes of a compiled pattern of ListTransactions; a larger one is refused as invalid (128).
+/// Size of a compiled subscription or ListTransactions pattern. More is refused with INVALID_REGULAR_EXPRESSION.
 pub const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// Array elements of one request, of all arrays together: Kafka's own advice ends at 200,000 partitions in a cluster, and
-/// an element takes up to ten times its bytes once decoded. A request with more is malformed.
+/// Elements of all arrays in one request. Kafka advises at most 200,000 partitions per cluster, and a decoded element
+/// takes up to ten times its encoded size. A request with more is malformed.
 pub const REQUEST_ELEMENTS_MAX: usize = 250_000;
 
-/// Tagged fields of one request, of all its structs together. No client sends any that we do not know. A request with more is malformed.
+/// Tagged fields in one request. No known client sends unknown ones. A request with more is malformed.
 pub const REQUEST_TAGGED_FIELDS_MAX: usize = 10_000;
 
-/// Topics that are counted, those deleted since the last scrape among them: as many as there may be. When full all counts begin anew, as
-/// after a restart.
+/// Topics with metrics, including those deleted since the last scrape. At the limit, all topic counters are reset.
 pub const TOPIC_METRICS_MAX: usize = 200_000;
 
-/// Requests passed on to the leader at a time; one more waits.
+/// Requests being forwarded to the leader at once. Further ones wait.
 pub const FORWARDED_REQUESTS_MAX: usize = 64;
 
-/// Bytes of records in one fetch response (Kafka's and Redpanda's `fetch.max.bytes`), whatever the client asks for.
+/// Bytes of records in one Fetch response (Kafka's and Redpanda's `fetch.max.bytes`), whatever the client asks for.
 pub const FETCH_BYTES_MAX: usize = 57_671_680;
 
-/// Longest wait of a fetch, whatever the client asks for: a connection is not held longer than it may be idle.
+/// Longest wait of a fetch, whatever the client asks, so that a connection is not held longer than it may be idle.
 pub const FETCH_WAIT_MS_MAX: i32 = 300_000;
 
-/// Bytes of record batches in answers, over all connections, from before they are read until they are written. A fetch
-/// beyond reads less, at least one batch. Four of the largest answers.
+/// Bytes of record batches in all responses, from before they are read until they are sent. It is four of the largest
+/// responses. At the limit a fetch reads less, but at least one batch.
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 
-/// Connections at a time (each has a task and small buffers). One more is closed as soon as it is accepted.
+/// Open connections, each with a task and small buffers. Further ones are closed as soon as they are accepted.
 pub const CONNECTIONS_MAX: usize = 10_000;
 
-/// Least time between two warnings that clients can cause as often as they like; those between are counted.
+/// Minimum time between two warnings that clients can trigger at will. The suppressed ones are counted.
 pub const WARNING_INTERVAL_MS: u64 = 1_000;
 
-/// Bytes of all requests in memory that are not answered, where `queued.max.request.bytes` does not say. When full, frames that began wait, and sockets are not read.
+/// The default of `queued.max.request.bytes`: bytes of all unanswered requests. At the limit, sockets are not read.
 pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 
-/// How long a frame that began may wait for the byte budget before its connection is closed: what it holds may be what
-/// the others wait for.
+/// How long a partly read request may wait for that budget before its connection is closed. Other connections may be
+/// waiting for the memory that it holds.
 pub const BUDGET_WAIT_MS_MAX: u64 = 10_000;
 
-/// Requests that were traced and wait to be sent to the collector, some 500 bytes each. One beyond is not sent, and counted.
+/// Traced requests queued for the collector, about 500 bytes each. Further ones are dropped and counted.
 pub const TRACES_QUEUED_MAX: usize = 4_096;
 
-/// Requests in one message to the collector, of up to seven spans each: some 500 KB, where collectors take 4 MB and more. The rest
-/// goes with the next.
+/// Requests per message to the collector, with up to seven spans each. That is about 500 KB; collectors accept 4 MB.
 pub const TRACES_PER_MESSAGE_MAX: usize = 512;
 
-/// Bytes of a batch once it is unpacked, for the client's span in its first record. In a greater one nobody looks.
+/// Decompressed size of a batch whose first record is searched for a trace context. A larger batch is not searched.
 pub const TRACED_UNPACKED_BYTES_MAX: usize = 1 << 20;
 
-/// Requests of one connection in work. When full the socket is not read. Clients keep 5 in flight (Java), librdkafka up to 1,000,000 on paper.
+/// Requests in progress per connection. At the limit, the socket is not read. Java clients keep 5 in flight, and
+/// librdkafka allows up to 1,000,000.
 pub const PIPELINE_REQUESTS_MAX: usize = 128;
 
-/// Bytes of requests of one connection in work, above which no further one is begun.
+/// Bytes of requests in progress per connection, above which no further request is started.
 pub const PIPELINE_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of one answer that is passed on from another node: the largest fetch, whose one batch may exceed its limit by an entry.
-/// An answer beyond closes the connection.
+/// Size of a response relayed from another node: the largest fetch, which may exceed its limit by one batch. A larger
+/// response closes the connection.
 pub const RELAYED_ANSWER_BYTES_MAX: usize = 96 << 20;
 
-/// Bytes of all answers that are being passed on, until clients have taken them. Where they are used up the next is not read, and
-/// TCP pushes back on the node that sends it.
+/// Bytes of all relayed responses that clients have not read. At the limit, TCP backpressure slows the sending node.
 pub const RELAYED_BYTES_MAX: usize = 256 << 20;
 
-/// How long a request that is put to another node may take: small changes of the cluster, and a client asks again.
+/// Timeout of a forwarded request. These are small administrative changes, and clients retry.
 pub const FORWARD_MS_MAX: u64 = 10_000;
 
 /// How long another node may take to accept a connection.
 pub const UPSTREAM_CONNECT_MS_MAX: u64 = 2_000;
 
-/// Bytes of answers that a connection has not taken, and of those that wait behind another one; above it none is added
-/// and nothing is read.
+/// Bytes of responses queued on one connection. Above it, none is added and the socket is not read.
 pub const OUTBOX_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes in memory of answers that clients have not taken, over all connections. Above it each has one answer at a time, and those who
-/// take nothing are closed soon. Half of what fetches may hold, so that who stands still never leaves the others with little.
+/// Memory of all responses that clients have not read. Above it, each connection gets one response at a time, and
+/// stalled ones are closed soon. It is half of [`ANSWERS_BYTES_MAX`], so stalled clients cannot starve the others.
 pub const UNTAKEN_BYTES_MAX: usize = if cfg!(test) { 100 << 20 } else { ANSWERS_BYTES_MAX / 2 };
 
-/// Bytes of a frame that are allocated on its word alone; beyond, the buffer grows with what arrives.
+/// Bytes allocated for a request on its length prefix alone. Beyond this, the buffer grows as data arrives.
 pub const FRAME_EAGER_BYTES: usize = 128 << 10;
 
-/// How many times of what has arrived of a frame is allocated for it. All that is there is copied each time, so with 2 a frame would be
-/// copied whole once more.
+/// Growth factor of that buffer. Each growth copies it, so a factor of 2 would copy the whole request once more.
 pub const FRAME_GROWS_BY: usize = 8;
 
-/// Bytes read ahead from a socket: several small requests with one system call. Every connection has such a buffer.
+/// Size of each connection's read-ahead buffer, so that one system call reads several small requests.
 pub const SOCKET_READ_BYTES: usize = 8 << 10;
 
-/// Pause after a failed accept (no descriptors left).
+/// Pause after a failed accept, for example when no file descriptors are left.
 pub const ACCEPT_RETRY_MS: u64 = 100;
 
-/// Bytes that a time query unpacks of one batch: half a second of zstd. A batch beyond answers as a whole, not to the record.
+/// Bytes of one batch that a lookup by timestamp decompresses, half a second of zstd. Beyond this, the result is the
+/// batch and not the exact record.
 pub const UNPACKED_BYTES_MAX: u64 = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 
-/// Bytes that a time query unpacks in one piece, where the codec (snappy) knows no smaller one. A batch with a larger one
-/// answers as a whole.
+/// Size of a snappy block that a lookup by timestamp decompresses. With a larger one, the result is the batch.
 pub const UNPACKED_BLOCK_BYTES_MAX: usize = if cfg!(test) { 256 << 10 } else { 32 << 20 };
 
-/// Requests whose time queries are worked on at once; one more waits. Each may hold as much as the largest window of zstd,
-/// 128 MiB.
+/// Requests that look up timestamps at once. Further ones wait. Each may hold zstd's largest window, 128 MiB.
 pub const TIME_QUERIES_MAX: usize = 8;
 
-/// Files that are worth a thread of their own when a checkpoint syncs them.
+/// Files per thread when a checkpoint syncs them.
 pub const SYNCS_PER_THREAD: usize = if cfg!(test) { 2 } else { 64 };
 
 /// Threads that sync the files of a checkpoint. More would wait for the same disk.
 pub const SYNC_THREADS_MAX: usize = 16;
 
-/// Bytes of a segment after which the system is told to begin with writing them to the disk. Without that a checkpoint, or a
-/// file that was pulled, ends with one sync of hundreds of MiB, and the log's own syncs wait behind it (0.1 s were measured).
+/// Bytes written to a segment after which writeback is started. Otherwise a checkpoint or a transferred file ends with
+/// one sync of hundreds of MiB, which delays the Raft log's syncs (by a measured 0.1 s).
 pub const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
 
-/// Least bytes for one segment that are written past the page cache; at least two blocks. The writer waits for the disk there, which is worth it
-/// for large writes only.
+/// Minimum size of a segment write that bypasses the page cache, and at least two blocks. The writer then waits for the
+/// disk, which pays off only for large writes.
 pub const UNCACHED_WRITE_BYTES_MIN: u64 = if cfg!(test) { 8 << 10 } else { 256 << 10 };
 
-/// Bytes of a partition that go through the page cache after a consumer has read its files: far more than come between two of its fetches.
+/// Bytes of a partition that are written through the page cache after a consumer has read its files. It is far more
+/// than arrives between two fetches.
 pub const CACHED_AFTER_A_READ_BYTES: u64 = if cfg!(test) { 100_000 } else { 1 << 30 };
 
 // --- catch-up ---------------------------------------------------------------------------------------
 
-/// Bytes of a file that a node which catches up asks for at a time. Small, so that the rate limit is smooth and what is lost with a connection is little.
+/// Bytes of a file that a node requests at once to catch up. Small pieces throttle smoothly and are cheap to repeat.
 pub const TRANSFER_PIECE_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
 
-/// Bytes of a pulled file that are not synced at most: a node that pulls goes no faster than its disk writes.
+/// Unsynced bytes of a file being received, so that a node receives no faster than its disk writes.
 pub const TRANSFER_UNSYNCED_BYTES_MAX: u64 = if cfg!(test) { 16 << 10 } else { 32 << 20 };
 
-/// Checkpoints that are pulled from this node at a time. A node more gets none until one is done.
+/// Checkpoint transfers that this node serves at once. A further node gets none until one has finished.
 pub const TRANSFERS_MAX: usize = 16;
 
-/// How long a checkpoint is held for somebody who asks for nothing: a broken connection is back by then.
+/// How long a checkpoint is held for a node that requests nothing. A broken connection is restored by then.
 pub const TRANSFER_IDLE_MS_MAX: u64 = 30_000;
 
-/// How long a checkpoint is held at most: what was deleted meanwhile takes space. Beyond, the node that pulls goes on with a newer one.
+/// How long a checkpoint is held at most, since it pins deleted files. The receiver then continues with a newer one.
 pub const TRANSFER_HOLD_MS_MAX: u64 = 2 * 3_600_000;
 
-/// Greatest manifest that is accepted from another node, since it is read into memory as the state in it will be.
+/// Size of a manifest from another node. It is read into memory, like the state that it holds.
 pub const MANIFEST_BYTES_MAX: u64 = 8 << 30;

@@ -1,14 +1,14 @@
-//! Where Kafka clients connect, and what they are told to connect to: one listener or several, each with a name.
+//! Kafka listeners: the addresses that a node listens on, and those that it advertises to clients.
 //!
-//! A client is told the addresses of the listener that it came by. So one inside a network of containers is sent to `broker:9092`
-//! and one outside it to `localhost:19092`, as with Redpanda's flags:
+//! A client gets the advertised addresses of the listener that it connected to. With these flags, which match
+//! Redpanda's, a client inside a container network is sent to `broker:9092`, and one outside it to `localhost:19092`:
 //!
 //! ```text
 //! --kafka-addr           internal://0.0.0.0:9092,external://0.0.0.0:19092
 //! --advertise-kafka-addr internal://broker:9092,external://localhost:19092
 //! ```
 //!
-//! The first listener is also that by which the nodes of a cluster reach each other for clients.
+//! Nodes use the first listener to forward client requests to each other.
 
 use super::address::Address;
 use super::{ConfigError, Mode};
@@ -23,7 +23,7 @@ pub struct Listener {
     pub name: String,
     /// Where it listens.
     pub address: Address,
-    /// What its clients are told; port 0 is the one listened on.
+    /// The address advertised to its clients. Port 0 means the port that it listens on.
     pub advertised: Address,
 }
 
@@ -31,25 +31,25 @@ pub struct Listener {
 type Named = (String, Address);
 
 impl Listener {
-    /// Puts together by name what is listened on and what is advertised. An advertised address without a name is that of every
-    /// listener that has none of its own, and a listener for which there is none advertises itself.
+    /// Matches listening and advertised addresses by name. An advertised address without a name applies to every
+    /// listener that has none of its own. A listener without any advertises its listening address.
     ///
     /// # Errors
-    /// The address that cannot be followed.
+    /// The first invalid address.
     pub fn all(listening: &str, advertised: &str, mode: Mode) -> Result<Vec<Self>, ConfigError> {
         let given = named("kafka_addr", listening, PORT)?;
-        let told = named("advertise_kafka_addr", advertised, 0)?;
+        let announced = named("advertise_kafka_addr", advertised, 0)?;
         if given.is_empty() {
             return Err(ConfigError::bad("kafka_addr", listening, "at least one host:port"));
         }
-        let single = given.len() == 1 && told.len() == 1;
+        let single = given.len() == 1 && announced.len() == 1;
         let of = |name: &str| {
-            let own = told.iter().find(|(other, _)| other == name);
-            own.or_else(|| told.iter().find(|(other, _)| single || other.is_empty()))
+            let own = announced.iter().find(|(other, _)| other == name);
+            own.or_else(|| announced.iter().find(|(other, _)| single || other.is_empty()))
                 .map(|(_, address)| address.clone())
         };
         let stray =
-            told.iter().find(|(name, _)| !single && !name.is_empty() && given.iter().all(|(own, _)| own != name));
+            announced.iter().find(|(name, _)| !single && !name.is_empty() && given.iter().all(|(own, _)| own != name));
         if let Some((name, address)) = stray {
             let expected = "of a listener that --kafka-addr names too";
             return Err(ConfigError::bad("advertise_kafka_addr", &format!("{name}://{address}"), expected));
@@ -62,8 +62,8 @@ impl Listener {
     }
 }
 
-/// A client that is told 0.0.0.0 connects once and then never again (AD07). In a container it is what everybody listens on, and whose
-/// ports are published reaches it on this machine.
+/// Checks that an advertised address is usable. A client that is sent to 0.0.0.0 bootstraps and then cannot connect.
+/// `dev-container` mode advertises 127.0.0.1 instead, where the container's ports are published.
 fn reachable(address: Address, mode: Mode) -> Result<Address, ConfigError> {
     match mode {
         _ if !address.is_unspecified() => Ok(address),

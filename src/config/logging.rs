@@ -1,4 +1,4 @@
-//! What is logged: the filter of the start, and levels that an operator gives single modules for a while.
+//! Sets up logging, with the configured filter and temporary per-module levels.
 //!
 //! Logs go to standard error, as text or as JSON lines. A filter is `tracing_subscriber`'s: `info,katomic::log=debug`.
 
@@ -15,35 +15,35 @@ use tracing_subscriber::fmt::format::{Writer, debug_fn};
 
 use super::{ConfigError, escape};
 
-/// What is logged by default.
+/// The default filter.
 const LOG_FILTER: &str = "info,openraft=error";
 
 /// Target of the errors that end the process. No filter turns it off.
 pub(crate) const FATAL: &str = "katomic::fatal";
 
-/// Crates whose name may stand alone in a filter. Any other single word that is no level is taken for a mistake.
+/// Crates whose name may stand alone in a filter. Any other single word must be a level.
 const CRATES: [&str; 2] = ["katomic", "openraft"];
 
-/// Modules that may have a level of their own at a time.
+/// The number of modules that may have a temporary level at once.
 const CHANGED_MAX: usize = 64;
 
-/// Puts a new filter in force.
+/// Installs a new filter.
 type Reload = Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>;
 
 static RELOAD: OnceLock<Reload> = OnceLock::new();
 static FILTER: Mutex<Filter> = Mutex::new(Filter { given: String::new(), changed: BTreeMap::new() });
 
-/// The filter in force.
+/// The active filter.
 #[derive(Debug, Default)]
 struct Filter {
-    /// That of the start, or of the last reload.
+    /// The configured filter, from the start or the last reload.
     given: String,
-    /// Levels given since, and until when.
+    /// Temporary levels by module, with their expiry times.
     changed: BTreeMap<String, (LevelFilter, Instant)>,
 }
 
 impl Filter {
-    /// As one text: of two for the same module the later counts.
+    /// Returns the filter as one string. Of two directives for the same module, the later one wins.
     fn text(&self) -> String {
         let changed = self.changed.iter().map(|(module, (level, _))| format!(",{module}={level}"));
         self.given.clone() + &changed.collect::<String>()
@@ -95,10 +95,10 @@ fn normalized(directive: &str) -> Result<String, String> {
     }
 }
 
-/// Validates a filter and returns it in the form that [`install`] takes. Returns None for an empty one.
+/// Validates a filter and returns it in the form that [`install`] takes. Returns `None` for an empty one.
 ///
 /// # Errors
-/// If it cannot be read.
+/// If it cannot be parsed.
 pub fn checked(given: Option<String>) -> Result<Option<String>, ConfigError> {
     let given = given.unwrap_or_default();
     let bad = |error| ConfigError::bad("log", &given, &format!("a filter such as info,katomic::log=debug ({error})"));
@@ -122,12 +122,12 @@ fn write_field(out: &mut Writer<'_>, field: &tracing::field::Field, value: &dyn 
     }
 }
 
-/// Begins to log; once in a process.
+/// Starts logging. Call it once per process.
 pub fn install(filter: Option<&str>, json: bool) {
     let given = filter.unwrap_or(LOG_FILTER);
-    // Colours are for people: in a file or a journal they are garbage.
+    // Colour codes would be noise in a file or a journal.
     let colours = std::io::stderr().is_terminal();
-    // Where standard error cannot be written, saying so there would be a panic, and that the end of the node.
+    // Reporting a failed write to standard error would panic, which would stop the node.
     let builder = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(colours).log_internal_errors(false);
     let builder = builder.with_env_filter(with_fatal(EnvFilter::new(given)));
     let (subscriber, reload): (tracing::Dispatch, Reload) = if json {
@@ -143,45 +143,45 @@ pub fn install(filter: Option<&str>, json: bool) {
     // level they hold whole requests with their credentials.
     tracing::dispatcher::set_global_default(subscriber).expect("logging is installed once");
     FILTER.lock().given = given.to_owned();
-    // It was not there before, or the line above would have panicked.
+    // This cannot fail: a second call would have panicked above.
     let _ = RELOAD.set(reload);
 }
 
-/// Puts another filter in the place of that of the start; None is the default. Levels given for a while go on.
+/// Replaces the configured filter, or restores the default for `None`. Temporary levels stay.
 pub fn give(given: Option<&str>) {
     let mut filter = FILTER.lock();
     filter.given = given.unwrap_or(LOG_FILTER).to_owned();
-    if let Err(error) = put_in_force(&filter) {
+    if let Err(error) = activate(&filter) {
         tracing::warn!(error, "the log filter cannot be changed");
     }
 }
 
-/// The filter in force.
+/// Returns the active filter.
 pub fn filter() -> String {
     FILTER.lock().text()
 }
 
-/// Gives a module a level of its own for a while; whoever calls this calls [`expire`] then. Tells the filter that is in force.
+/// Gives a module a temporary level, and returns the active filter. The caller must call [`expire`] later.
 ///
 /// # Errors
-/// In words, if there is no such level, or this process does not log.
+/// A message, if the module or level is invalid, too many levels are set, or logging is not installed.
 pub fn set_level(module: &str, level: &str, lasts: Duration) -> Result<String, String> {
     let mut filter = FILTER.lock();
     filter.change(module, level, Instant::now(), lasts)?;
-    put_in_force(&filter)
+    activate(&filter)
 }
 
-/// Takes back the levels whose time is over. Tells when the next one's will be.
+/// Removes the temporary levels that have expired. Returns when the next one expires.
 pub fn expire() -> Option<Instant> {
     let mut filter = FILTER.lock();
     filter.expire(Instant::now());
-    if let Err(error) = put_in_force(&filter) {
+    if let Err(error) = activate(&filter) {
         tracing::warn!(error, "the log filter cannot be changed");
     }
     filter.changed.values().map(|(_, until)| *until).min()
 }
 
-fn put_in_force(filter: &Filter) -> Result<String, String> {
+fn activate(filter: &Filter) -> Result<String, String> {
     let text = filter.text();
     let parsed = EnvFilter::builder().parse(&text).map_err(|error| error.to_string())?;
     RELOAD.get().ok_or("this process does not log")?(with_fatal(parsed))?;

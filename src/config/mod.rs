@@ -1,8 +1,9 @@
-//! What the operator chose: defaults < file < environment < flags. Parsed at the start, and again when asked ([`reload`]).
+//! The node's configuration. Flags override the environment, which overrides the file, which overrides the defaults. It
+//! is parsed at start, and again on request ([`reload`]).
 //!
-//! [`Config`] is what runs; [`Choices`] is one source of it (a TOML file, or the command line with its
-//! environment twins), every field optional. [`Config::resolve`] lays the sources over each other and
-//! refuses what contradicts itself, naming the key.
+//! [`Choices`] is one source, with every field optional: a TOML file, or the command line with its environment
+//! variables. [`Config::resolve`] merges the sources into the effective [`Config`], and names the key of any invalid
+//! value.
 
 pub mod address;
 pub(crate) mod boolean;
@@ -24,20 +25,20 @@ use address::Address;
 use listeners::Listener;
 use settings::Settings;
 
-/// Where nodes listen for each other, if nothing else is said.
+/// The default port for connections between nodes.
 const RPC_PORT: u16 = 33145;
 
-/// How the defaults lean.
+/// Selects a set of defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mode {
-    /// One developer: topics are created on first use, groups start at once. fsync stays on.
+    /// For development: topics are created on first use, and groups start without delay. fsync stays on.
     #[default]
     Dev,
-    /// As `dev`; the name that Redpanda's compose files use. Unlike theirs it does not turn fsync off. Listeners on all interfaces
-    /// that advertise nothing else advertise 127.0.0.1, where a container's ports are published.
+    /// Like `dev`, under the name that Redpanda's compose files use. Unlike in Redpanda, fsync stays on. A listener
+    /// that would advertise 0.0.0.0 advertises 127.0.0.1, where a container's ports are published.
     DevContainer,
-    /// Nothing is created by accident.
+    /// For production: topics are not created automatically.
     Production,
 }
 
@@ -54,17 +55,17 @@ impl std::str::FromStr for Mode {
     }
 }
 
-/// A choice that cannot be followed. The text names the key, the value and what would do.
+/// An invalid configuration. The message names the key, the value and what is expected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// A value is not of its type or range.
     #[error("{key}={value}: must be {expected}")]
     BadValue {
-        /// Which setting.
+        /// The setting.
         key: String,
-        /// What was given.
+        /// The value given.
         value: String,
-        /// What would do.
+        /// A description of the valid values.
         expected: String,
     },
     /// There is no such setting.
@@ -73,41 +74,41 @@ pub enum ConfigError {
         /// The name given.
         key: String,
     },
-    /// There is nothing to read again.
+    /// A reload was requested, but there is no configuration file.
     #[error("this node was started without --config: there is no file to read again")]
     NoFile,
     /// A file cannot be read or parsed.
     #[error("{path}: {reason}")]
     File {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
 impl ConfigError {
-    /// A value that is not what it must be.
+    /// Returns the error for an invalid value.
     pub fn bad(key: &str, value: &str, expected: &str) -> Self {
         ConfigError::BadValue { key: key.into(), value: value.into(), expected: expected.into() }
     }
 }
 
-/// One source of choices. Field names are the keys of the TOML file.
+/// One source of configuration. Field names are the keys of the TOML file.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Choices {
-    /// Where everything is stored.
+    /// The data directory.
     pub data_dir: Option<PathBuf>,
-    /// This node's number.
+    /// This node's id.
     pub node_id: Option<u64>,
     /// Where Kafka clients connect: an address, or several with names ([`listeners`]).
     pub kafka_addr: Option<String>,
-    /// What clients are told to connect to.
+    /// The addresses advertised to clients.
     pub advertise_kafka_addr: Option<String>,
     /// Where other nodes connect.
     pub rpc_addr: Option<String>,
-    /// What other nodes are told to connect to.
+    /// The address advertised to other nodes.
     pub advertise_rpc_addr: Option<String>,
     /// Where operators and Prometheus connect.
     pub admin_addr: Option<String>,
@@ -115,11 +116,11 @@ pub struct Choices {
     pub seeds: Option<String>,
     /// This node's rack.
     pub rack: Option<String>,
-    /// How the defaults lean.
+    /// The set of defaults.
     pub mode: Option<Mode>,
-    /// Acknowledge from the page cache.
+    /// Acknowledge writes without fsync.
     pub unsafe_bypass_fsync: Option<bool>,
-    /// What is logged ([`logging`]).
+    /// The log filter ([`logging`]).
     pub log: Option<String>,
     /// Any setting by name.
     #[serde(default)]
@@ -136,12 +137,12 @@ pub enum SettingValue {
     Flag(bool),
     /// `key = "text"`
     Text(String),
-    /// `a.b = 5`: TOML takes names with dots, without quotes, for tables in tables.
+    /// `a.b = 5`: TOML reads an unquoted dotted name as nested tables.
     Table(std::collections::BTreeMap<String, SettingValue>),
 }
 
 impl SettingValue {
-    /// The settings in it, by their whole names.
+    /// Calls `set` with the full name and the value of each setting in it.
     fn each(&self, name: &str, set: &mut impl FnMut(&str, &str) -> Result<(), ConfigError>) -> Result<(), ConfigError> {
         match self {
             SettingValue::Number(number) => set(name, &number.to_string()),
@@ -154,44 +155,44 @@ impl SettingValue {
     }
 }
 
-/// What runs.
+/// The effective configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Where everything is stored.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// This node's number.
+    /// This node's id.
     pub node_id: u64,
-    /// Where Kafka clients connect, and what they are told to connect to; at least one.
+    /// The Kafka listeners. There is at least one.
     pub listeners: Vec<Listener>,
     /// Where other nodes connect.
     pub rpc_addr: Address,
-    /// Whether `rpc_addr` is listened on: a node that was given neither seeds nor an address for peers has none.
+    /// Whether the node listens on `rpc_addr`. It does not if neither seeds nor that address were given.
     pub listens_for_peers: bool,
-    /// What other nodes are told to connect to.
+    /// The address advertised to other nodes.
     pub advertise_rpc_addr: Address,
     /// Where operators and Prometheus connect.
     pub admin_addr: Address,
-    /// The nodes that found the cluster, this one among them, or any of an existing one: where they listen for peers.
+    /// Peer addresses: all founding nodes including this one, or any nodes of an existing cluster.
     pub seeds: Vec<Address>,
     /// This node's rack.
     pub rack: Option<String>,
-    /// How the defaults lean.
+    /// The set of defaults.
     pub mode: Mode,
-    /// Acknowledge from the page cache: said loudly in the log and as a metric.
+    /// Acknowledge writes without fsync. A log warning and a metric report it.
     pub unsafe_bypass_fsync: bool,
-    /// What is logged, if not the default.
+    /// The log filter, if it is not the default.
     pub log: Option<String>,
     /// All settings by Kafka's names.
     pub settings: Settings,
-    /// Keys for which a source says something that another one overrides.
+    /// Keys whose value in one source is overridden by another.
     pub overridden: Vec<&'static str>,
 }
 
 impl Config {
-    /// Lays sources over the defaults, the last one uppermost.
+    /// Merges the sources over the defaults. Later sources take precedence.
     ///
     /// # Errors
-    /// The first choice that cannot be followed.
+    /// The first invalid value.
     pub fn resolve(sources: &[Choices]) -> Result<Self, ConfigError> {
         fn last<T: Clone>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> Option<T> {
             sources.iter().rev().find_map(|source| field(source).clone())
@@ -246,8 +247,8 @@ impl Config {
         })
     }
 
-    /// Threads that serve clients on a machine with so many cores. A node on its own leaves a core to the log's writer, for which every
-    /// write waits: on two cores a second thread mostly wakes the first in vain.
+    /// Returns the number of threads that serve clients. A single node leaves one core to the log writer, which every
+    /// write waits for. On two cores, a second thread would mostly cause useless wake-ups.
     pub fn network_threads(&self, cores: usize) -> usize {
         match self.settings.threads_network {
             0 if self.seeds.is_empty() => cores.saturating_sub(1).max(1),
@@ -256,7 +257,7 @@ impl Config {
         }
     }
 
-    /// Tells the operator of what works and is hardly meant.
+    /// Warns about configurations that work but are probably mistakes.
     pub fn warn_of_traps(&self) {
         if !self.overridden.is_empty() {
             let keys = self.overridden.join(", ");
@@ -276,7 +277,7 @@ impl Config {
         }
     }
 
-    /// Nobody logs in, so the network alone keeps strangers out: tells the operator where it has to.
+    /// Warns if the node listens beyond loopback, because there is no authentication.
     pub fn warn_of_strangers(&self) {
         let listening = self.listeners.iter().map(|listener| &listener.address).chain([&self.admin_addr]);
         let open: Vec<String> = listening.filter(|address| !address.is_loopback()).map(ToString::to_string).collect();
@@ -288,9 +289,9 @@ impl Config {
         }
     }
 
-    /// The keys in which `other` differs, but for the settings and what is logged.
+    /// Returns the keys in which `other` differs, ignoring the settings and the log filter.
     fn differing(&self, other: &Self) -> Vec<&'static str> {
-        // Named one by one, so that a new field cannot be forgotten here.
+        // Destructure every field, so that a new one cannot be forgotten here.
         let Self {
             data_dir,
             node_id,
@@ -323,7 +324,7 @@ impl Config {
     }
 }
 
-/// Keys of which two sources say different things.
+/// Returns the keys for which two sources give different values.
 fn overridden(sources: &[Choices]) -> Vec<&'static str> {
     fn twice<T: PartialEq>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> bool {
         let mut given = sources.iter().rev().filter_map(|source| field(source).as_ref());
@@ -346,7 +347,7 @@ fn overridden(sources: &[Choices]) -> Vec<&'static str> {
     keys.into_iter().filter(|(_, twice)| *twice).map(|(key, _)| key).collect()
 }
 
-/// A list of addresses with commas between.
+/// Parses a comma-separated list of addresses.
 fn seeds(list: &str) -> Result<Vec<Address>, ConfigError> {
     let parse =
         |seed| Address::parse_or(seed, Some(RPC_PORT)).map_err(|expected| ConfigError::bad("seeds", seed, expected));
@@ -357,7 +358,7 @@ impl Choices {
     /// Reads a TOML file.
     ///
     /// # Errors
-    /// If it cannot be read, is not TOML, or has a key we do not know.
+    /// If it cannot be read, is not TOML, or has an unknown key.
     pub fn from_file(path: &std::path::Path) -> Result<Self, ConfigError> {
         let failed = |reason: String| ConfigError::File { path: path.into(), reason };
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;

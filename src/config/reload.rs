@@ -1,8 +1,9 @@
-//! Reading the configuration again while the node runs: SIGHUP, or `POST /v1/config/reload`.
+//! Reloads the configuration of a running node, on SIGHUP or `POST /v1/config/reload`.
 //!
-//! - The sources are those of the start, in their order: flags and the environment go before the file.
-//! - All of it must be valid, as at a start; else nothing changes.
-//! - What can change while a node runs is taken over ([`Settings::reloaded`]). The rest is named, at every reload until the restart.
+//! - The sources and their precedence are the same as at start: flags and the environment override the file.
+//! - If anything is invalid, nothing changes.
+//! - Settings that can change at run time are applied ([`Settings::reloaded`]). Other changes are reported at every
+//!   reload until the node restarts.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -15,33 +16,33 @@ use super::{Config, ConfigError, logging};
 /// Reads all sources again.
 pub type Read = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
 
-/// Names of what changed, with the new values; None where nothing is given any more and there is no default.
+/// The changed settings with their new values. `None` means that the setting is unset and has no default.
 pub type Changes = BTreeMap<&'static str, Option<String>>;
 
-/// Gives the rooms what runs from now on.
+/// Passes the new settings to the running modules.
 pub type TakeOver = Box<dyn Fn(&Settings, &Changes) + Send + Sync>;
 
 /// What a reload did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reloaded {
-    /// What was taken over.
+    /// The changes that were applied.
     pub changed: Changes,
-    /// What is otherwise than what runs, and waits for a restart.
+    /// The keys whose changes need a restart.
     pub needs_restart: Vec<&'static str>,
 }
 
-/// Why nothing was taken over.
+/// Why a reload changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReloadError {
-    /// The rooms are not open yet.
+    /// The node has not finished starting.
     #[error("this node is still replaying its log; ask again when it serves")]
     Starting,
-    /// There is nothing to read, or a mistake in it.
+    /// There is no configuration file, or it is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
 
-/// The configuration that runs, and how to read it again.
+/// The running configuration, and the means to reload it.
 pub struct Reload {
     read: Read,
     running: Mutex<Config>,
@@ -49,24 +50,24 @@ pub struct Reload {
 }
 
 impl Reload {
-    /// Of a node that was started with `running`.
+    /// Creates the reloader for a node that was started with `running`.
     pub fn new(running: Config, read: Read) -> Self {
         Self { read, running: Mutex::new(running), take_over: OnceLock::new() }
     }
 
-    /// The rooms are open from now on. Called once.
+    /// Enables reloads. Call it once, when the node has started.
     pub fn start(&self, take_over: TakeOver) {
         let first = self.take_over.set(take_over).is_ok();
-        assert!(first, "the rooms are opened once");
+        assert!(first, "reloads are enabled once");
     }
 
-    /// Reads again, takes over what can be, and logs what became of it. Blocks for as long as a file takes.
+    /// Reloads the configuration, applies what can change, and logs the result. Blocks while the file is read.
     ///
     /// # Errors
-    /// If nothing changed because something is wrong.
+    /// If the node is still starting or the configuration is invalid. Nothing has changed then.
     pub fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let told = self.follow();
-        match &told {
+        let result = self.read_and_apply();
+        match &result {
             Ok(Reloaded { changed, needs_restart }) if needs_restart.is_empty() => {
                 tracing::info!(?changed, "the configuration was read again");
             }
@@ -76,10 +77,10 @@ impl Reload {
             }
             Err(error) => tracing::error!(%error, "the configuration was not taken over: nothing has changed"),
         }
-        told
+        result
     }
 
-    fn follow(&self) -> Result<Reloaded, ReloadError> {
+    fn read_and_apply(&self) -> Result<Reloaded, ReloadError> {
         let take_over = self.take_over.get().ok_or(ReloadError::Starting)?;
         let mut running = self.running.lock();
         let new = (self.read)()?;
@@ -125,22 +126,22 @@ mod tests {
 
         *file.lock() =
             "rack = \"r\"\n[set]\n\"katomic.slow.request.ms\" = 5\n\"num.partitions\" = 4\n\"group.max.size\" = 9";
-        let told = reload.reload().expect("valid");
+        let result = reload.reload().expect("valid");
         assert_eq!(
-            told.changed,
+            result.changed,
             [("katomic.slow.request.ms", Some("5".to_owned()))].into(),
             "a flag goes before the file"
         );
-        assert_eq!(told.needs_restart, ["rack", "num.partitions"]);
+        assert_eq!(result.needs_restart, ["rack", "num.partitions"]);
         let again = reload.reload().expect("valid");
-        assert_eq!((again.changed.len(), again.needs_restart), (0, told.needs_restart), "named until the restart");
+        assert_eq!((again.changed.len(), again.needs_restart), (0, result.needs_restart), "named until the restart");
 
         *file.lock() = "[set]\n\"katomic.slow.request.ms\" = 6\n\"num.partitions\" = 0";
         let error = reload.reload().expect_err("0 partitions").to_string();
         assert!(error.contains("num.partitions=0"), "{error}");
         *file.lock() = "";
-        let told = reload.reload().expect("valid");
-        assert_eq!((told.changed.len(), told.needs_restart.len()), (1, 0), "back to the default");
+        let result = reload.reload().expect("valid");
+        assert_eq!((result.changed.len(), result.needs_restart.len()), (1, 0), "back to the default");
         assert_eq!(*taken.lock(), [(5, 1, 1), (5, 1, 0), (1_000, 1, 1)], "nothing of what had a mistake");
     }
 }

@@ -1,4 +1,6 @@
-//! Broker settings by Kafka's names (`katomic.` in front of those that are ours): one table of name, range and place.
+//! Broker settings: their fields, defaults and ranges. Names are Kafka's, or start with `katomic.` or `outbox.`.
+//!
+//! The doc comments of the fields are the descriptions in `docs/settings.md` (see `reference.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -46,14 +48,18 @@ pub struct Settings {
     pub queued_max_request_bytes: i64,
     /// `katomic.txn.entry.bytes.max`: size at which a transaction in memory is logged, and the size of its steps.
     pub txn_entry_bytes_max: i64,
-    /// `katomic.txn.staged.bytes.max`: bytes of all transactions in the leader's memory. One that grows beyond it is logged.
+    /// `katomic.txn.staged.bytes.max`: bytes of all transactions in the leader's memory. One that grows beyond it is
+    /// logged.
     pub txn_staged_bytes_max: i64,
-    /// `katomic.txn.bytes.max`: size limit of one transaction. A Produce beyond it gets POLICY_VIOLATION, and the transaction is aborted.
+    /// `katomic.txn.bytes.max`: size limit of one transaction. A Produce beyond it gets POLICY_VIOLATION, and the
+    /// transaction is aborted.
     pub txn_bytes_max: i64,
-    /// `katomic.txn.staging`: where open transactions are kept. `auto`: short ones of busy producers in the leader's memory, all others
-    /// in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory while they fit, so a crash aborts all.
+    /// `katomic.txn.staging`: where open transactions are kept. `auto`: short ones of busy producers in the leader's
+    /// memory, all others in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory
+    /// while they fit, so a crash aborts all.
     pub txn_staging: &'static str,
-    /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose transactions are always logged.
+    /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose transactions are always
+    /// logged.
     pub txn_logged_id_prefixes: String,
     /// `katomic.wal.file.bytes`: size of a file of the replicated log.
     pub wal_file_bytes: i64,
@@ -63,14 +69,17 @@ pub struct Settings {
     pub segment_tail_bytes: i64,
     /// `katomic.segment.unwritten.bytes.max`: how far the segment writer may lag before writes wait.
     pub segment_unwritten_bytes_max: i64,
-    /// `katomic.segment.open.files.max`: segment files that stay open; the process may have some more than twice as many.
+    /// `katomic.segment.open.files.max`: segment files that stay open; the process may have some more than twice as
+    /// many.
     pub segment_open_files_max: i64,
-    /// `katomic.disk.free.bytes.min`: free space below which a node takes no more writes. Reads go on, and so do writes once there is
-    /// space again. 64 MiB are kept free whatever is set.
+    /// `katomic.disk.free.bytes.min`: free space below which a node takes no more writes. Reads go on, and so do writes
+    /// once there is space again. 64 MiB are kept free whatever is set.
     pub disk_free_bytes_min: i64,
-    /// `katomic.log.retained.bytes`: log kept behind a checkpoint for members that are behind; the rest get the checkpoint.
+    /// `katomic.log.retained.bytes`: log kept behind a checkpoint for members that are behind; the rest get the
+    /// checkpoint.
     pub log_retained_bytes: i64,
-    /// `katomic.recovery.bytes.per.second`: the most that this node pulls from another, and gives to all others together.
+    /// `katomic.recovery.bytes.per.second`: the most that this node pulls from another, and gives to all others
+    /// together.
     pub recovery_bytes_per_second: i64,
     /// `katomic.checkpoint.bytes`: log between two checkpoints.
     pub checkpoint_bytes: i64,
@@ -88,14 +97,14 @@ pub struct Settings {
     pub log_retention_check_interval_ms: i64,
     /// `log.cleaner.backoff.ms`: how often the leader looks whether compaction is worth it.
     pub log_cleaner_backoff_ms: i64,
-    /// `katomic.proposal.timeout.ms`: how long an entry may take before its client is told that its fate is unknown; below
-    /// the 30 s after which clients give up by themselves.
+    /// `katomic.proposal.timeout.ms`: how long an entry may take before its client is told that its fate is unknown;
+    /// below the 30 s after which clients give up by themselves.
     pub proposal_timeout_ms: i64,
-    /// `katomic.transfer.drain.ms`: how long a leader may take to log its in-memory transactions before a planned stop or transfer.
-    /// Those that are left then are aborted.
+    /// `katomic.transfer.drain.ms`: how long a leader may take to log its in-memory transactions before a planned stop
+    /// or transfer. Those that are left then are aborted.
     pub transfer_drain_ms: i64,
-    /// `katomic.slow.request.ms`: a request whose answer takes longer is logged, one a second at most; 0 logs none. Not Fetch, JoinGroup and
-    /// SyncGroup, which wait on purpose.
+    /// `katomic.slow.request.ms`: a request whose answer takes longer is logged, one a second at most; 0 logs none. Not
+    /// Fetch, JoinGroup and SyncGroup, which wait on purpose.
     pub slow_request_ms: i64,
     /// `transaction.version`: 2 lets clients use KIP-890's protocol, 0 keeps them to the older one.
     pub transaction_version: i32,
@@ -109,25 +118,31 @@ pub struct Settings {
     pub outbox_fused_flush_ms: i64,
     /// `message.max.bytes`: the greatest batch that a topic takes where it does not say.
     pub message_max_bytes: i32,
-    /// `katomic.threads.network`: threads that serve clients; 0 is one for each core, and one fewer on a node without seeds.
+    /// `katomic.threads.network`: threads that serve clients; 0 is one for each core, and one fewer on a node without
+    /// seeds.
     pub threads_network: i32,
     /// `katomic.threads.realtime`: Raft and the log's writer go before other programs that compute.
     pub threads_realtime: bool,
-    /// `katomic.proxy`: this node passes on to the leader what only the leader answers, and names itself alone to clients.
+    /// `katomic.proxy`: this node passes on to the leader what only the leader answers, and names itself alone to
+    /// clients.
     pub proxy: bool,
     /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
     pub fetch_lockstep: bool,
     /// `katomic.feature.level.max`: the highest feature level that this node lets its cluster reach. 0 keeps a rollback
     /// to a release without feature levels possible. The level never goes down.
     pub feature_level_max: i32,
-    /// `katomic.produce.validation`: which produced batches have every record checked: `all`, or only `uncompressed` ones.
+    /// `katomic.produce.validation`: which produced batches have every record checked: `all`, or only `uncompressed`
+    /// ones.
     pub produce_validation: &'static str,
-    /// `katomic.scrub.bytes.per.second`: how fast this node reads its segments in the background to find damage. 0 turns that off.
+    /// `katomic.scrub.bytes.per.second`: how fast this node reads its segments in the background to find damage. 0
+    /// turns that off.
     pub scrub_bytes_per_second: i64,
-    /// `katomic.raft.heartbeat.interval.ms`: time between the leader's heartbeats, at most a quarter of the election timeout.
+    /// `katomic.raft.heartbeat.interval.ms`: time between the leader's heartbeats, at most a quarter of the election
+    /// timeout.
     pub raft_heartbeat_interval_ms: i64,
-    /// `katomic.raft.election.timeout.ms`: a follower votes for no other node for this long after it heard the leader, and starts an
-    /// election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes may differ in it.
+    /// `katomic.raft.election.timeout.ms`: a follower votes for no other node for this long after it heard the leader,
+    /// and starts an election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes
+    /// may differ in it.
     pub raft_election_timeout_ms: i64,
 }
 
@@ -145,7 +160,7 @@ const MIB: i64 = 1 << 20;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 impl Settings {
-    /// The defaults of a mode (surface.md §3).
+    /// Returns the defaults for a mode.
     pub fn for_mode(mode: Mode) -> Self {
         let dev = mode != Mode::Production;
         Self {
@@ -209,17 +224,17 @@ impl Settings {
         }
     }
 
-    /// How long records are kept where a topic does not say; −1 = for ever. The finest setting given rules, as in Kafka.
+    /// Returns the retention time for topics that set none, or −1 for unlimited. As in Kafka, the finest unit wins.
     pub fn retention_ms(&self) -> i64 {
         let in_minutes = |minutes: i64| minutes.saturating_mul(60_000);
         let given = self.log_retention_ms.or_else(|| self.log_retention_minutes.map(in_minutes));
         given.unwrap_or_else(|| in_minutes(60 * i64::from(self.log_retention_hours))).max(-1)
     }
 
-    /// Looks at what must fit together.
+    /// Checks that the settings are consistent with each other.
     ///
     /// # Errors
-    /// The first that does not.
+    /// The first conflict.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let (least, most) = (self.group_min_session_timeout_ms, self.group_max_session_timeout_ms);
         if least > most {
@@ -228,7 +243,7 @@ impl Settings {
         }
         let (interval, session) = (self.group_consumer_heartbeat_interval_ms, self.group_consumer_session_timeout_ms);
         if interval >= session {
-            // Its members would be out before they can be heard.
+            // Sessions would expire between two heartbeats.
             let expected = format!("less than group.consumer.session.timeout.ms, which is {session}");
             return Err(ConfigError::bad("group.consumer.heartbeat.interval.ms", &interval.to_string(), &expected));
         }
@@ -240,7 +255,7 @@ impl Settings {
         Ok(())
     }
 
-    /// What runs once `new` was read: what can change while a node runs is as it says, all else as before.
+    /// Returns the settings after a reload: `new` for those that can change at run time, and `self` for the rest.
     pub fn reloaded(&self, new: &Self) -> Self {
         Self {
             transaction_max_timeout_ms: new.transaction_max_timeout_ms,
@@ -266,7 +281,7 @@ impl Settings {
         }
     }
 
-    /// The settings that `new` has otherwise, with its values.
+    /// Returns the settings that differ in `new`, with their new values.
     pub fn changes(&self, new: &Self) -> super::reload::Changes {
         let changed = Self::names().filter(|name| self.get(name) != new.get(name));
         changed.map(|name| (name, new.get(name))).collect()
@@ -277,7 +292,7 @@ impl Settings {
         u16::try_from(self.feature_level_max).unwrap_or_default()
     }
 
-    /// Whether a consumer that names its rack is sent to a follower in it (KIP-392).
+    /// Returns whether a consumer that names its rack is sent to a follower in that rack (KIP-392).
     pub fn rack_aware_reads(&self) -> bool {
         self.replica_selector_class == RACK_AWARE
     }
@@ -307,7 +322,7 @@ impl Settings {
         Ok(())
     }
 
-    /// One setting as text; None if there is none of that name, or it was not set and has no default.
+    /// Returns one setting as text, or `None` if the name is unknown or the setting has no value.
     pub fn get(&self, key: &str) -> Option<String> {
         let mut copy = self.clone();
         Some(match copy.place(key)? {
@@ -320,12 +335,12 @@ impl Settings {
         })
     }
 
-    /// All settings as text, by name.
+    /// Returns all settings that have a value, as text.
     pub fn all(&self) -> BTreeMap<String, String> {
         TABLE.iter().filter_map(|(name, _)| Some(((*name).to_owned(), self.get(name)?))).collect()
     }
 
-    /// The names of all settings, those without a value among them.
+    /// Returns the names of all settings, including those without a value.
     pub fn names() -> impl Iterator<Item = &'static str> {
         TABLE.iter().map(|(name, _)| *name)
     }
@@ -336,14 +351,14 @@ impl Settings {
     }
 }
 
-/// Where a setting's value is, of which type and in which range.
+/// A reference to a setting's field, with its type and valid range.
 enum Place<'a> {
     Flag(&'a mut bool),
     Int(&'a mut i32, RangeInclusive<i64>),
     Long(&'a mut i64, RangeInclusive<i64>),
-    /// Without a default.
+    /// A number without a default.
     Unset(&'a mut Option<i64>, RangeInclusive<i64>),
-    /// Any text of so many bytes.
+    /// Text with a length in this range of bytes.
     Text(&'a mut String, RangeInclusive<usize>),
     OneOf(&'a mut &'static str, &'static [&'static str]),
 }
@@ -355,10 +370,10 @@ const POSITIVE: RangeInclusive<i64> = 1..=i64::MAX;
 /// −1 is no limit.
 const LIMIT: RangeInclusive<i64> = -1..=i64::MAX;
 
-/// A setting's name and its place.
+/// A setting's name and the accessor of its field.
 type Row = (&'static str, for<'a> fn(&'a mut Settings) -> Place<'a>);
 
-/// Every setting: what is read and what is written cannot drift apart.
+/// Every setting. Reading and writing both use this table, so they cannot drift apart.
 const TABLE: &[Row] = &[
     ("auto.create.topics.enable", |s| Flag(&mut s.auto_create_topics_enable)),
     ("num.partitions", |s| Int(&mut s.num_partitions, 1..=100_000)),
@@ -434,7 +449,7 @@ mod tests {
     use super::*;
 
     impl Settings {
-        /// A value that a setting does not have.
+        /// Returns a valid value that differs from the setting's current one.
         pub(in crate::config) fn another(&self, name: &str) -> String {
             match self.clone().place(name).expect("it is in the table") {
                 Flag(place) => (!*place).to_string(),

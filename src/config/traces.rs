@@ -1,4 +1,4 @@
-//! Where traces go, by OpenTelemetry's own environment variables: platforms set them for all their services alike.
+//! Configures tracing from OpenTelemetry's standard environment variables, which platforms set for all their services.
 //!
 //! Nothing is traced unless an endpoint is named.
 
@@ -8,27 +8,27 @@ use super::ConfigError;
 use super::address::Address;
 pub(crate) use export::ExportSettings;
 
-/// Share of the requests that are traced, where `OTEL_TRACES_SAMPLER_ARG` does not say.
+/// The default of `OTEL_TRACES_SAMPLER_ARG`: the fraction of requests that are traced.
 const SHARE: f64 = 0.01;
 
-/// What is traced, and who is told.
+/// The sampling rate and the destination of traces.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TraceSettings {
     /// The collector.
     pub collector: Address,
-    /// Where it takes traces.
+    /// The collector's HTTP path for traces.
     pub path: String,
-    /// What this service is called there.
+    /// The service name in the traces.
     pub service: String,
-    /// Share of the requests, 0 to 1.
+    /// The fraction of requests that are traced, from 0 to 1.
     pub share: f64,
 }
 
 impl TraceSettings {
-    /// Reads the variables through `var`; None if nothing is to be traced.
+    /// Reads the variables through `var`. Returns `None` if tracing is off.
     ///
     /// # Errors
-    /// If one of them asks for what this node cannot do.
+    /// If a variable is invalid or requests something that is not supported.
     pub fn of(var: impl Fn(&str) -> Option<String>) -> Result<Option<Self>, ConfigError> {
         let given = |name: &'static str| {
             let value = var(name)?.trim().to_owned();
@@ -38,7 +38,7 @@ impl TraceSettings {
         if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
             return Ok(None);
         }
-        // As the specification has it: the endpoint of all signals gets a path for each, that of traces is taken as it is.
+        // By the specification, the general endpoint gets `/v1/traces` appended, and the traces endpoint is used as is.
         let (name, url, path) = match given("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
             Some((name, url)) => (name, url, ""),
             None => match given("OTEL_EXPORTER_OTLP_ENDPOINT") {
@@ -68,7 +68,7 @@ impl TraceSettings {
     }
 }
 
-/// The share that the sampler's variables ask for; None is nothing at all.
+/// Returns the fraction that the sampler variables select, or `None` if sampling is off.
 fn share(given: impl Fn(&'static str) -> Option<(&'static str, String)>) -> Result<Option<f64>, ConfigError> {
     if let Some((name, sampler)) = given("OTEL_TRACES_SAMPLER") {
         match sampler.strip_prefix("parentbased_").unwrap_or(&sampler) {

@@ -1,17 +1,17 @@
-//! CRC-32C (Castagnoli, RFC 3720 §12.1): the checksum of Kafka's record batches, and of everything that we write or send.
+//! CRC-32C (Castagnoli, RFC 3720 section 12.1), the checksum of Kafka's record batches and of Katomic's own formats.
 //!
-//! A record is summed when it comes and once more for the log, so this uses the widest instructions that the processor has.
+//! Each record is checksummed on arrival and again for the log, so this uses the widest instructions that the CPU has.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// The checksum of `bytes`.
+/// Returns the checksum of `bytes`.
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// The checksum of what has the checksum `crc` (0 for nothing), with `pieces` behind it.
+/// Extends the checksum `crc` (0 for no data) with `pieces`.
 pub fn crc32c_append(crc: u32, pieces: impl IntoIterator<Item: AsRef<[u8]>>) -> u32 {
-    // A checksum is the register's complement.
+    // A finished checksum is the complement of the CRC register.
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
     pieces.into_iter().for_each(|piece| digest.update(piece.as_ref()));
     digest.finalize() as u32
@@ -21,7 +21,7 @@ pub fn crc32c_append(crc: u32, pieces: impl IntoIterator<Item: AsRef<[u8]>>) -> 
 mod tests {
     use super::*;
 
-    /// Lengths and alignments choose the instructions. Files of earlier builds have the other crate's sums.
+    /// Length and alignment select the instructions. Earlier builds wrote their files with the other crate.
     #[test]
     fn every_length_and_alignment_has_the_sum_of_another_implementation() {
         assert_eq!(crc32c(&[0; 32]), 0x8a91_36aa, "RFC 3720, B.4");

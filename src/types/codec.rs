@@ -1,8 +1,8 @@
-//! The codecs of record batches: records unpacked as a stream, and packed again.
+//! Compresses and decompresses the records of a batch.
 //!
-//! Pure computation over bytes. Unpacking is a stream because a batch may claim to hold gigabytes: whoever reads it sets
-//! the bound. What is packed here can be read by every client: snappy in the framing of what was sent, lz4 in independent
-//! blocks (Kafka's `Lz4BlockInputStream` knows no others).
+//! Decompression is a stream, because a small batch may expand to gigabytes, and the caller sets the limit. Every
+//! client can read what is compressed here: snappy keeps the framing of the original batch, and lz4 uses independent
+//! blocks, the only kind that Kafka's `Lz4BlockInputStream` reads.
 
 use std::io::{self, Read, Write};
 
@@ -17,17 +17,17 @@ const SNAPPY: i16 = 2;
 const LZ4: i16 = 3;
 pub(crate) const ZSTD: i16 = 4;
 
-/// A codec, and how hard it is to try.
+/// A compression codec and level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packing {
-    /// Its number in a batch's attributes.
+    /// The codec's number in a batch's attributes.
     pub codec: i16,
-    /// Its own scale; None is its default.
+    /// The level on the codec's own scale, or `None` for its default.
     pub level: Option<i32>,
 }
 
 impl Packing {
-    /// What `compression.type` of a topic asks for, with the level that the topic gives; None is `producer`: as it was sent.
+    /// Returns the codec and level that a topic's settings select, or `None` for `compression.type=producer`.
     pub fn asked_for<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let level = |name| setting(name).and_then(|value| value.trim().parse().ok());
         let (codec, level) = match setting("compression.type")?.trim() {
@@ -46,18 +46,19 @@ impl Packing {
 /// The default of `compression.lz4.level`.
 const LZ4_LEVEL: i32 = 9;
 
-/// Records that are not what the header or the format says.
+/// Returns the error for records that do not match their header or the record format.
 pub fn malformed() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "records do not follow Kafka's record format")
 }
 
-/// The records of a batch, unpacked as they are read.
+/// Returns a stream of the batch's decompressed records.
 ///
-/// Snappy's blocks unpack only whole, and most clients send all records as one: a block of more than `block_bytes_max` is
-/// a [`FileTooLarge`](io::ErrorKind::FileTooLarge) error where it is read. The other codecs unpack piece by piece.
+/// A snappy block can only be decompressed whole, and most clients send all records as one block. Reading a block
+/// larger than `block_bytes_max` fails with [`FileTooLarge`](io::ErrorKind::FileTooLarge). The other codecs are
+/// incremental.
 ///
 /// # Errors
-/// If the codec is unknown or its stream does not begin as it must.
+/// If the codec is unknown or the stream's header is invalid.
 pub fn unpacked(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
     let records = batch.bytes().slice(HEADER_BYTES..);
     Ok(match batch.codec() {
@@ -70,8 +71,9 @@ pub fn unpacked(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<d
     })
 }
 
-/// Returns a stream like [`unpacked`], but refuses LZ4 frames that consumers cannot read. The LZ4 library accepts linked blocks
-/// and a cut frame, and ignores what follows the frame. Stored batches keep being read that way.
+/// Returns a stream like [`unpacked`], but refuses LZ4 frames that consumers cannot read. The LZ4 library accepts
+/// linked blocks and a truncated frame, and ignores what follows the frame. Stored batches are still read that
+/// leniently.
 ///
 /// # Errors
 /// As [`unpacked`].
@@ -106,10 +108,10 @@ impl Read for WholeLz4Frame {
     }
 }
 
-/// The records of a batch, unpacked whole; None if they are more than `bytes_max`.
+/// Returns all decompressed records of a batch, or `None` if they exceed `bytes_max`.
 ///
 /// # Errors
-/// If they cannot be unpacked.
+/// If they cannot be decompressed.
 pub fn unpacked_whole(batch: &RecordBatch, bytes_max: usize) -> io::Result<Option<Bytes>> {
     if batch.codec() == NONE {
         let records = batch.bytes().slice(HEADER_BYTES..);
@@ -123,18 +125,18 @@ pub fn unpacked_whole(batch: &RecordBatch, bytes_max: usize) -> io::Result<Optio
     }
 }
 
-/// Packs records with the codec of `like`, so that they may stand in the place of its own.
+/// Compresses records with the codec and framing of `like`, so that they can replace its records.
 ///
 /// # Errors
 /// If the codec is unknown.
 pub fn packed_like(like: &RecordBatch, records: &[u8]) -> io::Result<Vec<u8>> {
     match like.codec() {
-        SNAPPY => pack_snappy(records, is_framed(&like.bytes()[HEADER_BYTES..])),
+        SNAPPY => compress_snappy(records, is_framed(&like.bytes()[HEADER_BYTES..])),
         codec => packed(Packing { codec, level: None }, records),
     }
 }
 
-/// Packs records. Snappy in snappy-java's framing, as Kafka's brokers do.
+/// Compresses records. Snappy uses snappy-java's framing, as Kafka's brokers do.
 ///
 /// # Errors
 /// If the codec is unknown.
@@ -147,7 +149,7 @@ pub fn packed(how: Packing, records: &[u8]) -> io::Result<Vec<u8>> {
             gzip.write_all(records)?;
             gzip.finish()
         }
-        SNAPPY => pack_snappy(records, true),
+        SNAPPY => compress_snappy(records, true),
         LZ4 => {
             let mut lz4 = lz4::EncoderBuilder::new();
             lz4.block_mode(lz4::BlockMode::Independent);
@@ -165,17 +167,16 @@ pub fn packed(how: Packing, records: &[u8]) -> io::Result<Vec<u8>> {
 /// What every stream of snappy-java's `SnappyOutputStream` starts with: magic, then two versions of 4 bytes.
 const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const SNAPPY_HEADER_BYTES: usize = 16;
-/// Unpacked bytes of one block (snappy-java's default).
+/// Uncompressed bytes in one block (snappy-java's default).
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
-/// Snappy's shortest way to say much: three bytes that copy 64. A block that claims more than this ratio is a lie, and
-/// is refused before anything is allocated.
+/// Snappy's best case is three bytes that copy 64. A block that claims a higher ratio is refused before any allocation.
 const SNAPPY_RATIO_MAX: usize = 64 / 3 + 1;
 
-fn is_framed(packed: &[u8]) -> bool {
-    packed.starts_with(SNAPPY_MAGIC) && packed.len() >= SNAPPY_HEADER_BYTES
+fn is_framed(compressed: &[u8]) -> bool {
+    compressed.starts_with(SNAPPY_MAGIC) && compressed.len() >= SNAPPY_HEADER_BYTES
 }
 
-fn pack_snappy(records: &[u8], framed: bool) -> io::Result<Vec<u8>> {
+fn compress_snappy(records: &[u8], framed: bool) -> io::Result<Vec<u8>> {
     let mut snappy = snap::raw::Encoder::new();
     if !framed {
         return snappy.compress_vec(records).map_err(io::Error::other);
@@ -183,52 +184,52 @@ fn pack_snappy(records: &[u8], framed: bool) -> io::Result<Vec<u8>> {
     let mut out = SNAPPY_MAGIC.to_vec();
     out.extend([0, 0, 0, 1, 0, 0, 0, 1]);
     for block in records.chunks(SNAPPY_BLOCK_BYTES) {
-        let packed = snappy.compress_vec(block).map_err(io::Error::other)?;
-        out.extend(u32::try_from(packed.len()).map_err(|_| malformed())?.to_be_bytes());
-        out.extend(packed);
+        let compressed = snappy.compress_vec(block).map_err(io::Error::other)?;
+        out.extend(u32::try_from(compressed.len()).map_err(|_| malformed())?.to_be_bytes());
+        out.extend(compressed);
     }
     Ok(out)
 }
 
-/// Unpacks snappy-java's blocks {length u32, block}, or one bare block as other clients send it.
+/// Decompresses snappy-java's blocks (each a u32 length and the data), or one bare block as other clients send it.
 struct Snappy {
-    packed: Bytes,
+    compressed: Bytes,
     framed: bool,
     block: Bytes,
     block_bytes_max: usize,
 }
 
 impl Snappy {
-    fn new(mut packed: Bytes, block_bytes_max: usize) -> Self {
-        let framed = is_framed(&packed);
+    fn new(mut compressed: Bytes, block_bytes_max: usize) -> Self {
+        let framed = is_framed(&compressed);
         if framed {
-            packed.advance(SNAPPY_HEADER_BYTES);
+            compressed.advance(SNAPPY_HEADER_BYTES);
         }
-        Self { packed, framed, block: Bytes::new(), block_bytes_max }
+        Self { compressed, framed, block: Bytes::new(), block_bytes_max }
     }
 
     fn next_block(&mut self) -> io::Result<Bytes> {
         let len =
-            if self.framed { self.packed.try_get_u32().map_err(|_| malformed())? as usize } else { self.packed.len() };
-        if len > self.packed.len() {
+            if self.framed { self.compressed.try_get_u32().map_err(|_| malformed())? as usize } else { self.compressed.len() };
+        if len > self.compressed.len() {
             return Err(malformed());
         }
-        let packed = self.packed.split_to(len);
-        let claimed = snap::raw::decompress_len(&packed).map_err(io::Error::other)?;
-        if claimed > packed.len().saturating_mul(SNAPPY_RATIO_MAX) {
+        let compressed = self.compressed.split_to(len);
+        let claimed = snap::raw::decompress_len(&compressed).map_err(io::Error::other)?;
+        if claimed > compressed.len().saturating_mul(SNAPPY_RATIO_MAX) {
             return Err(malformed());
         }
         if claimed > self.block_bytes_max {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        Ok(snap::raw::Decoder::new().decompress_vec(&packed).map_err(io::Error::other)?.into())
+        Ok(snap::raw::Decoder::new().decompress_vec(&compressed).map_err(io::Error::other)?.into())
     }
 }
 
 impl Read for Snappy {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         while self.block.is_empty() {
-            if self.packed.is_empty() {
+            if self.compressed.is_empty() {
                 return Ok(0);
             }
             self.block = self.next_block()?;

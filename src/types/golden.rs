@@ -1,6 +1,6 @@
-//! Golden scripts, for tests of the pure rooms (the model is toydb's `goldenscript`).
+//! Runs golden scripts, which test the pure modules. They are modelled on toydb's `goldenscript`.
 //!
-//! A script is a text file that a reviewer can judge without reading Rust. It is a row of blocks:
+//! A script is a text file that can be reviewed without reading Rust. It is a sequence of blocks:
 //!
 //! ```text
 //! # Prose: why this happens.
@@ -11,14 +11,14 @@
 //! <blank line>
 //! ```
 //!
-//! Lines that start with `#` are prose wherever commands may stand. [`run`] feeds every command of every `*.txt` below a folder
-//! to a fresh interpreter per file and compares the output of each block. With `GOLDEN_UPDATE=1` in the
-//! environment it rewrites the outputs instead: read the diff before committing it.
+//! Among commands, lines that start with `#` are comments. [`run`] feeds the commands of each `*.txt` below a folder to
+//! a fresh interpreter and compares the output of each block. With `GOLDEN_UPDATE=1` in the environment it rewrites the
+//! outputs instead. Read the diff before committing it.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Executes one command line and returns what became visible: any number of lines, "" for nothing to see.
+/// Executes one command and returns its output, which may be empty or have several lines.
 pub type Interpreter = Box<dyn FnMut(&str) -> String>;
 
 /// Runs every script below `dir` (relative to the package), each with a fresh interpreter from `make`.
@@ -46,7 +46,7 @@ pub fn run(dir: &str, mut make: impl FnMut() -> Interpreter) {
     assert!(failures.is_empty(), "golden scripts differ (GOLDEN_UPDATE=1 rewrites them):\n{failures}");
 }
 
-/// The script with the outputs that its commands really have.
+/// Returns the script with the actual output of its commands.
 fn replay(script: &str, interpreter: &mut Interpreter, path: &Path) -> String {
     let mut actual = String::new();
     let mut commands: Vec<&str> = Vec::new();
@@ -59,7 +59,7 @@ fn replay(script: &str, interpreter: &mut Interpreter, path: &Path) -> String {
                     let _ = writeln!(actual, "{}", out.trim_end());
                 }
             }
-            // The old output reaches to the next blank line.
+            // The old output extends to the next blank line.
             let _ = lines.by_ref().find(|old| old.is_empty());
             actual.push('\n');
             continue;
@@ -70,7 +70,7 @@ fn replay(script: &str, interpreter: &mut Interpreter, path: &Path) -> String {
         let _ = writeln!(actual, "{line}");
     }
     assert!(commands.is_empty(), "{}: commands without `---` behind them: {commands:?}", path.display());
-    // One newline ends the file, not the blank line of the last block.
+    // End the file with one newline, without the blank line of the last block.
     while actual.ends_with("\n\n") {
         actual.pop();
     }
@@ -91,7 +91,7 @@ fn scripts_below(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The first line that differs, with the lines before it in which its command stands.
+/// Describes the first line that differs, with the preceding lines for context.
 fn first_difference(expected: &str, actual: &str) -> String {
     const CONTEXT_LINES: usize = 8;
     let (old, new): (Vec<_>, Vec<_>) = (expected.lines().collect(), actual.lines().collect());
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "commands without `---`")]
-    fn commands_that_nobody_judges_are_an_error() {
+    fn commands_without_an_output_block_are_an_error() {
         replay("a\n---\n1: a\n\nb\n", &mut echo(), Path::new("x"));
     }
 }

@@ -1,4 +1,4 @@
-//! Record batches that no client sends, and packed records that are not what they say.
+//! Tests with damaged record batches and malformed compressed records.
 
 use proptest::prelude::*;
 
@@ -13,16 +13,16 @@ use crate::fuzz::{cases, damage, damaged, held_by};
 const NOBODY: (i64, i16) = (-1, -1);
 const SNAPPY: i16 = 2;
 const CODECS: i16 = 5;
-/// What records may unpack to.
+/// The limit on decompressed records.
 const MAX: usize = 256 << 10;
-/// A buffer that grows is there twice for a moment; decoders have buffers of their own.
+/// A growing buffer briefly exists twice, and decoders have buffers of their own.
 const HELD_MAX: usize = 3 * MAX + (512 << 10);
 
 fn good(codec: i16) -> RecordBatch {
     batch(NOBODY, -1, false, codec, &["a", "b", "-", "a", "a rather long one, so that there is something to pack"])
 }
 
-/// The records of a snappy batch as other clients than Java's pack them: one block, however large it is.
+/// Compresses records as one snappy block of any size, as non-Java clients do.
 fn as_one_block(framed: &RecordBatch, records: &[u8]) -> RecordBatch {
     let packed = snap::raw::Encoder::new().compress_vec(records).unwrap();
     framed.with_records(framed.record_count(), framed.max_timestamp(), &packed)
@@ -52,7 +52,7 @@ proptest! {
         let good = good(codec);
         let records = unpacked_whole(&good, MAX).unwrap().unwrap();
         let good = if codec == SNAPPY && one_block { as_one_block(&good, &records) } else { good };
-        // Packed damage, and damage that was packed; the batch's own checksum is right.
+        // Damage after compression, and damage before it. The batch's own checksum is correct.
         for packed in [damaged(&good.bytes()[HEADER_BYTES..], &damage), packed_like(&good, &damaged(&records, &damage)).unwrap()] {
             let sent = good.with_records(count, good.max_timestamp(), &packed);
             let (_, held) = held_by(|| {

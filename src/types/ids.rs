@@ -1,7 +1,7 @@
-//! Ids and numbers that must never mix: each is a type of its own.
+//! Ids and numbers, each with its own type so that they cannot be mixed up.
 //!
-//! Three integers look alike and are not: [`LogIndex`] counts Raft entries, [`Offset`]
-//! counts records of one partition, [`Position`] counts bytes of one file. Convert by name.
+//! [`LogIndex`] counts Raft entries, [`Offset`] counts the records of one partition, and [`Position`] counts the bytes
+//! of one file.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ pub struct LogIndex(pub u64);
 pub struct Term(pub u64);
 
 impl Term {
-    /// The term as Kafka's `leader_epoch`, an i32. Terms grow by one per election, so this saturates only in theory.
+    /// Returns the term as Kafka's `leader_epoch`. Terms grow by one per election, so this saturates only in theory.
     pub fn leader_epoch(self) -> i32 {
         i32::try_from(self.0).unwrap_or(i32::MAX)
     }
@@ -33,7 +33,7 @@ pub struct Position(pub u64);
 /// The number of a partition within its topic, from 0.
 pub type PartitionId = i32;
 
-/// A topic's unique id (KIP-516). A topic created again under the same name has another id.
+/// A topic's unique id (KIP-516). A topic that is recreated under the same name gets a new id.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicId(pub [u8; 16]);
 
@@ -49,7 +49,7 @@ impl fmt::Display for TopicId {
     }
 }
 
-/// One partition of one topic, by topic id: a recreated topic is another one.
+/// One partition of one topic. It holds the topic id, so it never matches a recreated topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicPartition {
     /// The topic.
@@ -58,7 +58,7 @@ pub struct TopicPartition {
     pub partition: PartitionId,
 }
 
-/// A producer id and its epoch (Kafka's class of the same name): who may write, and which life of it.
+/// A producer id and its epoch, like Kafka's class of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProducerIdAndEpoch {
     /// The producer id; −1 on the wire means none.
@@ -71,11 +71,11 @@ pub struct ProducerIdAndEpoch {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// Both clocks, read once per request by an I/O room and passed to the pure ones.
+/// A reading of both clocks. An I/O module takes it once per request and passes it to the pure modules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// Wall clock, milliseconds since the Unix epoch: for time stamps that are stored.
+    /// Wall clock in milliseconds since the Unix epoch, for stored timestamps.
     pub wall_ms: i64,
-    /// Milliseconds on a clock that only goes forward and counts suspension: for timers.
+    /// Monotonic clock in milliseconds, for timers. It keeps running while the machine is suspended.
     pub mono_ms: u64,
 }

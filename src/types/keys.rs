@@ -1,15 +1,16 @@
-//! Keys of deduplicated topics: what stands for the value of the header that names a record, and batches without the
-//! records that are duplicates.
+//! Deduplication keys: extracts them from a batch, and removes duplicate records from it.
 //!
-//! A key is 16 bytes: SipHash-2-4 over the header's value, with 128 bits of result, keyed with the topic's id and the header's name.
-//! Values may be long and everything that holds keys is bounded by their number, so the bytes themselves are not kept. Two different
-//! values with one key would lose a record; of 10¹² records against 10⁶ remembered keys that happens with a probability of 3·10⁻²¹.
-//! Nor can somebody who may choose part of a value bring it about: that takes the topic's id, 122 random bits that a cluster
-//! tells only to its clients, any of which could as well write the value itself. A cryptographic hash would not need the secret, and takes four times as
-//! long. With the name in it, old keys meet no new ones where a topic turns to another header.
+//! A key is the 128-bit SipHash-2-4 of the value of the topic's deduplication header, keyed with the topic id and the
+//! header's name. Values may be long and the limits count keys, so the values themselves are not stored.
 //!
-//! Keys are taken from a batch once, by the node that got it, and travel beside the batch in its entry: nobody unpacks
-//! records at apply.
+//! A collision would lose a record. For 10¹² records against 10⁶ stored keys, its probability is 3·10⁻²¹. An attacker
+//! who controls part of a value cannot force one without the topic id, which is 122 random bits. Only clients of the
+//! cluster learn that id, and they could write the colliding value directly. A cryptographic hash would need no secret,
+//! but takes four times as long. Including the header's name keeps old and new keys apart when a topic changes its
+//! header.
+//!
+//! The node that receives a batch extracts its keys once. They are stored beside the batch in the entry, so apply never
+//! decompresses records.
 
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -24,28 +25,28 @@ use super::{RecordBatch, TopicId};
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 16;
 
-/// Keys that one partition remembers: some 50 MB at most. Beyond, the oldest are forgotten before their window has passed.
-/// Part of what entries mean: replicas with different bounds would diverge.
+/// The limit on keys per partition, about 50 MB. Beyond it, the oldest keys are evicted before their window has passed.
+/// Replicas with different limits would diverge.
 pub const DEDUPE_KEYS_PER_PARTITION_MAX: usize = if cfg!(test) { 40 } else { 1_000_000 };
 
-/// Keys that all partitions together remember: some 200 MB. Partitions of deduplicated topics have equal shares of it, and
-/// what is over its share is forgotten, oldest first.
+/// The limit on keys in all partitions, about 200 MB. Each deduplicated partition gets an equal share, and evicts its
+/// oldest keys beyond that.
 pub const DEDUPE_KEYS_MAX: usize = if cfg!(test) { 120 } else { 4_000_000 };
 
-/// Stands for the value of a record's header.
+/// The hash of the value of a record's deduplication header.
 pub type Key = [u8; KEY_BYTES];
 
-/// No value has this key.
+/// Marks a record without a key. No value hashes to it.
 pub const NO_KEY: Key = [0; KEY_BYTES];
 
-/// Keys in no order that means anything.
+/// An unordered set of keys.
 #[expect(
     clippy::disallowed_types,
     reason = "keys only go from one such set to the next, so no order is seen; many times as fast as a BTreeSet"
 )]
 pub type KeySet = std::collections::HashSet<Key, BuildHasherDefault<KeyHasher>>;
 
-/// A key is a hash already.
+/// A hasher that passes a key's first bytes through, because a key is already a hash.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyHasher(u64);
 
@@ -56,7 +57,7 @@ impl Hasher for KeyHasher {
         }
     }
 
-    /// All are of one length.
+    /// Ignores the length prefix, which is the same for all keys.
     fn write_usize(&mut self, _len: usize) {}
 
     fn finish(&self) -> u64 {
@@ -64,7 +65,7 @@ impl Hasher for KeyHasher {
     }
 }
 
-/// Makes the keys of one header's values.
+/// Hashes the values of one header of one topic.
 #[derive(Clone, Copy, Debug)]
 struct Header(SipHasher24);
 
@@ -83,7 +84,7 @@ impl Header {
     }
 }
 
-/// The key of a value of that header.
+/// Returns the key for a header value.
 #[cfg(test)]
 pub fn key_of(topic: TopicId, header: &str, value: &[u8]) -> Key {
     Header::new(topic, header).key_of(value)
@@ -94,32 +95,32 @@ pub fn key_of(topic: TopicId, header: &str, value: &[u8]) -> Key {
 pub struct Keys(Bytes);
 
 impl Keys {
-    /// One key for each record, [`NO_KEY`] where it has none.
+    /// Takes one key for each record, or [`NO_KEY`] for a record without one.
     pub fn new(keys: &[Key]) -> Self {
         Self(keys.concat().into())
     }
 
-    /// For how many records they are.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.0.len() / KEY_BYTES
     }
 
-    /// Whether they are for no record.
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// What they take in an entry.
+    /// Returns the size of the keys in an entry.
     pub fn size_bytes(&self) -> usize {
         self.0.len()
     }
 
-    /// The key of one record, if it has one.
+    /// Returns the key of one record, if it has one.
     pub fn get(&self, delta: usize) -> Option<Key> {
         self.0.as_chunks::<KEY_BYTES>().0.get(delta).copied().filter(|key| *key != NO_KEY)
     }
 
-    /// The key of every record.
+    /// Returns the key of every record.
     pub fn iter(&self) -> impl Iterator<Item = Option<Key>> {
         let keys = self.0.as_chunks::<KEY_BYTES>().0.iter();
         keys.map(|key| Some(*key).filter(|key| *key != NO_KEY))
@@ -144,38 +145,38 @@ impl<'de> Deserialize<'de> for Keys {
     }
 }
 
-/// What an entry says of the keys of one of its batches.
+/// The deduplication data that an entry stores for one batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchKeys {
-    /// Of the batch as it was sent, one for each offset that it takes.
+    /// The keys of the batch as it was sent, one for each offset.
     pub keys: Keys,
     /// Set if records were dropped from it.
     pub cut: Option<CutBatch>,
 }
 
-/// What was taken out of a batch.
+/// Describes the records that were dropped from a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutBatch {
     /// Offset deltas of the records that are duplicates, ascending.
     pub dropped: Vec<u32>,
-    /// CRC of the batch as it was sent: its producer sends it again like that.
+    /// CRC of the batch as it was sent, to recognise a retry.
     pub sent_crc: u32,
     /// Its greatest timestamp as it was sent.
     pub sent_max_timestamp: i64,
 }
 
 impl BatchKeys {
-    /// Keys of a batch that nothing was dropped from.
+    /// Returns the keys of a batch from which nothing was dropped.
     pub fn whole(keys: Keys) -> Self {
         Self { keys, cut: None }
     }
 
-    /// Offset deltas that were dropped.
+    /// Returns the offset deltas of the dropped records.
     pub fn dropped(&self) -> &[u32] {
         self.cut.as_ref().map_or(&[], |cut| &cut.dropped)
     }
 
-    /// (offset delta, key) of every record that is stored and has a key.
+    /// Returns the offset delta and key of every record that is stored and has a key.
     pub fn kept(&self) -> impl Iterator<Item = (u32, Key)> {
         let mut dropped = self.dropped().iter().peekable();
         (0u32..).zip(self.keys.iter()).filter_map(move |(delta, key)| match dropped.next_if_eq(&&delta) {
@@ -185,36 +186,36 @@ impl BatchKeys {
     }
 }
 
-/// Why a batch has no keys.
+/// Why the keys of a batch cannot be extracted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeysFault {
     /// The records do not follow Kafka's format, or their offset deltas do not count up.
     #[error("the records do not follow Kafka's record format")]
     Malformed,
-    /// More records, or more bytes once unpacked, than may be looked at.
+    /// The batch has too many records, or decompresses to too many bytes.
     #[error("the batch is too large to look for keys")]
     TooLarge,
 }
 
-/// The keys of a batch that was sent, and what can be said of them before anybody is asked.
+/// The keys of a produced batch, with the work that can be done before the leader sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SentKeys {
     /// By offset delta.
     pub keys: Keys,
-    /// Offset deltas of records whose key occurs in front of them, ascending.
+    /// Offset deltas of the records whose key occurs earlier in the same batch, ascending.
     pub repeats: Vec<u32>,
-    /// The batch without these records, which are duplicates as far as could be told when it came. Whoever decides
-    /// compares, and need not pack records himself.
+    /// The offset deltas that looked like duplicates on arrival, and the batch without those records. If the leader
+    /// drops the same records, it uses this batch and need not compress anything itself.
     pub prepared: Option<(Vec<u32>, RecordBatch)>,
 }
 
 impl SentKeys {
-    /// The keys of a batch for a topic, None if no record of it has the header.
+    /// Extracts the keys of a batch. Returns `None` if no record has the header.
     ///
-    /// A header that is null or empty names nothing; of several the last counts (Kafka's `Headers.lastHeader`).
+    /// A null or empty header gives no key. If there are several, the last one counts (Kafka's `Headers.lastHeader`).
     ///
     /// # Errors
-    /// If the records cannot be read, or are more than `records_max` or `bytes_max`.
+    /// If the records cannot be read, or exceed `records_max` or `bytes_max`.
     pub fn of(
         batch: &RecordBatch,
         (topic, header): (TopicId, &str),
@@ -246,17 +247,17 @@ impl SentKeys {
     }
 }
 
-/// Where a key occurs that occurred before. What is sorted is one number for each, its place in the low bits and the beginning of
-/// the key above; where that is equal the keys are looked at.
+/// Returns the positions of keys that occurred earlier in `keys`. It sorts one integer per key, with a prefix of the
+/// key in the high bits and its position in the low bits, and compares whole keys only where the prefixes are equal.
 fn repeats(keys: &[Key]) -> Vec<u32> {
     let places = keys.len().next_power_of_two() as u64 - 1;
-    let beginning = |key: &Key| {
+    let prefix = |key: &Key| {
         let mut raw = [0; 8];
         raw.copy_from_slice(&key[..8]);
         u64::from_le_bytes(raw) & !places
     };
     let named = (0u64..).zip(keys).filter(|(_, key)| **key != NO_KEY);
-    let mut sorted: Vec<u64> = named.map(|(at, key)| beginning(key) | at).collect();
+    let mut sorted: Vec<u64> = named.map(|(at, key)| prefix(key) | at).collect();
     sorted.sort_unstable();
     let mut again = Vec::new();
     for equal in sorted.chunk_by(|one, other| one & !places == other & !places).filter(|equal| equal.len() > 1) {
@@ -271,11 +272,12 @@ fn repeats(keys: &[Key]) -> Vec<u32> {
     again
 }
 
-/// A batch without the records at these offset deltas (ascending): the same sequences and last offset delta, the greatest
-/// timestamp of what is left, packed as it was. Without any record it is the header as it was sent.
+/// Returns the batch without the records at these ascending offset deltas. Sequences, last offset delta and codec stay
+/// the same, and the greatest timestamp is that of the remaining records. If none remain, returns only the original
+/// header.
 ///
 /// # Errors
-/// If the records cannot be read or are more than `bytes_max`.
+/// If the records cannot be read or exceed `bytes_max`.
 pub fn without(batch: &RecordBatch, dropped: &[u32], bytes_max: usize) -> Result<RecordBatch, KeysFault> {
     if dropped.len() as i64 >= i64::from(batch.record_count()) {
         return Ok(batch.header_as_sent(batch.crc(), batch.max_timestamp()));
@@ -294,8 +296,8 @@ pub fn without(batch: &RecordBatch, dropped: &[u32], bytes_max: usize) -> Result
         count += 1;
         greatest = greatest.max(batch.base_timestamp().wrapping_add(record.timestamp_delta));
     }
-    let packed = packed_like(batch, &kept).map_err(|_| KeysFault::Malformed)?;
-    Ok(batch.with_records(count, greatest, &packed))
+    let compressed = packed_like(batch, &kept).map_err(|_| KeysFault::Malformed)?;
+    Ok(batch.with_records(count, greatest, &compressed))
 }
 
 #[cfg(test)]

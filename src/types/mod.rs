@@ -1,5 +1,5 @@
-//! Words every room shares: ids and numbers that must not mix, the view over a
-//! record batch, refusals, and the names of settings. Holds no logic of any room.
+//! Types that all modules share: ids, record batches and their codecs, refusals, and the tables of settings. This
+//! module imports no other.
 
 pub mod checksum;
 pub mod codec;

@@ -15,9 +15,9 @@
 use crate::types::checksum::{crc32c, crc32c_append};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Bytes of a batch's header, and so the least size of a batch.
+/// Bytes of a batch's header, and so the minimum size of a batch.
 pub const HEADER_BYTES: usize = 61;
-/// Bytes in front of what `batch length` counts: base offset and the length itself.
+/// Bytes that `batch length` does not count: the base offset and the length itself.
 pub const LENGTH_PREFIX_BYTES: usize = 12;
 /// The part of the header that the broker sets: base offset, length, leader epoch. Outside the CRC.
 pub const PATCHED_BYTES: usize = 16;
@@ -36,7 +36,7 @@ const CONTROL_BIT: i16 = 0x20;
 /// What is wrong with bytes that should be one record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchFault {
-    /// Shorter than its header, or than its own length says.
+    /// Shorter than a header, or than its length field.
     #[error("the batch is cut short")]
     Truncated,
     /// Bytes follow the batch: a produce request carries exactly one batch for a partition.
@@ -53,7 +53,7 @@ pub enum BatchFault {
     Inconsistent,
 }
 
-/// One record batch: its header is complete and its length is that of the bytes.
+/// One record batch with a complete header.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RecordBatch {
     bytes: Bytes,
@@ -103,21 +103,21 @@ impl RecordBatch {
         Ok(batch)
     }
 
-    /// Takes bytes that passed [`RecordBatch::check`] before they were stored: an entry or a segment.
+    /// Wraps bytes from an entry or a segment, which passed [`RecordBatch::check`] before they were stored.
     ///
     /// # Panics
-    /// If the bytes are not even a header: stored data has its own checksums, so this is a bug.
+    /// If the bytes are shorter than a header. Stored data has its own checksums, so this is a bug.
     pub fn stored(bytes: Bytes) -> Self {
         assert!(bytes.len() >= HEADER_BYTES, "a stored batch has a whole header");
         Self { bytes }
     }
 
-    /// The batch as sent.
+    /// Returns the batch's bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Bytes of the whole batch, header included.
+    /// Returns the size of the whole batch, including its header.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -138,43 +138,43 @@ impl RecordBatch {
         i64::from_be_bytes(raw)
     }
 
-    /// The base offset in the header: the client's, until the batch is patched.
+    /// Returns the base offset in the header. It is the client's value until the batch is patched.
     pub fn base_offset(&self) -> i64 {
         self.i64_at(0)
     }
 
-    /// The partition leader epoch in the header.
+    /// Returns the partition leader epoch in the header.
     pub fn leader_epoch(&self) -> i32 {
         self.i32_at(12)
     }
 
-    /// CRC-32C over everything from the attributes on; with the sequences it identifies a retried batch.
+    /// Returns the CRC-32C in the header. Together with the sequences, it identifies a retried batch.
     pub fn crc(&self) -> u32 {
         self.i32_at(CRC_AT) as u32
     }
 
-    /// Codec, timestamp type, transactional and control bits.
+    /// Returns the attributes: codec, timestamp type, and the transactional and control bits.
     pub fn attributes(&self) -> i16 {
         self.i16_at(ATTRIBUTES_AT)
     }
 
-    /// Last offset minus base offset.
+    /// Returns the last offset minus the base offset.
     pub fn last_offset_delta(&self) -> i32 {
         self.i32_at(23)
     }
 
-    /// Timestamp of the first record, milliseconds.
+    /// Returns the timestamp of the first record, in milliseconds.
     pub fn base_timestamp(&self) -> i64 {
         self.i64_at(27)
     }
 
-    /// Greatest timestamp of the batch, milliseconds.
+    /// Returns the greatest timestamp of the batch, in milliseconds.
     pub fn max_timestamp(&self) -> i64 {
         self.i64_at(35)
     }
 
-    /// Returns whether MaxTimestamp is below the first record's timestamp, so that only the records tell the greatest one.
-    /// Sarama before 1.45.2 always sends -1.
+    /// Returns whether MaxTimestamp is below the first record's timestamp, so that the real maximum must be read from
+    /// the records. Sarama before 1.45.2 always sends -1.
     pub(crate) fn is_unstamped(&self) -> bool {
         self.max_timestamp() < self.base_timestamp() && !self.is_log_append_time()
     }
@@ -184,58 +184,58 @@ impl RecordBatch {
         self.with_records(self.record_count(), max_timestamp, &self.bytes[HEADER_BYTES..])
     }
 
-    /// The producer id, −1 without idempotence.
+    /// Returns the producer id, or −1 without idempotence.
     pub fn producer_id(&self) -> i64 {
         self.i64_at(43)
     }
 
-    /// The producer's epoch, −1 without idempotence.
+    /// Returns the producer epoch, or −1 without idempotence.
     pub fn producer_epoch(&self) -> i16 {
         self.i16_at(51)
     }
 
-    /// Id and epoch, where the batch is idempotent.
+    /// Returns the producer id and epoch, if the batch is idempotent.
     pub fn producer(&self) -> Option<crate::types::ProducerIdAndEpoch> {
         (self.producer_id() >= 0)
             .then(|| crate::types::ProducerIdAndEpoch { producer_id: self.producer_id(), epoch: self.producer_epoch() })
     }
 
-    /// Sequence of the first record, −1 without idempotence.
+    /// Returns the sequence of the first record, or −1 without idempotence.
     pub fn base_sequence(&self) -> i32 {
         self.i32_at(53)
     }
 
-    /// Sequence of the last record; sequences wrap from 2³¹−1 to 0.
+    /// Returns the sequence of the last record. Sequences wrap from 2³¹−1 to 0.
     pub fn last_sequence(&self) -> i32 {
         sequence_plus(self.base_sequence(), self.last_offset_delta())
     }
 
-    /// Number of records.
+    /// Returns the number of records.
     pub fn record_count(&self) -> i32 {
         self.i32_at(57)
     }
 
-    /// How many offsets the batch takes: those of records that were dropped from it are taken too.
+    /// Returns how many offsets the batch takes, including those of dropped records.
     pub fn offset_count(&self) -> i32 {
         self.last_offset_delta() + 1
     }
 
-    /// Whether there is nothing behind the header: the records were all dropped, and what is left tells its sequences.
+    /// Returns whether all records were dropped, leaving only the header with its sequences.
     pub fn is_header_only(&self) -> bool {
         self.bytes.len() == HEADER_BYTES
     }
 
-    /// The number of the codec: none, gzip, snappy, lz4, zstd.
+    /// Returns the codec: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
     pub fn codec(&self) -> i16 {
         self.attributes() & CODEC_MASK
     }
 
-    /// Whether its bytes have the checksum that its header says.
+    /// Returns whether the bytes match the checksum in the header.
     pub fn is_whole(&self) -> bool {
         crc32c(&self.bytes[ATTRIBUTES_AT..]) == self.crc()
     }
 
-    /// The header alone, with the CRC and the greatest timestamp of the batch that was sent.
+    /// Returns only the header, with the CRC and greatest timestamp of the batch that the client sent.
     #[must_use]
     pub fn header_as_sent(&self, crc: u32, max_timestamp: i64) -> Self {
         let mut out = BytesMut::from(&self.bytes[..HEADER_BYTES]);
@@ -244,21 +244,21 @@ impl RecordBatch {
         Self { bytes: out.freeze() }
     }
 
-    /// The same records, packed by another codec.
+    /// Returns the batch with another codec. `compressed` holds the same records, compressed with that codec.
     #[must_use]
-    pub fn repacked(&self, codec: i16, packed: &[u8]) -> Self {
+    pub fn repacked(&self, codec: i16, compressed: &[u8]) -> Self {
         let mut header = BytesMut::from(&self.bytes[..HEADER_BYTES]);
         (&mut header[ATTRIBUTES_AT..ATTRIBUTES_AT + 2]).put_i16((self.attributes() & !CODEC_MASK) | codec);
-        Self { bytes: header.freeze() }.with_records(self.record_count(), self.max_timestamp(), packed)
+        Self { bytes: header.freeze() }.with_records(self.record_count(), self.max_timestamp(), compressed)
     }
 
-    /// The batch with other records: their count, greatest timestamp and bytes, packed as the attributes say. Sequences and
-    /// the last offset delta stay.
+    /// Returns the batch with other records, which must be compressed with its codec. The sequences and the last offset
+    /// delta stay the same.
     #[must_use]
-    pub fn with_records(&self, count: i32, max_timestamp: i64, packed: &[u8]) -> Self {
-        let mut out = BytesMut::with_capacity(HEADER_BYTES + packed.len());
+    pub fn with_records(&self, count: i32, max_timestamp: i64, compressed: &[u8]) -> Self {
+        let mut out = BytesMut::with_capacity(HEADER_BYTES + compressed.len());
         out.put_slice(&self.bytes[..HEADER_BYTES]);
-        out.put_slice(packed);
+        out.put_slice(compressed);
         let length = i32::try_from(out.len() - LENGTH_PREFIX_BYTES).expect("it is smaller than a request");
         (&mut out[8..12]).put_i32(length);
         (&mut out[MAX_TIMESTAMP_AT..PRODUCER_ID_AT]).put_i64(max_timestamp);
@@ -268,22 +268,22 @@ impl RecordBatch {
         Self { bytes: out.freeze() }
     }
 
-    /// Whether the batch is part of a transaction.
+    /// Returns whether the batch is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes() & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether the batch holds control records; clients may not send those.
+    /// Returns whether the batch holds control records, which clients may not send.
     pub fn is_control(&self) -> bool {
         self.attributes() & CONTROL_BIT != 0
     }
 
-    /// Whether the broker's time replaces the records' (LogAppendTime).
+    /// Returns whether the broker's time replaces the records' timestamps (LogAppendTime).
     pub fn is_log_append_time(&self) -> bool {
         self.attributes() & LOG_APPEND_TIME_BIT != 0
     }
 
-    /// The header's first [`PATCHED_BYTES`] with the broker's base offset and leader epoch; the rest is `bytes()[16..]`.
+    /// Returns the first [`PATCHED_BYTES`] of the header with the broker's base offset and leader epoch.
     pub fn patched_prefix(&self, base_offset: i64, leader_epoch: i32) -> [u8; PATCHED_BYTES] {
         let mut prefix = [0; PATCHED_BYTES];
         prefix[..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -292,15 +292,15 @@ impl RecordBatch {
         prefix
     }
 
-    /// The CRC of this batch with all its times moved so that the greatest is `max_timestamp`. kafkajs stamps records when it
-    /// encodes a request, so what it sends again differs from the original in nothing but the time.
+    /// Returns the CRC that this batch would have if its timestamps were shifted to end at `max_timestamp`. kafkajs
+    /// sets timestamps when it encodes a request, so its retry differs from the original only in them.
     pub fn crc_moved_to(&self, max_timestamp: i64) -> u32 {
         let base = self.base_timestamp().wrapping_add(max_timestamp.wrapping_sub(self.max_timestamp()));
         let (front, back) = (&self.bytes[ATTRIBUTES_AT..BASE_TIMESTAMP_AT], &self.bytes[PRODUCER_ID_AT..]);
         crc32c_append(0, [front, &base.to_be_bytes(), &max_timestamp.to_be_bytes(), back])
     }
 
-    /// A copy that carries the broker's time (`message.timestamp.type=LogAppendTime`): attributes, max timestamp and CRC change.
+    /// Returns a copy with the broker's time (LogAppendTime). Its attributes, max timestamp and CRC change.
     #[must_use]
     pub fn with_log_append_time(&self, timestamp_ms: i64) -> Self {
         let mut out = BytesMut::from(&self.bytes[..]);
@@ -313,17 +313,17 @@ impl RecordBatch {
     }
 }
 
-/// `sequence + delta`, wrapping from 2³¹−1 to 0 (Kafka's `DefaultRecordBatch.incrementSequence`).
+/// Returns `sequence + delta`, wrapping from 2³¹−1 to 0 (Kafka's `DefaultRecordBatch.incrementSequence`).
 pub fn sequence_plus(sequence: i32, delta: i32) -> i32 {
     ((i64::from(sequence) + i64::from(delta)) % (i64::from(i32::MAX) + 1)) as i32
 }
 
-/// Builds batches for tests of any room: real header, real CRC, opaque records.
+/// Builds batches for tests in any module, with a real header and CRC but opaque records.
 #[cfg(test)]
 pub mod sample {
     use super::*;
 
-    /// The same batch, encoded `later_ms` later by a client that stamps records as it encodes.
+    /// Returns the same batch as a client like kafkajs would encode it `later_ms` later.
     pub fn stamped_later(batch: &RecordBatch, later_ms: i64) -> RecordBatch {
         let mut out = BytesMut::from(&batch.bytes()[..]);
         (&mut out[BASE_TIMESTAMP_AT..]).put_i64(batch.base_timestamp() + later_ms);
@@ -333,7 +333,7 @@ pub mod sample {
         RecordBatch::check(out.freeze()).expect("the sample is a valid batch")
     }
 
-    /// A batch of `count` records of producer (`id`, `epoch`) from `sequence` on; `body` stands in for the records.
+    /// Builds a batch of `count` records that starts at `sequence`. `body` stands in for the records.
     pub fn batch(producer: (i64, i16), sequence: i32, count: i32, transactional: bool, body: &[u8]) -> RecordBatch {
         let mut out = BytesMut::new();
         out.put_i64(0);

@@ -1,7 +1,7 @@
-//! The records of one batch, unpacked and read as slices (Kafka's `DefaultRecord`), and what compaction leaves of them.
+//! Reads the records of a batch as slices (Kafka's `DefaultRecord`), and filters them for compaction.
 //!
-//! Pure computation over bytes, the same on every node of one build: what is packed again may differ between builds whose
-//! codecs differ.
+//! The results are the same on every node of one build. Recompressed bytes may differ between builds with different
+//! codec libraries.
 
 pub(crate) mod validate;
 
@@ -9,7 +9,7 @@ use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
 use super::keys::KeysFault;
 
-/// What is left to read of a batch's records.
+/// A cursor over the unread bytes of a batch's decompressed records.
 pub struct Walk<'a>(pub &'a [u8]);
 
 /// One record.
@@ -18,11 +18,11 @@ pub struct Record<'a> {
     pub timestamp_delta: i64,
     /// Offset since the batch's base offset.
     pub offset_delta: i64,
-    /// From the key's length on.
+    /// The remaining fields, starting at the key length.
     rest: Walk<'a>,
 }
 
-/// What compaction goes by.
+/// The parts of a record that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keyed<'a> {
     /// Offset since the batch's base offset.
@@ -33,23 +33,23 @@ pub struct Keyed<'a> {
     pub has_value: bool,
 }
 
-/// What is left of a batch once it was looked through.
+/// What remains of a batch after filtering.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Sifted {
-    /// All of it, as it is.
+    /// All records remain, so the batch is unchanged.
     Whole,
-    /// Some of its records: the same offsets, producer, sequences and codec.
+    /// Some records remain, in a batch with the same offsets, producer, sequences and codec.
     Part(RecordBatch),
-    /// None of its records.
+    /// No record remains.
     Nothing,
 }
 
 impl<'a> Walk<'a> {
-    /// The next record; None if the bytes are not one.
+    /// Reads the next record. Returns `None` if it is malformed.
     pub fn record(&mut self) -> Option<Record<'a>> {
         let length = usize::try_from(self.varint()?).ok()?;
         let mut record = Walk(self.take(length)?);
-        // Attributes of a record: unused so far.
+        // Skip the record's attributes, which Kafka does not use.
         record.take(1)?;
         let (timestamp_delta, offset_delta) = (record.varint()?, record.varint()?);
         Some(Record { timestamp_delta, offset_delta, rest: record })
@@ -61,7 +61,7 @@ impl<'a> Walk<'a> {
         Some(taken)
     }
 
-    /// A zigzag variable-length integer of up to 64 bits (protocol buffers' sint64).
+    /// Reads a zigzag variable-length integer of up to 64 bits (protocol buffers' sint64).
     fn varint(&mut self) -> Option<i64> {
         let mut raw = 0u64;
         for (at, byte) in self.0.iter().enumerate().take(10) {
@@ -74,7 +74,7 @@ impl<'a> Walk<'a> {
         None
     }
 
-    /// A length and as many bytes; a negative one is null.
+    /// Reads length-prefixed bytes. A negative length means null.
     fn sized(&mut self) -> Option<Option<&'a [u8]>> {
         let length = self.varint()?;
         if length < 0 { Some(None) } else { self.take(usize::try_from(length).ok()?).map(Some) }
@@ -82,7 +82,8 @@ impl<'a> Walk<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// The value of the last header of that name, None inside if there is none; None if the record is malformed.
+    /// Returns the value of the last header with this name, `Some(None)` if there is none, or `None` if the record is
+    /// malformed.
     pub fn header(mut self, name: &str) -> Option<Option<&'a [u8]>> {
         self.rest.sized()?;
         self.rest.sized()?;
@@ -96,22 +97,21 @@ impl<'a> Record<'a> {
         self.rest.0.is_empty().then_some(found)
     }
 
-    /// Its key, and whether it has a value; None if the record is malformed.
+    /// Returns the record's key and whether it has a value, or `None` if the record is malformed.
     pub fn keyed(mut self) -> Option<Keyed<'a>> {
         let (key, value) = (self.rest.sized()?, self.rest.sized()?);
         Some(Keyed { offset_delta: self.offset_delta, key, has_value: value.is_some() })
     }
 }
 
-/// Shows every record of a batch, with its bytes and its timestamp.
+/// Calls `visit` for every record, with its byte range and timestamp.
 ///
 /// # Errors
-/// If the records do not follow Kafka's format, their offsets do not ascend within the batch, or they are more than
-/// `bytes_max`.
+/// If the records do not follow Kafka's format, or their offsets do not ascend within the batch.
 fn each(
     batch: &RecordBatch,
     records: &[u8],
-    mut look: impl FnMut(Keyed<'_>, std::ops::Range<usize>, i64),
+    mut visit: impl FnMut(Keyed<'_>, std::ops::Range<usize>, i64),
 ) -> Result<(), KeysFault> {
     let (mut rest, mut last) = (Walk(records), -1);
     for _ in 0..batch.record_count() {
@@ -123,34 +123,34 @@ fn each(
             return Err(KeysFault::Malformed);
         }
         last = keyed.offset_delta;
-        look(keyed, from..records.len() - rest.0.len(), timestamp);
+        visit(keyed, from..records.len() - rest.0.len(), timestamp);
     }
     if rest.0.is_empty() { Ok(()) } else { Err(KeysFault::Malformed) }
 }
 
-/// Shows what compaction goes by, record by record.
+/// Calls `visit` with the key of every record.
 ///
 /// # Errors
-/// If the records cannot be read, or unpack to more than `bytes_max`: some may have been shown by then.
-pub fn each_key(batch: &RecordBatch, bytes_max: usize, mut look: impl FnMut(Keyed<'_>)) -> Result<(), KeysFault> {
+/// If the records cannot be read, or decompress to more than `bytes_max`. Some may have been visited by then.
+pub fn each_key(batch: &RecordBatch, bytes_max: usize, mut visit: impl FnMut(Keyed<'_>)) -> Result<(), KeysFault> {
     let records = unpacked_whole(batch, bytes_max).map_err(|_| KeysFault::Malformed)?.ok_or(KeysFault::TooLarge)?;
-    each(batch, &records, |keyed, _, _| look(keyed))
+    each(batch, &records, |keyed, _, _| visit(keyed))
 }
 
-/// What is left of a batch without the records that do not stay. Its base timestamp stays, so that no record changes; the
-/// greatest one is that of what is left.
+/// Filters a batch, keeping the records for which `keep` returns true. The base timestamp stays, so no record's bytes
+/// change. The greatest timestamp becomes that of the remaining records.
 ///
 /// # Errors
-/// If the records cannot be read, or unpack to more than `bytes_max`.
+/// If the records cannot be read, or decompress to more than `bytes_max`.
 pub fn sift(
     batch: &RecordBatch,
     bytes_max: usize,
-    mut stays: impl FnMut(Keyed<'_>) -> bool,
+    mut keep: impl FnMut(Keyed<'_>) -> bool,
 ) -> Result<Sifted, KeysFault> {
     let records = unpacked_whole(batch, bytes_max).map_err(|_| KeysFault::Malformed)?.ok_or(KeysFault::TooLarge)?;
     let (mut kept, mut greatest) = (Vec::new(), i64::MIN);
     each(batch, &records, |keyed, bytes, timestamp| {
-        if stays(keyed) {
+        if keep(keyed) {
             kept.push(&records[bytes]);
             greatest = greatest.max(timestamp);
         }
@@ -162,10 +162,10 @@ pub fn sift(
     if kept.is_empty() {
         return Ok(Sifted::Nothing);
     }
-    let packed = packed_like(batch, &kept.concat()).map_err(|_| KeysFault::Malformed)?;
+    let compressed = packed_like(batch, &kept.concat()).map_err(|_| KeysFault::Malformed)?;
     // With LogAppendTime the batch's greatest timestamp is that of every record.
     let greatest = if batch.is_log_append_time() { batch.max_timestamp() } else { greatest };
-    Ok(Sifted::Part(batch.with_records(count, greatest, &packed)))
+    Ok(Sifted::Part(batch.with_records(count, greatest, &compressed)))
 }
 
 #[cfg(test)]

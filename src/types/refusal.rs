@@ -1,178 +1,181 @@
-//! Why a request is not done. A refusal is a value, decided by the pure rooms; `api/errors.rs` alone
-//! turns it into the Kafka error code that the asking client, at its request's version, handles best.
+//! Reasons for refusing a request. The pure modules decide them. Only `api/errors.rs` turns a refusal into a Kafka
+//! error code, choosing the one that the client handles best at that API version.
 
 use serde::{Deserialize, Serialize};
 
-/// A reason for which a request, or a part of one, is refused.
+/// A reason why a request, or a part of one, is refused.
 ///
-/// Named after Kafka's errors where Kafka has the same notion. Refusals that entries produce at
-/// apply are part of outcomes, so the order of the variants is not part of any stored format.
+/// Variants are named after Kafka's errors where Kafka has an equivalent. Refusals are never stored, so the order of
+/// the variants is not part of any disk format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    // --- who leads -------------------------------------------------------------------------------
-    /// This node does not lead (Produce: 6, coordinator calls: 16). Definite: nothing was proposed.
+    // --- leadership and load -----------------------------------------------------------------------
+    /// This node is not the leader, and proposed nothing (NOT_LEADER_OR_FOLLOWER, NOT_COORDINATOR or NOT_CONTROLLER).
     #[error("this node is not the leader")]
     NotLeader,
-    /// The new leader has not applied its first entry yet (14; Produce: 6).
+    /// The new leader has not applied its first entry yet (COORDINATOR_LOAD_IN_PROGRESS from a coordinator API).
     #[error("the coordinator is loading")]
     Loading,
-    /// Proposed, and not known whether it will be applied: NOT_COORDINATOR (16), REQUEST_TIMED_OUT (7), never definitive.
+    /// The request was proposed and may still be applied. The error must be retriable: NOT_COORDINATOR from a
+    /// coordinator API, otherwise REQUEST_TIMED_OUT.
     #[error("the fate of the proposal is unknown")]
     FateUnknown,
     /// Too much is in flight or staged; retriable.
     #[error("overloaded")]
     Overloaded,
-    /// The request's own timeout passed (7).
+    /// REQUEST_TIMED_OUT: the request's own timeout passed.
     #[error("timed out")]
     RequestTimedOut,
-    /// The storage cannot take writes now (56).
+    /// The disk cannot take writes at the moment (KAFKA_STORAGE_ERROR).
     #[error("storage refuses writes")]
     StorageError,
 
     // --- records ---------------------------------------------------------------------------------
-    /// CRC or framing of a batch is wrong (2).
+    /// CORRUPT_MESSAGE: a batch's CRC or framing is wrong.
     #[error("corrupt message")]
     CorruptMessage,
-    /// A batch over `max.message.bytes` (10).
+    /// MESSAGE_TOO_LARGE: a batch exceeds `max.message.bytes`.
     #[error("message too large")]
     MessageTooLarge,
-    /// The batch contradicts itself: counts, offset deltas, several batches, a control batch from a client (87).
+    /// INVALID_RECORD: inconsistent counts or offset deltas, several batches, or a control batch from a client.
     #[error("invalid record")]
     InvalidRecord,
-    /// Magic 0 or 1 (43).
+    /// UNSUPPORTED_FOR_MESSAGE_FORMAT: magic 0 or 1.
     #[error("unsupported message format")]
     UnsupportedForMessageFormat,
-    /// A record that this one repeats was in flight and was not written after all: sent again, it is stored.
+    /// A record was dropped as a duplicate of one in flight, which then was not written. A retry stores it.
     #[error("the record that this one repeats was not written")]
     OriginalLost,
-    /// `acks` other than −1, 0, 1 (21).
+    /// INVALID_REQUIRED_ACKS: `acks` is not −1, 0 or 1.
     #[error("invalid required acks")]
     InvalidRequiredAcks,
 
     // --- producers and transactions ----------------------------------------------------------------
-    /// A gap in a producer's sequence (45).
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER: a gap in a producer's sequences.
     #[error("out of order sequence number")]
     OutOfOrderSequenceNumber,
-    /// A duplicate older than the batches remembered (46); clients take it as success.
+    /// DUPLICATE_SEQUENCE_NUMBER: a duplicate that is older than the stored batches. Clients treat it as success.
     #[error("duplicate sequence number")]
     DuplicateSequenceNumber,
-    /// Produce at an old epoch (always 47: old clients do not know 90 there).
+    /// INVALID_PRODUCER_EPOCH: a Produce at an old epoch. Old clients do not know PRODUCER_FENCED there.
     #[error("invalid producer epoch")]
     InvalidProducerEpoch,
-    /// A coordinator call by a fenced producer: 90 from the version that defines it, else 47.
+    /// A coordinator request from a fenced producer: PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in older versions.
     #[error("producer fenced")]
     ProducerFenced,
-    /// 48.
+    /// INVALID_TXN_STATE.
     #[error("invalid transaction state")]
     InvalidTxnState,
-    /// Unknown transactional id, or not that producer id (49).
+    /// INVALID_PRODUCER_ID_MAPPING: the transactional id is unknown or has another producer id.
     #[error("invalid producer id mapping")]
     InvalidProducerIdMapping,
-    /// Over `transaction.max.timeout.ms`, or not positive (50).
+    /// INVALID_TRANSACTION_TIMEOUT: the timeout exceeds `transaction.max.timeout.ms` or is not positive.
     #[error("invalid transaction timeout")]
     InvalidTransactionTimeout,
-    /// E_lost of transactions.md §2: the transaction's staged data is gone, or its commit was a no-op.
-    /// Its code depends on client and version (table 2).
+    /// The transaction's staged data is gone, or its commit entry was refused, so the client must abort. The error code
+    /// depends on the client and version, because no single code is abortable for all (`docs/transactions.md`).
     #[error("the transaction was lost and must be aborted")]
     TransactionLost,
 
     // --- groups ------------------------------------------------------------------------------------
-    /// 24.
+    /// INVALID_GROUP_ID.
     #[error("invalid group id")]
     InvalidGroupId,
-    /// 25.
+    /// UNKNOWN_MEMBER_ID.
     #[error("unknown member id")]
     UnknownMemberId,
-    /// 22.
+    /// ILLEGAL_GENERATION.
     #[error("illegal generation")]
     IllegalGeneration,
-    /// A generation, or member epoch, of a group that nobody has joined since this node leads: 22, and 25 where the client
-    /// may be of the consumer protocol (OffsetCommit from v9 on), for which 22 means nothing.
+    /// The request names a generation or member epoch of a group that the leader does not know. The code is
+    /// ILLEGAL_GENERATION, or UNKNOWN_MEMBER_ID from OffsetCommit v9 on, where the client may use the consumer
+    /// protocol.
     #[error("the generation is forgotten")]
     GenerationForgotten,
-    /// 110: the member must give up its partitions and join again.
+    /// FENCED_MEMBER_EPOCH: the member must give up its partitions and rejoin.
     #[error("fenced member epoch")]
     FencedMemberEpoch,
-    /// 113: the member's next heartbeat tells it the epoch; 22 where the client may not know 113.
+    /// STALE_MEMBER_EPOCH: the member's next heartbeat returns the new epoch. TxnOffsetCommit, and OffsetCommit
+    /// before v9, get ILLEGAL_GENERATION instead.
     #[error("stale member epoch")]
     StaleMemberEpoch,
-    /// 111.
+    /// UNRELEASED_INSTANCE_ID.
     #[error("unreleased instance id")]
     UnreleasedInstanceId,
-    /// 27.
+    /// REBALANCE_IN_PROGRESS.
     #[error("rebalance in progress")]
     RebalanceInProgress,
-    /// 23.
+    /// INCONSISTENT_GROUP_PROTOCOL.
     #[error("inconsistent group protocol")]
     InconsistentGroupProtocol,
-    /// 79: join again with the member id given.
+    /// MEMBER_ID_REQUIRED: the client must rejoin with the member id in the response.
     #[error("member id required")]
     MemberIdRequired,
-    /// 82.
+    /// FENCED_INSTANCE_ID.
     #[error("fenced instance id")]
     FencedInstanceId,
-    /// 81.
+    /// GROUP_MAX_SIZE_REACHED.
     #[error("group max size reached")]
     GroupMaxSizeReached,
-    /// 26.
+    /// INVALID_SESSION_TIMEOUT.
     #[error("invalid session timeout")]
     InvalidSessionTimeout,
-    /// 69.
+    /// GROUP_ID_NOT_FOUND.
     #[error("group id not found")]
     GroupIdNotFound,
-    /// 68.
+    /// NON_EMPTY_GROUP.
     #[error("non-empty group")]
     NonEmptyGroup,
-    /// 86: it reads the topic whose offset would be deleted.
+    /// GROUP_SUBSCRIBED_TO_TOPIC: the group reads the topic whose offset would be deleted.
     #[error("the group is subscribed to the topic")]
     GroupSubscribedToTopic,
-    /// 88: an open transaction holds offsets of this partition.
+    /// UNSTABLE_OFFSET_COMMIT: an open transaction holds offsets of this partition.
     #[error("unstable offset commit")]
     UnstableOffsetCommit,
-    /// 12.
+    /// OFFSET_METADATA_TOO_LARGE.
     #[error("offset metadata too large")]
     OffsetMetadataTooLarge,
 
     // --- partitions --------------------------------------------------------------------------------
-    /// 1.
+    /// OFFSET_OUT_OF_RANGE.
     #[error("offset out of range")]
     OffsetOutOfRange,
 
     // --- topics and settings -----------------------------------------------------------------------
-    /// 3.
+    /// UNKNOWN_TOPIC_OR_PARTITION.
     #[error("unknown topic or partition")]
     UnknownTopicOrPartition,
-    /// 100.
+    /// UNKNOWN_TOPIC_ID.
     #[error("unknown topic id")]
     UnknownTopicId,
-    /// 36.
+    /// TOPIC_ALREADY_EXISTS.
     #[error("topic already exists")]
     TopicAlreadyExists,
-    /// 17.
+    /// INVALID_TOPIC_EXCEPTION.
     #[error("invalid topic name")]
     InvalidTopic,
-    /// 37.
+    /// INVALID_PARTITIONS.
     #[error("invalid number of partitions")]
     InvalidPartitions,
-    /// 38.
+    /// INVALID_REPLICATION_FACTOR.
     #[error("invalid replication factor")]
     InvalidReplicationFactor,
-    /// 39.
+    /// INVALID_REPLICA_ASSIGNMENT.
     #[error("invalid replica assignment")]
     InvalidReplicaAssignment,
-    /// 40.
+    /// INVALID_CONFIG.
     #[error("invalid configuration")]
     InvalidConfig,
-    /// 42.
+    /// INVALID_REQUEST.
     #[error("invalid request")]
     InvalidRequest,
-    /// 44.
+    /// POLICY_VIOLATION.
     #[error("policy violation")]
     PolicyViolation,
 }
 
 impl Refusal {
-    /// It says nothing of the request itself: another node, or this one at another time, would have decided it.
+    /// Returns whether the refusal is transient: another node, or this one later, may accept the same request.
     pub fn is_of_the_moment(self) -> bool {
         matches!(
             self,

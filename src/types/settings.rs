@@ -1,7 +1,8 @@
-//! Names, types and defaults of topic and broker settings, in Kafka's words (`TopicConfig`, `ServerConfigs`).
+//! Names, types and defaults of topic and broker settings, as in Kafka's `TopicConfig` and `ServerConfigs`.
 //!
-//! Two tables, [`TOPIC_SETTINGS`] and [`BROKER_SETTINGS`], are the truth for what CreateTopics accepts and DescribeConfigs shows.
-//! A value is text until [`TopicSettings::from_configs`] works out what the broker acts on. Ranges are those of Kafka 4.4.
+//! [`TOPIC_SETTINGS`] and [`BROKER_SETTINGS`] define what CreateTopics accepts and DescribeConfigs shows. Values are
+//! stored as text, and [`TopicSettings::from_configs`] parses those that the broker uses. Ranges are those of Kafka
+//! 4.4.
 
 mod broker_table;
 mod topic_table;
@@ -13,12 +14,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a setting's value, and of its name where only the beginning of that is known: every node keeps both in
-/// memory, and a topic may have 256 of them. The longest that tools set has some hundred. More is refused (40).
+/// Size limit of a setting's value, and of a name that is accepted by prefix. Every node keeps both in memory, and a
+/// topic may have 256 settings. Tools set at most a few hundred bytes. More is refused with INVALID_CONFIG.
 pub const SETTING_BYTES_MAX: usize = 1 << 10;
 
-/// Bytes of a list of replicas: `kafka-reassign-partitions.sh --throttle` names those of all partitions that it moves. What a
-/// string of the protocol can hold, or nobody could read the topic's settings any more. More is refused (40).
+/// Size limit of a replica list, in which `kafka-reassign-partitions.sh --throttle` names every replica that it moves.
+/// It is the longest protocol string, so DescribeConfigs can still return it. More is refused with INVALID_CONFIG.
 pub const REPLICAS_BYTES_MAX: usize = i16::MAX as usize;
 
 /// The type of a setting's value (Kafka's `ConfigDef.Type`).
@@ -28,28 +29,28 @@ pub enum SettingType {
     Boolean,
     /// Text.
     String,
-    /// A number of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// A number of 16 bits.
+    /// A 16-bit integer.
     Short,
-    /// A number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A number with a fraction.
+    /// A floating-point number.
     Double,
-    /// Texts separated by commas.
+    /// Comma-separated strings.
     List,
 }
 
 /// Which values a setting may have, besides being of its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Valid {
-    /// All.
+    /// Any value.
     Any,
-    /// Not less.
+    /// This minimum or more.
     AtLeast(i64),
-    /// From … to, both included.
+    /// An inclusive range.
     Between(i64, i64),
-    /// A number with a fraction, from 0 to 1.
+    /// A fraction from 0 to 1.
     Ratio,
     /// One of these (for a list: each of its members).
     OneOf(&'static [&'static str]),
@@ -64,21 +65,21 @@ pub struct Setting {
     pub name: &'static str,
     /// The type of its value.
     pub kind: SettingType,
-    /// Its value where none was given; None is Kafka's null.
+    /// Its default value. `None` is Kafka's null.
     pub default: Option<&'static str>,
     /// Which values it may have.
     pub valid: Valid,
     /// A topic setting's default comes from this broker setting.
     pub broker_name: Option<&'static str>,
-    /// What it does here, for people.
+    /// Its description, for DescribeConfigs and the settings reference.
     pub documentation: &'static str,
 }
 
 impl Setting {
-    /// Whether the setting may have that value.
+    /// Validates a value for this setting.
     ///
     /// # Errors
-    /// What is wrong, in the words of Kafka's `ConfigDef`.
+    /// A message worded like that of Kafka's `ConfigDef`.
     pub fn check(&self, value: &str) -> Result<(), String> {
         let most = if self.valid == Valid::Replicas { REPLICAS_BYTES_MAX } else { SETTING_BYTES_MAX };
         check_bytes(self.name, value, most)?;
@@ -124,7 +125,7 @@ impl Setting {
         }
     }
 
-    /// The value as it is told: what was read of it, written again (Kafka's `ConfigDef.convertToString`).
+    /// Returns the value in the normalized form that DescribeConfigs shows (Kafka's `ConfigDef.convertToString`).
     pub fn written(&self, value: &str) -> String {
         let trimmed = value.trim();
         match self.kind {
@@ -180,13 +181,13 @@ fn members(list: &str) -> impl Iterator<Item = &str> {
 pub struct TopicSettings {
     /// `segment.bytes`.
     pub segment_bytes: u64,
-    /// `max.message.bytes`: greatest batch, header included.
+    /// `max.message.bytes`: the maximum batch size, including its header.
     pub max_message_bytes: u32,
     /// `message.timestamp.type` is LogAppendTime.
     pub log_append_time: bool,
     /// `message.timestamp.before.max.ms`: how far a record's time may lie behind the broker's.
     ///
-    /// Not in checkpoints, whose format it would change: whoever reads one works it out of the text again.
+    /// Not stored in checkpoints, because that would change their format. It is parsed again when one is loaded.
     #[serde(skip)]
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far it may lie ahead. Not in checkpoints either.
@@ -231,9 +232,9 @@ impl Default for TopicSettings {
 }
 
 impl TopicSettings {
-    /// The settings that `configs` (already checked by [`check_topic_config`]) amount to.
+    /// Parses the effective settings from `configs`, which [`check_topic_config`] has validated.
     ///
-    /// Part of apply, so it cannot fail: a value that does not parse (of a later build, say) leaves the default.
+    /// This runs during apply, so it cannot fail. A value that does not parse, say from a later build, is ignored.
     pub fn from_configs<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut settings = Self::default();
         let mut compaction_lag_max_ms = i64::MAX;
@@ -262,7 +263,7 @@ impl TopicSettings {
             }
         }
         if settings.compact && compaction_lag_max_ms > 0 {
-            // Only what is not appended to is compacted (Kafka's `LogConfig.maxSegmentMs`).
+            // The active segment is never compacted, so it must roll in time (Kafka's `LogConfig.maxSegmentMs`).
             settings.segment_ms = settings.segment_ms.min(compaction_lag_max_ms);
         }
         settings
@@ -275,28 +276,28 @@ fn set<T: std::str::FromStr>(field: &mut T, value: &str) {
     }
 }
 
-/// The topic setting of that name.
+/// Returns the topic setting with this name.
 pub fn topic_setting(name: &str) -> Option<&'static Setting> {
     TOPIC_SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-/// The broker setting of that name.
+/// Returns the broker setting with this name.
 pub fn broker_setting(name: &str) -> Option<&'static Setting> {
     BROKER_SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-/// Settings of Redpanda that mean nothing here and yet must not fail the creation of a topic (surface.md §3).
+/// Returns whether this is a Redpanda topic setting. These have no effect, but are accepted so that tools written for
+/// Redpanda can create topics.
 fn is_tolerated(name: &str) -> bool {
     const PREFIXES: [&str; 4] =
         ["redpanda.", "retention.local.target.", "initial.retention.local.target.", "write.caching"];
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether a topic setting may have that value.
+/// Validates one topic setting.
 ///
 /// # Errors
-/// What is wrong, in words for the client: the name is unknown, the value is not of its type or range, or one of them
-/// is too long.
+/// A message for the client, if the name is unknown, the value has the wrong type or range, or either is too long.
 pub fn check_topic_config(name: &str, value: &str) -> Result<(), String> {
     match topic_setting(name) {
         Some(setting) => setting.check(value),
@@ -308,10 +309,10 @@ pub fn check_topic_config(name: &str, value: &str) -> Result<(), String> {
     }
 }
 
-/// Whether the settings of a topic, each right by itself, go together.
+/// Checks that a topic's settings, each valid on its own, are consistent with each other.
 ///
 /// # Errors
-/// What is wrong, in the words of Kafka's `LogConfig.validateValues`.
+/// A message worded like that of Kafka's `LogConfig.validateValues`.
 pub fn check_together<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), String> {
     let (mut min_lag_ms, mut max_lag_ms) = (0, i64::MAX);
     for (name, value) in configs {
@@ -433,13 +434,13 @@ mod tests {
     }
 
     #[test]
-    fn values_are_told_as_they_were_read() {
-        let told = |name, value| topic_setting(name).expect("a known setting").written(value);
-        assert_eq!(told("retention.ms", " +6000 "), "6000");
-        assert_eq!(told("preallocate", "TRUE"), "true");
-        assert_eq!(told("cleanup.policy", "compact, delete,compact"), "compact,delete");
-        assert_eq!(told("min.cleanable.dirty.ratio", "0.50"), "0.50");
-        assert_eq!(told("katomic.dedupe.header", "Id "), "Id ");
+    fn values_are_described_in_normalized_form() {
+        let written = |name, value| topic_setting(name).expect("a known setting").written(value);
+        assert_eq!(written("retention.ms", " +6000 "), "6000");
+        assert_eq!(written("preallocate", "TRUE"), "true");
+        assert_eq!(written("cleanup.policy", "compact, delete,compact"), "compact,delete");
+        assert_eq!(written("min.cleanable.dirty.ratio", "0.50"), "0.50");
+        assert_eq!(written("katomic.dedupe.header", "Id "), "Id ");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reads the HTTP headers and resource attributes that go with exported traces.
 //!
-//! Both are lists of the form `name=value,name=value` with percent-encoded values. Headers hold credentials, so no warning and no
-//! `Debug` output contains a header's value.
+//! Both are lists of the form `name=value,name=value` with percent-encoded values. Headers hold credentials, so no
+//! warning and no `Debug` output contains a header's value.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Batches in Kafka's own format with a header `id`, for tests of any room.
+//! Builds record batches with a header `id`, for tests in any module.
 
 use bytes::{BufMut, BytesMut};
 
@@ -43,7 +43,7 @@ pub fn record(delta: i64, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Ve
     out
 }
 
-/// A batch of these records, packed by a codec.
+/// Builds a batch of these records, compressed with `codec`.
 pub fn batch_of(
     producer: (i64, i16),
     sequence: i32,

@@ -1,4 +1,4 @@
-//! Batches of keys and values, for tests of any room.
+//! Builds batches of keys and values, for tests in any module.
 
 use bytes::{BufMut, BytesMut};
 

@@ -53,7 +53,7 @@ pub(crate) fn validate(
         return read_records(batch, &batch.bytes()[HEADER_BYTES..], visit);
     }
     let decoder = decompress_strictly(batch, (*bytes_left).min(BLOCK_BYTES_MAX) as usize)?;
-    // One byte more than the limit tells a batch that fills it from one that exceeds it.
+    // Read one byte more than the limit, to distinguish a batch that fills it from one that exceeds it.
     let mut limited = decoder.take(bytes_left.saturating_add(1));
     let result = read_records(batch, BufReader::with_capacity(BUFFER_BYTES, &mut limited), visit);
     *bytes_left = limited.limit().saturating_sub(1);

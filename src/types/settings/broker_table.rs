@@ -1,7 +1,8 @@
-//! The settings of brokers that mean something here.
+//! The table of broker settings, sorted by name.
 //!
-//! By name, ascending. Left out of Kafka's list: its controllers, threads, purgatories, remote storage, and security that is not served.
-//! All that `--set` takes is here. Ranges are Kafka's; those of our own settings are in `config::settings`.
+//! It omits Kafka's settings for controllers, threads, purgatories, remote storage and unsupported security features.
+//! Everything that `--set` accepts is listed. Ranges are Kafka's; `config::settings` has those of Katomic's own
+//! settings.
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio};
@@ -17,7 +18,7 @@ const fn setting(
     Setting { name, kind, default, valid, broker_name: None, documentation }
 }
 
-/// All settings of brokers.
+/// All broker settings.
 pub const BROKER_SETTINGS: &[Setting] = &[
     setting(
         "auto.create.topics.enable",

@@ -1,6 +1,6 @@
-//! The settings of topics.
+//! The table of topic settings, sorted by name.
 //!
-//! By name, ascending. Left out of Kafka's list: what belongs to remote storage and to share groups.
+//! It omits Kafka's settings for remote storage and share groups.
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio, Replicas};
@@ -17,7 +17,7 @@ const fn setting(
     Setting { name, kind, default, valid, broker_name, documentation }
 }
 
-/// All settings of topics.
+/// All topic settings.
 pub const TOPIC_SETTINGS: &[Setting] = &[
     setting(
         "cleanup.policy",
