@@ -1,14 +1,15 @@
-//! The cluster's members: how they stand, and changing them. What the words mean is `log`'s ([`Change`]).
+//! Endpoints that show and change the cluster's membership. `log` implements the changes ([`Change`]).
 //!
-//! | | |
-//! |---|---|
-//! | `GET /v1/cluster/status` | leader, members, how far each is, whether it `is_down`, its `disk`, and this node's feature levels |
-//! | `POST /v1/cluster/nodes` | `{"address": "host:port", "node_id": 4}` adds a node; the id is optional |
-//! | `DELETE /v1/cluster/nodes/{id}`, `PUT` or `POST /v1/brokers/{id}/decommission` | removes one |
-//! | `POST /v1/cluster/transfer_leadership` | `{"to": 2}` moves leadership; the target is optional |
-//! | `PUT`, `DELETE /v1/brokers/{id}/maintenance` | begins or ends maintenance: that node gives leadership away, and does not take it |
+//! - `GET /v1/cluster/status` returns the leader, this node's feature levels, and each member with its progress,
+//!   `is_down` and `disk`.
+//! - `POST /v1/cluster/nodes` with `{"address": "host:port", "node_id": 4}` adds a node. The id is optional.
+//! - `DELETE /v1/cluster/nodes/{id}`, or `PUT` or `POST /v1/brokers/{id}/decommission`, removes a node.
+//! - `POST /v1/cluster/transfer_leadership` with `{"to": 2}` moves leadership. The target is optional.
+//! - `PUT` and `DELETE /v1/brokers/{id}/maintenance` begin and end maintenance. A node in maintenance gives up
+//!   leadership and does not take it again.
 //!
-//! 200: done; 202: it follows and will vote; 4xx: refused, in words; 503: no leader; 504: asked for, and its end is unknown.
+//! Status codes: 200 done; 202 the node is a learner and will become a voter; 4xx refused, with a message; 503 no
+//! leader; 504 the change was requested but its result is unknown.
 
 use std::time::Duration;
 
@@ -26,9 +27,9 @@ use crate::log::membership::{Change, Changed, MembershipError};
 /// How long a member may take to answer before it counts as down.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
-type Answer = (StatusCode, Json<Value>);
+type Reply = (StatusCode, Json<Value>);
 
-/// Which node to add.
+/// The node to add.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewNode {
@@ -36,7 +37,7 @@ pub struct NewNode {
     node_id: Option<u64>,
 }
 
-/// Who shall lead.
+/// The node that should become leader.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Target {
@@ -44,12 +45,12 @@ pub struct Target {
 }
 
 /// `GET /v1/cluster/status`
-pub async fn status(State(state): State<AdminState>) -> Answer {
+pub async fn status(State(state): State<AdminState>) -> Reply {
     let Some(rooms) = state.rooms.get() else { return starting() };
     (StatusCode::OK, Json(overview(rooms).await))
 }
 
-/// How the cluster stands, and which node is in maintenance.
+/// Returns the status of the cluster and its members, including maintenance.
 pub(super) async fn overview(rooms: &Rooms) -> Value {
     let (overview, reached) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
     let is_from_leader = overview.leader == Some(overview.seen_by);
@@ -58,24 +59,24 @@ pub(super) async fn overview(rooms: &Rooms) -> Value {
     value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
     let maintenance = rooms.log.maintenance();
     for member in value["members"].as_array_mut().into_iter().flatten() {
-        let of_it = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);
-        member["maintenance_status"] = maintenance_status(of_it);
+        let own = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);
+        member["maintenance_status"] = maintenance_status(own);
         let answer = member["node_id"].as_u64().and_then(|id| reached.get(&id));
-        // A member that the leader hears is up, even if this node cannot reach it.
+        // A member that is in sync with the leader is up, even if the probe did not reach it.
         member["is_down"] = json!(answer.is_none() && !(is_from_leader && member["in_sync"] == true));
         member["disk"] = json!(answer);
     }
     value
 }
 
-/// A node's maintenance in Redpanda's shape; `errors`: it leads, and nobody else can.
-pub(super) fn maintenance_status(of_it: Option<Maintenance>) -> Value {
-    let is = |what: fn(&Maintenance) -> bool| of_it.as_ref().is_some_and(what);
-    json!({ "draining": of_it.is_some(), "finished": is(|it| it.finished), "errors": is(|it| it.stuck) })
+/// Returns a node's maintenance status in Redpanda's format. `errors` means that it leads and no other node can.
+pub(super) fn maintenance_status(maintenance: Option<Maintenance>) -> Value {
+    let is = |what: fn(&Maintenance) -> bool| maintenance.as_ref().is_some_and(what);
+    json!({ "draining": maintenance.is_some(), "finished": is(|it| it.finished), "errors": is(|it| it.stuck) })
 }
 
 /// `POST /v1/cluster/nodes`
-pub async fn add(State(state): State<AdminState>, body: Result<Json<NewNode>, JsonRejection>) -> Answer {
+pub async fn add(State(state): State<AdminState>, body: Result<Json<NewNode>, JsonRejection>) -> Reply {
     match body {
         Ok(Json(NewNode { address, node_id: id })) => change(&state, Change::Add { id, address }).await,
         Err(rejection) => refused(rejection.status(), &rejection.body_text()),
@@ -83,22 +84,22 @@ pub async fn add(State(state): State<AdminState>, body: Result<Json<NewNode>, Js
 }
 
 /// `DELETE /v1/cluster/nodes/{id}`, and Redpanda's decommission
-pub async fn remove(State(state): State<AdminState>, Path(id): Path<u64>) -> Answer {
+pub async fn remove(State(state): State<AdminState>, Path(id): Path<u64>) -> Reply {
     change(&state, Change::Remove(id)).await
 }
 
 /// `PUT /v1/brokers/{id}/maintenance`
-pub async fn begin_maintenance(State(state): State<AdminState>, Path(id): Path<u64>) -> Answer {
+pub async fn begin_maintenance(State(state): State<AdminState>, Path(id): Path<u64>) -> Reply {
     change(&state, Change::Maintain { id, begins: true }).await
 }
 
 /// `DELETE /v1/brokers/{id}/maintenance`
-pub async fn end_maintenance(State(state): State<AdminState>, Path(id): Path<u64>) -> Answer {
+pub async fn end_maintenance(State(state): State<AdminState>, Path(id): Path<u64>) -> Reply {
     change(&state, Change::Maintain { id, begins: false }).await
 }
 
-/// `POST /v1/cluster/transfer_leadership`; without a body, to whoever follows most closely.
-pub async fn transfer(State(state): State<AdminState>, body: bytes::Bytes) -> Answer {
+/// `POST /v1/cluster/transfer_leadership`. Without a body, the target is the most up-to-date follower.
+pub async fn transfer(State(state): State<AdminState>, body: bytes::Bytes) -> Reply {
     let target = if body.is_empty() { Ok(Target::default()) } else { serde_json::from_slice::<Target>(&body) };
     match target {
         Ok(Target { to }) => change(&state, Change::Transfer(to)).await,
@@ -106,7 +107,7 @@ pub async fn transfer(State(state): State<AdminState>, body: bytes::Bytes) -> An
     }
 }
 
-async fn change(state: &AdminState, change: Change) -> Answer {
+async fn change(state: &AdminState, change: Change) -> Reply {
     let Some(rooms) = state.rooms.get() else { return starting() };
     match rooms.log.change_members(change).await {
         Ok(changed) => done(changed),
@@ -114,7 +115,7 @@ async fn change(state: &AdminState, change: Change) -> Answer {
     }
 }
 
-fn done(changed: Changed) -> Answer {
+fn done(changed: Changed) -> Reply {
     let (code, outcome, node) = match changed {
         Changed::Learns(node) => (StatusCode::ACCEPTED, "learns", Some(node)),
         Changed::Votes(node) => (StatusCode::OK, "votes", Some(node)),
@@ -134,7 +135,7 @@ fn code_of(error: &MembershipError) -> StatusCode {
         | MembershipError::NoMajority { .. }
         | MembershipError::Taken { .. } => StatusCode::CONFLICT,
         MembershipError::NotAddable { .. } | MembershipError::NotMoved { .. } => StatusCode::BAD_REQUEST,
-        // Redpanda's code, by which `rpk` knows it.
+        // `rpk` expects Redpanda's status code here.
         MembershipError::InMaintenance(_) => StatusCode::BAD_REQUEST,
         MembershipError::NotInSync(_) => StatusCode::CONFLICT,
         MembershipError::NotAVoter(_) | MembershipError::NotAMember(_) => StatusCode::NOT_FOUND,
@@ -142,14 +143,14 @@ fn code_of(error: &MembershipError) -> StatusCode {
     }
 }
 
-pub(super) fn starting() -> Answer {
+pub(super) fn starting() -> Reply {
     refused(
         StatusCode::SERVICE_UNAVAILABLE,
         "this node is starting: it waits for its seeds, or replays its log, and logs which",
     )
 }
 
-pub(super) fn refused(code: StatusCode, why: &str) -> Answer {
+pub(super) fn refused(code: StatusCode, why: &str) -> Reply {
     // `code` and `message` are Redpanda's names.
     (code, Json(json!({ "code": code.as_u16(), "message": why })))
 }

@@ -1,11 +1,12 @@
-//! What retention leaves of the records that groups have not committed yet. What the words mean is `leader::windows`'.
+//! Reports retention windows: how long a group's unconsumed records will still be kept. `leader::windows` computes
+//! them.
 //!
-//! `GET /v1/groups/retention`, with `?group=` and `?topic=` for one of them: for every committed offset how long, and for how
-//! many bytes, the oldest record behind it is kept at least. Likewise for partitions on which a group has no offset though it has on
-//! others of the topic; metrics and alerts leave these out. The most urgent come first; those beyond [`RETENTION_WINDOWS_MAX`]
-//! are counted in `left_out`.
+//! `GET /v1/groups/retention` can be filtered with `?group=` and `?topic=`. For each committed offset, it returns the
+//! minimum time and bytes until retention deletes the oldest unconsumed record. It also lists partitions without an
+//! offset if the group has offsets elsewhere in the topic; metrics and alerts omit those. The most urgent rows come
+//! first, and those beyond [`RETENTION_WINDOWS_MAX`] are counted in `left_out`.
 //!
-//! Only the leader tells, for its settings and its clock decide: 503 elsewhere, with `leader_id`.
+//! Only the leader answers, because its settings and clock decide retention. Other nodes return 503 with `leader_id`.
 
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -20,9 +21,9 @@ use crate::config::limits::RETENTION_WINDOWS_MAX;
 use crate::leader::Kept;
 use crate::leader::windows::{Found, Only};
 
-type Answer = (StatusCode, Json<Value>);
+type Reply = (StatusCode, Json<Value>);
 
-/// Which offsets.
+/// The query parameters, which filter by group and topic.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Asked {
@@ -30,7 +31,7 @@ pub struct Asked {
     topic: Option<String>,
 }
 
-/// One group and partition. `null` where there is no limit, nothing is waited for, or nothing was committed.
+/// One group and partition. A field is `null` if there is no limit, no unconsumed record, or no committed offset.
 #[derive(Debug, PartialEq, Serialize)]
 struct Row {
     group: String,
@@ -73,8 +74,8 @@ impl Row {
         }
     }
 
-    /// Who lost most, then who has least left. Where nothing was committed the oldest record is always about to expire, and
-    /// perhaps nobody wants it: that comes behind every committed offset whose time or bytes run out.
+    /// Orders rows by most records lost, then by least retention left. Rows without a committed offset follow the
+    /// committed ones that can expire, because their oldest record is always about to expire and may not be wanted.
     fn before(&self, other: &Self) -> std::cmp::Ordering {
         let kind = |row: &Self| (row.left_ratio.is_none(), row.committed_offset.is_none());
         let ratio = |row: &Self| row.left_ratio.unwrap_or(f64::INFINITY);
@@ -84,7 +85,7 @@ impl Row {
     }
 }
 
-/// The most urgent rows of any number of them.
+/// Collects the most urgent rows in bounded memory.
 #[derive(Debug, Default)]
 struct Rows {
     rows: Vec<Row>,
@@ -105,7 +106,7 @@ impl Rows {
         self.rows.truncate(RETENTION_WINDOWS_MAX);
     }
 
-    /// The rows in order, and how many there are besides.
+    /// Returns the rows in order, and the number left out.
     fn end(mut self) -> (Vec<Row>, usize) {
         self.cut();
         let left_out = self.seen - self.rows.len();
@@ -114,27 +115,27 @@ impl Rows {
 }
 
 /// `GET /v1/groups/retention`
-pub async fn retention(State(state): State<AdminState>, asked: Result<Query<Asked>, QueryRejection>) -> Answer {
-    let only = match asked {
+pub async fn retention(State(state): State<AdminState>, query: Result<Query<Asked>, QueryRejection>) -> Reply {
+    let only = match query {
         Ok(Query(Asked { group, topic })) => Only { group, topic },
         Err(rejection) => return refused(rejection.status(), &rejection.body_text()),
     };
     if state.rooms.get().is_none() {
         return starting();
     }
-    let looked = tokio::task::spawn_blocking(move || state.rooms.get().map(|rooms| look(rooms, &only)));
-    match looked.await {
+    let scan = tokio::task::spawn_blocking(move || state.rooms.get().map(|rooms| scan_windows(rooms, &only)));
+    match scan.await {
         Ok(Some(answer)) => answer,
         Ok(None) => starting(),
         Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }
 }
 
-fn look(rooms: &Rooms, only: &Only) -> Answer {
+fn scan_windows(rooms: &Rooms, only: &Only) -> Reply {
     let machine = rooms.log.read(Clone::clone);
     let mut rows = Rows::default();
     let Some(now_ms) = rooms.log.windows(&machine, only, |found| rows.push(Row::of(&found))) else {
-        return elsewhere(rooms.log.status().leader);
+        return not_leader(rooms.log.status().leader);
     };
     let others = rooms.log.unstarted_windows(&machine, now_ms, only, |found| rows.push(Row::of(&found)));
     rows.seen += others;
@@ -148,7 +149,7 @@ fn look(rooms: &Rooms, only: &Only) -> Answer {
     (StatusCode::OK, Json(answer))
 }
 
-fn elsewhere(leader: Option<u64>) -> Answer {
+fn not_leader(leader: Option<u64>) -> Reply {
     let (code, message) = match leader {
         Some(id) => (StatusCode::SERVICE_UNAVAILABLE, format!("node {id} leads: only the leader can tell")),
         None => (StatusCode::SERVICE_UNAVAILABLE, "no node leads: only the leader can tell".to_owned()),
@@ -192,15 +193,15 @@ mod tests {
     }
 
     #[test]
-    fn a_window_is_told_with_what_it_was_counted_from() {
-        let told = serde_json::to_value(row(2, Window { lag_records: 6, ..by_age(2_500, 0) })).unwrap();
+    fn a_window_is_reported_with_its_inputs() {
+        let json = serde_json::to_value(row(2, Window { lag_records: 6, ..by_age(2_500, 0) })).unwrap();
         let expected = json!({
             "group": "g", "topic": "t", "partition": 2, "committed_offset": 3, "log_start_offset": 1, "high_watermark": 9,
             "lag_records": 6, "lost_records": 0, "retention_ms": 10_000, "retention_bytes": null,
             "newest_timestamp_ms": 500, "expires_at_ms": 10_500, "seconds_left": 2.5, "bytes_left": null,
             "left_ratio": 0.25,
         });
-        assert_eq!(told, expected);
+        assert_eq!(json, expected);
     }
 
     #[test]
@@ -234,8 +235,8 @@ mod tests {
 
     #[test]
     fn another_node_says_who_leads() {
-        let (code, Json(said)) = elsewhere(Some(2));
+        let (code, Json(said)) = not_leader(Some(2));
         assert_eq!((code, &said["leader_id"]), (StatusCode::SERVICE_UNAVAILABLE, &json!(2)));
-        assert_eq!(elsewhere(None).1.0["leader_id"], Value::Null);
+        assert_eq!(not_leader(None).1.0["leader_id"], Value::Null);
     }
 }

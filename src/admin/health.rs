@@ -1,5 +1,5 @@
-//! Whether this node lives and serves, and what it knows of its cluster. JSON in the shape of Redpanda's admin API,
-//! as far as `rpk` and Console read it.
+//! Liveness, readiness and cluster health endpoints. The JSON follows Redpanda's admin API, as far as `rpk` and
+//! Redpanda Console read it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::log::{LogStatus, Member};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 
-/// Partitions that an answer names; the rest is counted.
+/// The number of partitions that a response lists by name. The rest are only counted.
 const NAMED_MAX: usize = 128;
 /// How long the health overview waits for the disk status of another node.
 const PROBE_WITHIN: Duration = Duration::from_millis(500);
@@ -70,7 +70,7 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     Json(health)
 }
 
-/// All partitions have one leader and the same followers, so what is the matter with one is with all.
+/// All partitions of the cluster. They share one leader and one set of followers, so a problem affects all or none.
 #[derive(Default)]
 struct Partitions {
     count: usize,
@@ -88,13 +88,13 @@ impl Partitions {
         Self { count, named: machine.topics().iter().flat_map(of).take(NAMED_MAX).collect() }
     }
 
-    /// How many, and which, where something is.
-    fn where_so(&self, so: bool) -> (usize, &[String]) {
-        if so { (self.count, &self.named) } else { (0, &[]) }
+    /// Returns the count and names of the affected partitions: all if `is_affected`, otherwise none.
+    fn affected(&self, is_affected: bool) -> (usize, &[String]) {
+        if is_affected { (self.count, &self.named) } else { (0, &[]) }
     }
 }
 
-/// What this node knows: the leader sees who follows closely, and tells the others.
+/// Builds the health overview from this node's view. Followers learn from the leader which members are in sync.
 fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value {
     let nodes: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
     let behind: Vec<u64> =
@@ -111,8 +111,8 @@ fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value 
     if !full.is_empty() {
         reasons.push("disk_full");
     }
-    let leaderless = partitions.where_so(status.leader_there().is_none());
-    let under_replicated = partitions.where_so(!behind.is_empty());
+    let leaderless = partitions.affected(status.leader_there().is_none());
+    let under_replicated = partitions.affected(!behind.is_empty());
     json!({
         "is_healthy": reasons.is_empty(),
         "unhealthy_reasons": reasons,
@@ -196,8 +196,8 @@ mod tests {
         status.members[1].in_sync = false;
         let one_down = health(&status);
         assert_eq!((&one_down["is_healthy"], &one_down["nodes_down"]), (&json!(false), &json!([2])));
-        let told = ["under_replicated_partitions", "under_replicated_count", "leaderless_partitions"];
-        assert_eq!(told.map(|name| &one_down[name]), [&json!(["kafka/t/0"]), &json!(200), &json!([])]);
+        let fields = ["under_replicated_partitions", "under_replicated_count", "leaderless_partitions"];
+        assert_eq!(fields.map(|name| &one_down[name]), [&json!(["kafka/t/0"]), &json!(200), &json!([])]);
         let without_leader = json!(["leaderless_partitions", "nodes_down", "under_replicated_partitions"]);
         status.leader_gone = true;
         assert_eq!(health(&status)["unhealthy_reasons"], without_leader, "the last leader is gone");

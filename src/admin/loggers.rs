@@ -1,11 +1,11 @@
-//! What is logged, changed while the node runs. The names are Redpanda's.
+//! Endpoints that change log levels at run time. The paths are Redpanda's.
 //!
 //! | | |
 //! |---|---|
-//! | `GET /v1/config/log_level` | the filter in force |
-//! | `PUT /v1/config/log_level/{module}?level=debug&expires=600` | a module's level, for so many seconds |
+//! | `GET /v1/config/log_level` | returns the active filter |
+//! | `PUT /v1/config/log_level/{module}?level=debug&expires=600` | sets a module's level for 600 seconds |
 //!
-//! Modules are those that log lines name: `katomic::log`, `katomic::net`, `openraft`; `katomic` is all of ours.
+//! Modules are named as in log lines, such as `katomic::log` or `openraft`. `katomic` covers all of Katomic's modules.
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use tokio::task::JoinHandle;
 use super::cluster::refused;
 use crate::config::logging;
 
-/// How long a level holds where nothing is said: long enough to see something, and nobody has to remember it.
+/// The default lifetime of a level. It expires so that an operator need not remember to reset it.
 const EXPIRES_S: u64 = 600;
-/// A level for ever is what `KATOMIC_LOG`, and `log` in the file of `--config`, are for.
+/// The longest lifetime. For a permanent level, use `KATOMIC_LOG` or `log` in the configuration file.
 const EXPIRES_S_MAX: u64 = 7 * 24 * 3_600;
 
-/// Waits for the next level that ends: one task, however often levels are changed.
+/// The single task that waits for the next level to expire.
 static TIMER: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
 
-/// Which level, and for how long.
+/// The query parameters: the level, and its lifetime in seconds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Asked {
@@ -43,9 +43,9 @@ pub async fn filter() -> Json<Value> {
 }
 
 /// `PUT /v1/config/log_level/{module}`
-pub async fn set(Path(module): Path<String>, asked: Result<Query<Asked>, QueryRejection>) -> (StatusCode, Json<Value>) {
-    let Asked { level, expires } = match asked {
-        Ok(Query(asked)) => asked,
+pub async fn set(Path(module): Path<String>, query: Result<Query<Asked>, QueryRejection>) -> (StatusCode, Json<Value>) {
+    let Asked { level, expires } = match query {
+        Ok(Query(query)) => query,
         Err(rejection) => return refused(rejection.status(), &rejection.body_text()),
     };
     let expires = expires.unwrap_or(EXPIRES_S);

@@ -1,18 +1,19 @@
-//! HTTP for operators: health, cluster views and Prometheus metrics. Up before the log is replayed, so that
-//! `ready` can say 503 with a reason meanwhile.
+//! The admin HTTP server: health, cluster views and Prometheus metrics. It starts before the log is replayed, so that
+//! the readiness endpoint can return 503 with a reason meanwhile.
 //!
-//! | path | answers |
+//! | path | returns |
 //! |---|---|
-//! | `/metrics`, `/public_metrics` | Prometheus text, both the same body |
+//! | `/metrics`, `/public_metrics` | Prometheus text, the same for both |
 //! | `/v1/status/ready` | 200 when this node has caught up and knows a leader, else 503 |
 //! | `/v1/status/live` | 200 while the process runs |
-//! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership`, `/v1/brokers/{id}/decommission`, `…/maintenance` | see [`cluster`] |
-//! | `/` | a page for people: nodes, topics, groups with their lag, open transactions, see [`page`] |
-//! | `/v1/overview` | what that page shows |
-//! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | what is logged, see [`loggers`] |
-//! | `/v1/config/reload` | reads the configuration again, see [`reload`] |
-//! | `/v1/groups/retention` | how much longer the records that groups have not committed are kept, see [`groups`] |
-//! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | JSON, in Redpanda's shape |
+//! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership` | see [`cluster`] |
+//! | `/v1/brokers/{id}/decommission`, `/v1/brokers/{id}/maintenance` | see [`cluster`] |
+//! | `/` | a status page: nodes, topics, groups with their lag, and open transactions; see [`page`] |
+//! | `/v1/overview` | that page's data as JSON |
+//! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
+//! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
+//! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
+//! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
 
 pub mod cluster;
 pub mod groups;
@@ -39,22 +40,22 @@ use crate::log::Log;
 use crate::read::Reader;
 use crate::state::Machine;
 
-/// What the pages look at. The rooms are put in once they are open.
+/// The state that all endpoints share.
 #[derive(Clone)]
 pub struct AdminState {
-    /// The rooms, after start-up.
+    /// The log and the reader. They are set once the node has started.
     pub rooms: Arc<OnceLock<Rooms>>,
     /// Renders metrics.
     pub metrics: Arc<metrics::Exporter>,
     /// Reads the configuration again.
     pub reload: Arc<Reload>,
-    /// Open client connections; `server` knows whom to ask.
+    /// Returns the number of open client connections.
     pub connections: fn() -> usize,
-    /// The counts of the topics that exist, in Prometheus' words.
+    /// Renders the per-topic counters in Prometheus text format.
     pub topics_page: fn(&Machine) -> String,
 }
 
-/// The rooms that the pages look at.
+/// The running modules that the endpoints read from.
 pub struct Rooms {
     /// The log.
     pub log: Log,
@@ -62,7 +63,7 @@ pub struct Rooms {
     pub reader: Reader,
 }
 
-/// Serves the pages until `stop` completes.
+/// Serves the endpoints until `stop` completes.
 ///
 /// # Errors
 /// If the listener breaks.
@@ -97,18 +98,18 @@ pub async fn serve(
     axum::serve(listener, router).with_graceful_shutdown(stop).await
 }
 
-/// Refuses what changes something and was sent by a web page: an operator's browser reaches this port, too, and the own page only
-/// reads. That a page is of this address says nothing: its name may have been moved here since it was loaded.
+/// Refuses state-changing requests from browsers, because any site that an operator visits could send them to this
+/// port. The built-in page only reads. Same-origin requests are refused too, because DNS rebinding can fake the origin.
 async fn programs_only(request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    if !reads && is_of_a_page(request.headers()) {
+    if !reads && is_from_browser(request.headers()) {
         return (StatusCode::FORBIDDEN, "sent by a web page\n").into_response();
     }
     next.run(request).await
 }
 
-/// By what browsers say of each request (W3C Fetch Metadata; the origin, where one does not know that). Programs say neither.
-fn is_of_a_page(headers: &HeaderMap) -> bool {
+/// Returns whether a browser sent the request. Browsers send `Sec-Fetch-Site` or at least `Origin`; programs do not.
+fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key("sec-fetch-site") || headers.contains_key(header::ORIGIN)
 }
 
@@ -117,16 +118,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_told_from_a_program() {
-        let paged = |named: &[(&'static str, &'static str)]| {
+    fn a_browser_is_distinguished_from_a_program() {
+        let from_browser = |named: &[(&'static str, &'static str)]| {
             let named =
                 named.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-            is_of_a_page(&named.collect())
+            is_from_browser(&named.collect())
         };
-        assert!(!paged(&[("host", "node:9644")]), "curl");
-        assert!(paged(&[("host", "node:9644"), ("origin", "http://node:9644"), ("sec-fetch-site", "same-origin")]));
-        assert!(paged(&[("host", "node:9644"), ("origin", "http://node:9644")]));
-        assert!(paged(&[("host", "node:9644"), ("sec-fetch-site", "cross-site")]));
-        assert!(paged(&[("host", "node:9644"), ("origin", "null")]));
+        assert!(!from_browser(&[("host", "node:9644")]), "curl");
+        assert!(from_browser(&[
+            ("host", "node:9644"),
+            ("origin", "http://node:9644"),
+            ("sec-fetch-site", "same-origin")
+        ]));
+        assert!(from_browser(&[("host", "node:9644"), ("origin", "http://node:9644")]));
+        assert!(from_browser(&[("host", "node:9644"), ("sec-fetch-site", "cross-site")]));
+        assert!(from_browser(&[("host", "node:9644"), ("origin", "null")]));
     }
 }

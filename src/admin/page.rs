@@ -1,7 +1,7 @@
-//! A page for people at `/`, and what it shows as JSON at `/v1/overview`. It only looks: every change has a command.
+//! A read-only status page at `/`, and its data as JSON at `/v1/overview`.
 //!
-//! Of topics, groups and transactions at most a hundred are told, with the number of all: the largest topics, the groups that are
-//! furthest behind, the transactions that are open for longest. Only the leader knows what is open.
+//! It lists up to 100 each of the largest topics, the groups with the most lag and the oldest open transactions, with
+//! their total counts. Only the leader knows the open transactions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::state::Machine;
 use crate::state::transactions::Phase;
 use crate::types::TopicId;
 
-/// More than anybody reads.
+/// The number of rows in each list.
 const ROWS_MAX: usize = 100;
 
-/// A leader that lost its quorum holds answers back: the page must not wait for it.
+/// A leader that has lost its quorum delays its replies, and the page must not wait for them.
 const LEADER_WITHIN: Duration = Duration::from_secs(1);
 
-/// Nothing but this page's own words may run in it.
+/// The Content-Security-Policy: only the page's inline script and style run, and it connects only to this node.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
 
 /// `GET /`
@@ -60,7 +60,7 @@ pub async fn overview(State(state): State<AdminState>) -> (StatusCode, Json<Valu
     (StatusCode::OK, Json(answer))
 }
 
-/// The first rows by `order`, and how many there are.
+/// Returns the first rows by `order`, and the total count.
 fn first<K: Ord>(mut rows: Vec<Value>, order: impl Fn(&Value) -> K) -> Value {
     let count = rows.len();
     rows.sort_by_key(order);
@@ -81,7 +81,7 @@ fn topics(machine: &Machine, bytes: &BTreeMap<TopicId, u64>) -> Value {
     first(rows.collect(), |row| (-number(row, "bytes"), row["topic"].to_string()))
 }
 
-/// Their members are null where this node does not lead: only the leader knows them.
+/// Lists groups by lag. Member counts are null unless this node is the leader.
 fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>) -> Value {
     let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect();
     for (group, state) in machine.group_offsets().iter() {
@@ -93,15 +93,15 @@ fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>) -> Val
     first(rows.collect(), |row| (-number(row, "lag"), row["group"].to_string()))
 }
 
-/// Open transactions, or null where this node does not lead.
+/// Returns the open transactions, or null if this node is not the leader.
 async fn transactions(rooms: &Rooms) -> Value {
     let answer = rooms.log.submit(Arc::new(Caller::this_node()), Request::ListTransactions);
     let answer = tokio::time::timeout(LEADER_WITHIN, answer).await;
     let Ok(Ok(Response::Transactions(listed))) = answer else { return Value::Null };
-    let open = listed.iter().filter(|(_, standing)| standing.phase == Phase::Ongoing);
-    let rows = open.map(|(id, standing)| {
-        let producer = standing.producer;
-        json!({ "transactional_id": id, "producer_id": producer.producer_id, "epoch": producer.epoch, "since_ms": standing.since_ms })
+    let open = listed.iter().filter(|(_, status)| status.phase == Phase::Ongoing);
+    let rows = open.map(|(id, status)| {
+        let producer = status.producer;
+        json!({ "transactional_id": id, "producer_id": producer.producer_id, "epoch": producer.epoch, "since_ms": status.since_ms })
     });
     first(rows.collect(), |row| (number(row, "since_ms"), row["transactional_id"].to_string()))
 }

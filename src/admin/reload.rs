@@ -1,6 +1,7 @@
-//! `POST /v1/config/reload`: reads the file of `--config` again, as SIGHUP does ([`crate::config::reload`]).
+//! `POST /v1/config/reload`: reloads the configuration file, as SIGHUP does ([`crate::config::reload`]).
 //!
-//! 200: `changed` was taken over, `needs_restart` was not; 400: a mistake, in words, and nothing changed.
+//! On 200, the settings in `changed` were applied and those in `needs_restart` were not. On 400, the configuration is
+//! invalid and nothing changed. On 503, the node is still starting.
 
 use axum::Json;
 use axum::extract::State;

@@ -1,4 +1,4 @@
-//! The way to the collector: OTLP over HTTP, one POST for all that came within a second.
+//! Sends traces to the collector as OTLP over HTTP, in one POST for the requests of about one second.
 //!
 //! A message that still fails after its retries is dropped and counted.
 
@@ -16,10 +16,10 @@ use crate::config::traces::{ExportSettings, TraceSettings};
 
 /// How long a request waits for others to be sent with it.
 const GATHER: Duration = Duration::from_secs(1);
-/// Least time between two warnings about it.
+/// Minimum time between two warnings about failed sends.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// Sends what is queued until nobody can queue any more.
+/// Sends queued requests until the queue is closed.
 pub(super) async fn send(
     settings: TraceSettings,
     export: ExportSettings,
@@ -46,7 +46,7 @@ pub(super) async fn send(
                 requests.push(next);
             }
         };
-        // Its end is what was waited for, either way.
+        // A timeout is the normal way for gathering to end.
         let _ = tokio::time::timeout(GATHER, gather).await;
         let count = requests.len() as u64;
         let spans: Vec<Span> = requests.iter().flat_map(|(request, at)| spans::of(request, *at)).collect();

@@ -16,7 +16,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES_MAX: u32 = 3;
 /// Longest wait before the first retry. It doubles for each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
-/// A longer `Retry-After` is cut to this.
+/// A longer `Retry-After` is capped at this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// Where messages are posted.
@@ -30,7 +30,7 @@ pub(super) struct Endpoint {
 /// A failed attempt.
 struct Failure {
     reason: String,
-    /// The least wait before a retry; None if a retry is pointless.
+    /// The minimum wait before a retry, or `None` if a retry is pointless.
     retry_after: Option<Duration>,
 }
 

@@ -1,11 +1,11 @@
-//! Traces of single requests, for OpenTelemetry: where the time went between the socket and the answer.
+//! OpenTelemetry traces of single requests, which show where the time between request and response went.
 //!
-//! Every request that is followed has a [`Trail`], on which each room notes the [`Moment`] that it reaches; most of these are
-//! measured for the metrics anyway. When the request is answered, what was chosen by lot or took too long becomes spans
-//! (`spans`), is written as OTLP (`otlp`) and sent to the collector (`collector`).
+//! Each request has a trace record, a [`Trail`], on which the modules note each [`Moment`] that it reaches. Most of
+//! these times are measured for the metrics anyway. After the response, a sampled or slow request is turned into spans
+//! (`spans`), encoded as OTLP (`otlp`) and sent to the collector (`collector`).
 //!
-//! Nothing waits for the collector: between it and the requests is a queue with a bound, and what does not fit is dropped and
-//! counted. Without a collector there is no [`Tracer`], and no trail is made.
+//! Requests never wait for the collector. They go through a bounded queue, and those that do not fit are dropped and
+//! counted. Without a collector there is no [`Tracer`], and nothing is recorded.
 
 mod collector;
 mod http;
@@ -25,52 +25,52 @@ use uuid::Uuid;
 use crate::config::limits::TRACES_QUEUED_MAX;
 use crate::config::traces::{ExportSettings, TraceSettings};
 
-/// What a request reaches on its way, in this order; not every request reaches all. Where it has several entries, proposing
-/// and appending count from the first, and the rest until the last.
+/// The points that a request passes, in order. Not every request reaches all of them. If a request has several entries,
+/// `Proposed` and `Appended` refer to the first and the others to the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// The log takes more: before, it waited.
+    /// The request was admitted after it had to wait for the log.
     Admitted,
-    /// The leader has decided and handed an entry to Raft.
+    /// The leader has proposed an entry to Raft.
     Proposed,
     /// The entry is queued for the log file.
     Appended,
-    /// It is synced on this node.
+    /// The entry is synced on this node.
     Durable,
-    /// A majority has it, and its turn to be applied has come.
+    /// A majority has the entry, and it is about to be applied.
     Committed,
-    /// It is applied.
+    /// The entry is applied.
     Applied,
 }
 
-/// One request on its way. Any thread may note on it.
+/// The trace record of one request in progress. Any thread may update it.
 #[derive(Debug)]
 pub struct Trail {
     received: Instant,
     sampled: bool,
-    /// Nanoseconds since it was received; 0 is not reached.
+    /// For each moment, the nanoseconds since the request was received, or 0 if it was not reached.
     moments: [AtomicU64; 6],
     about: Mutex<About>,
 }
 
-/// What the rooms know of a request.
+/// The attributes of a traced request.
 #[derive(Clone, Debug, Default)]
 pub struct About {
     /// Version of the API.
     pub api_version: i16,
-    /// Whose transaction it belongs to.
+    /// Its transactional id.
     pub transactional_id: Option<Arc<str>>,
-    /// The topic, if there is one alone.
+    /// The topic, if the request names exactly one.
     pub topic: Option<Arc<str>>,
-    /// Records that it brought.
+    /// The number of records that it carried.
     pub records: usize,
-    /// The first Kafka error that its client was told; 0 is none.
+    /// The first Kafka error code in the response, or 0.
     pub error: i16,
-    /// The client's own span, as a record names it.
+    /// The client's span, taken from a record header.
     pub cause: Option<Cause>,
 }
 
-/// A span of somebody else.
+/// A client's span, to which the request's span is linked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cause {
     trace: [u8; 16],
@@ -78,7 +78,7 @@ pub struct Cause {
 }
 
 impl Cause {
-    /// From a `traceparent` of W3C Trace Context: `00-<32 hex digits>-<16 hex digits>-<flags>`.
+    /// Parses a `traceparent` of W3C Trace Context: `00-<32 hex digits>-<16 hex digits>-<flags>`.
     pub fn parse(traceparent: &[u8]) -> Option<Self> {
         let mut parts = std::str::from_utf8(traceparent).ok()?.split('-');
         let version = parts.next()?;
@@ -99,14 +99,14 @@ impl Cause {
 }
 
 impl Trail {
-    /// Notes that it has come so far.
+    /// Records that the request reached `moment` at the time `at`.
     pub fn reached(&self, moment: Moment, at: Instant) {
         let since = at.saturating_duration_since(self.received).as_nanos();
         let nanos = u64::try_from(since).unwrap_or(u64::MAX).max(1);
         let place = &self.moments[moment as usize];
         match moment {
             Moment::Proposed | Moment::Appended => {
-                // The first stays.
+                // Keep the earliest time.
                 let _ = place.compare_exchange(0, nanos, Ordering::Relaxed, Ordering::Relaxed);
             }
             Moment::Admitted | Moment::Durable | Moment::Committed | Moment::Applied => {
@@ -119,12 +119,12 @@ impl Trail {
         Some(self.moments[moment as usize].load(Ordering::Relaxed)).filter(|nanos| *nanos > 0)
     }
 
-    /// Notes what is known of it.
+    /// Updates the request's attributes.
     pub fn note(&self, note: impl FnOnce(&mut About)) {
         note(&mut self.about.lock());
     }
 
-    /// Whether it was chosen by lot: then more may be looked up for it.
+    /// Returns whether the request was sampled. Only then are costly attributes worth collecting.
     pub fn is_sampled(&self) -> bool {
         self.sampled
     }
@@ -133,32 +133,32 @@ impl Trail {
 /// A request that was answered.
 #[derive(Debug)]
 pub struct Answered {
-    /// Its way.
+    /// Its trace record.
     pub trail: Arc<Trail>,
     /// Kafka's name of the API.
     pub api: &'static str,
-    /// The number by which the client knows it.
+    /// The request's correlation id.
     pub correlation_id: i32,
-    /// Who asked.
+    /// The `client.id`.
     pub client_id: Arc<str>,
-    /// From where.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// From its last byte to its answer.
+    /// The time from the request's last byte to its response.
     pub took: Duration,
-    /// Kafka's name of the error that the client was told.
+    /// Kafka's name of the error in the response.
     pub error: Option<String>,
 }
 
-/// Follows requests and has them sent to a collector.
+/// Traces requests and sends them to a collector.
 #[derive(Debug)]
 pub struct Tracer {
     share: f64,
-    lots: AtomicU64,
+    random_state: AtomicU64,
     queue: mpsc::Sender<(Answered, SystemTime)>,
     dropped: QueueFull,
 }
 
-/// Counts what the queue had no room for.
+/// Counts the requests that were dropped because the queue was full.
 struct QueueFull(Counter);
 
 impl std::fmt::Debug for QueueFull {
@@ -168,7 +168,7 @@ impl std::fmt::Debug for QueueFull {
 }
 
 impl Tracer {
-    /// Starts to send on this runtime. The metrics recorder must be installed before.
+    /// Starts the sender task on this runtime. The metrics recorder must already be installed.
     pub fn start(settings: TraceSettings, node_id: u64) -> Self {
         Self::start_with(settings, ExportSettings::default(), node_id)
     }
@@ -179,25 +179,25 @@ impl Tracer {
         let share = settings.share;
         tokio::spawn(collector::send(settings, export, node_id, queued));
         let dropped = QueueFull(counter!("katomic_traces_dropped_total", "reason" => "queue_full"));
-        Self { share, lots: AtomicU64::new(Uuid::new_v4().as_u64_pair().0), queue, dropped }
+        Self { share, random_state: AtomicU64::new(Uuid::new_v4().as_u64_pair().0), queue, dropped }
     }
 
-    /// Begins to follow a request. All are followed, since nobody knows yet which will be slow.
+    /// Starts tracing a request. Every request is traced, because it is not yet known which will be slow.
     pub fn follow(&self, received: Instant) -> Arc<Trail> {
-        let sampled = self.lot() < self.share;
+        let sampled = self.random() < self.share;
         Arc::new(Trail { received, sampled, moments: Default::default(), about: Mutex::default() })
     }
 
-    /// A number from 0 to below 1: SplitMix64, which needs no lock.
-    fn lot(&self) -> f64 {
+    /// Returns a random number in `0.0..1.0`. It uses SplitMix64, which needs no lock.
+    fn random(&self) -> f64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        let mut mixed = self.lots.fetch_add(STEP, Ordering::Relaxed);
+        let mut mixed = self.random_state.fetch_add(STEP, Ordering::Relaxed);
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((mixed ^ (mixed >> 31)) >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Queues an answered request to be sent; never waits.
+    /// Queues an answered request for sending. It never waits.
     pub fn answered(&self, request: Answered) {
         if self.queue.try_send((request, SystemTime::now())).is_err() {
             self.dropped.0.increment(1);

@@ -1,7 +1,7 @@
-//! Spans as OTLP has them: an `ExportTraceServiceRequest` in protocol buffers.
+//! Encodes spans as an OTLP `ExportTraceServiceRequest` in protocol buffers.
 //!
-//! The field numbers are those of opentelemetry-proto 1.x, which never change. We write a dozen fields of seven messages,
-//! and read none; that is no reason for a code generator. The wire test decodes them with OpenTelemetry's own types.
+//! The field numbers are those of opentelemetry-proto 1.x, which are stable. Only a few messages are written and none
+//! is read, so no code generator is used. The wire test decodes them with OpenTelemetry's own types.
 
 use super::spans::{Span, Value};
 
@@ -14,7 +14,7 @@ const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
 const SIZED: u64 = 2;
 
-/// A message that is written.
+/// A protocol buffers message under construction.
 #[derive(Default)]
 struct Message(Vec<u8>);
 
@@ -85,7 +85,7 @@ impl Message {
     }
 }
 
-/// The message that a collector takes.
+/// Encodes the request for the collector.
 pub(super) fn encode(resource: &[(&str, Value)], spans: &[Span]) -> Vec<u8> {
     let mut request = Message::default();
     request.message(1, |of_resource| {

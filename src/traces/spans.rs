@@ -1,17 +1,17 @@
-//! One answered request as spans: the request itself, and its stages below it.
+//! Turns an answered request into spans: a root span for the request, and a child span for each phase.
 //!
 //! ```text
 //! EndTxn                                   received ▸ answered
 //! ├─ admission   received ▸ admitted       only if it waited
-//! ├─ decide      … ▸ proposed              decoding, checks, the leader's turn
+//! ├─ decide      … ▸ proposed              decoding, checks, the leader's decision
 //! ├─ commit      proposed ▸ committed      Raft
 //! │  └─ append   appended ▸ durable        the log's write and fsync here
 //! ├─ apply       committed ▸ applied
 //! └─ answer      applied ▸ answered
 //! ```
 //!
-//! A request that adds nothing to the log has no stages. One that was answered before its entry was committed shows
-//! `commit` until then: that is where it hung.
+//! A request that writes no entry has no child spans except `admission`. If a request was answered before its entry was
+//! committed, `commit` lasts until the response, which shows where it was stuck.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::{Answered, Cause, Moment};
 
-/// A span's number in its trace.
+/// A span's id within its trace.
 pub(super) type SpanId = [u8; 8];
 
 /// One span.
@@ -45,12 +45,12 @@ pub(super) enum Value {
     Number(i64),
 }
 
-/// Random, and never zero, which would be invalid: a UUID names its version in the first half.
+/// Returns a random span id. Zero would be invalid, and cannot occur because this half of a UUID holds its version.
 fn span_id() -> SpanId {
     Uuid::new_v4().as_u64_pair().0.to_be_bytes()
 }
 
-/// The spans of a request that was answered at that time, the request first.
+/// Returns the spans of a request that was answered at the given time, the root span first.
 pub(super) fn of(request: &Answered, answered: SystemTime) -> Vec<Span> {
     let took = u64::try_from(request.took.as_nanos()).unwrap_or(u64::MAX);
     let answered = answered.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
@@ -94,7 +94,7 @@ pub(super) fn of(request: &Answered, answered: SystemTime) -> Vec<Span> {
     spans
 }
 
-/// OpenTelemetry's names for messaging, where it has one.
+/// Returns the root span's attributes, named by OpenTelemetry's messaging conventions where they apply.
 fn attributes(request: &Answered, about: &super::About) -> Vec<(&'static str, Value)> {
     let text = |value: &str| Some(Value::Text(value.to_owned())).filter(|_| !value.is_empty());
     let number = |value: i64| Some(Value::Number(value));

@@ -1,4 +1,4 @@
-//! Trails that were noted by hand, as spans and as the bytes that OpenTelemetry's own types read.
+//! Tests that turn synthetic request traces into spans, and decode the OTLP bytes with OpenTelemetry's own types.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as AnyValue;

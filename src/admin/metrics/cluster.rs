@@ -1,8 +1,9 @@
-//! Cluster and partition gauges, from the replicated state. Partition labels only on offsets (surface.md, cardinality rule).
+//! Cluster and partition gauges, from the replicated state. To bound cardinality, only offsets and replica counts have
+//! partition labels.
 //!
-//! Every node knows them all, and dashboards add up what the nodes say. So, as with Redpanda, only the leader tells the sizes
-//! of the cluster and which replicas lag, and every node the offsets of its replicas. A node that knows no leader tells the
-//! sizes too: somebody must say that partitions are unavailable.
+//! Dashboards sum over all nodes. So, as in Redpanda, only the leader reports the cluster's totals and lagging
+//! replicas, while every node reports its own offsets. A node that knows no leader reports the totals too, because
+//! otherwise no node would report the unavailable partitions.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
@@ -22,7 +23,7 @@ pub(super) fn describe() {
     );
 }
 
-/// `machine` is a cut of the state: apply does not wait for this.
+/// Records the leadership and deduplication metrics. `machine` is a copy, so this does not block apply.
 pub(super) fn record(machine: &Machine, status: &LogStatus) {
     counter!("redpanda_raft_leadership_changes", "redpanda_namespace" => "kafka", "redpanda_topic" => "")
         .absolute(status.term.0);
@@ -30,7 +31,7 @@ pub(super) fn record(machine: &Machine, status: &LogStatus) {
     counter!("katomic_dedupe_forgotten_early_total").absolute(machine.dedupe().forgotten_early());
 }
 
-/// What is told of the cluster, its topics and their partitions.
+/// Renders the metrics of the cluster, its topics and their partitions.
 pub(super) fn page(machine: &Machine, status: &LogStatus) -> String {
     let (topics, partitions) = partitions_page(machine, status);
     let leader = status.leader_there();
@@ -56,7 +57,7 @@ pub(super) fn page(machine: &Machine, status: &LogStatus) -> String {
     family::page(&sizes) + &partitions
 }
 
-/// How far the others are behind, where this node leads: of members only, whose ids these are.
+/// Renders the replication lag of each peer. `lags` holds node ids and entry counts, and only the leader has any.
 pub(super) fn lags_page(lags: &[(u64, u64)]) -> String {
     let mut family =
         Family::gauge("katomic_raft_replication_lag_entries", "Log entries that a peer lacks, as the leader knows");
@@ -66,10 +67,10 @@ pub(super) fn lags_page(lags: &[(u64, u64)]) -> String {
     family::page(&[family])
 }
 
-/// How many topics and partitions there are, and the families by topic and by partition.
+/// Returns the numbers of topics and partitions, and the rendered per-topic and per-partition families.
 fn partitions_page(machine: &Machine, status: &LogStatus) -> ((usize, usize), String) {
     let brokers = status.members.len() as f64;
-    // Every node has every partition, so each lacks on a node that is behind.
+    // Every node holds every partition, so a lagging node makes all of them under-replicated.
     let lacking = if status.leader == Some(status.node_id) {
         status.members.iter().filter(|member| member.voter && !member.in_sync).count() as f64
     } else {

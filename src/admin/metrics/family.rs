@@ -1,9 +1,9 @@
-//! Families of gauges that are written here, not by the exporter: it would keep the last value of a topic or group that is
-//! gone, or of a node that leads no more, for minutes, and alerts and sums over the nodes go by these.
+//! Renders metric families directly, without the exporter. The exporter would keep reporting the last value of a
+//! deleted topic or group, or of a former leader, which would distort alerts and sums over nodes.
 
 use std::fmt::Write;
 
-/// One metric and its series, as Prometheus reads them.
+/// One metric and its series, in Prometheus text format.
 pub(super) struct Family {
     name: &'static str,
     text: String,
@@ -18,26 +18,25 @@ impl Family {
         Self { name, text: format!("# HELP {name} {help}\n# TYPE {name} counter\n") }
     }
 
-    /// Adds a series. Labels must be in place already, as `name="value",…`.
+    /// Adds a series. `labels` must already be formatted as `name="value",…`.
     pub(super) fn add(&mut self, labels: &str, value: f64) {
         let name = self.name;
-        // Prometheus writes +Inf; f64 would say inf.
+        // Prometheus expects +Inf, but f64 prints inf.
         let value = if value == f64::INFINITY { "+Inf".to_owned() } else { value.to_string() };
         let written = match labels {
             "" => writeln!(self.text, "{name} {value}"),
             _ => writeln!(self.text, "{name}{{{labels}}} {value}"),
         };
-        written.expect("a string takes everything");
+        written.expect("writing to a String cannot fail");
     }
 }
 
-/// The families one after the other.
+/// Concatenates the families.
 pub(super) fn page(families: &[Family]) -> String {
     families.iter().map(|family| family.text.as_str()).collect::<Vec<_>>().concat()
 }
 
-/// A group may have any name; so Prometheus wants it in a label. (A topic's needs no escape: letters, digits, dot,
-/// underscore, dash.)
+/// Escapes a group id for use as a label value. Topic names need no escaping, because their characters are restricted.
 pub(super) fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

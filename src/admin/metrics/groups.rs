@@ -1,4 +1,4 @@
-//! Committed offsets, lag and members per group, where this node leads: dashboards add up what the nodes say.
+//! Committed offsets, lag and members per group. Only the leader reports them, because dashboards sum over all nodes.
 
 use std::collections::BTreeSet;
 
@@ -7,20 +7,20 @@ use crate::leader::GroupCounts;
 use crate::state::Machine;
 use crate::types::{Offset, TopicPartition};
 
-/// Series of group × topic × partition above which they are left out and only the sums per group remain.
+/// The limit on series by group, topic and partition. Above it, only the totals per group are reported.
 pub(super) const SERIES_MAX: usize = 10_000;
 
-/// Whether there are few enough committed offsets for series of each.
+/// Returns whether there are few enough committed offsets to report a series for each.
 pub(super) fn detailed(machine: &Machine, series_max: usize) -> bool {
     machine.group_offsets().iter().map(|(_, state)| state.offsets.len()).sum::<usize>() <= series_max
 }
 
-/// How many records a partition has behind a committed offset; None if it is gone.
+/// Returns the number of records after a committed offset, or `None` if the partition does not exist.
 pub(in crate::admin) fn lag(machine: &Machine, of: TopicPartition, committed: Offset) -> Option<i64> {
     Some((machine.topics().partition(of)?.next_offset.0 - committed.0).max(0))
 }
 
-/// `machine` is a cut of the state: apply does not wait for this.
+/// Renders the group metrics. `machine` is a copy, so this does not block apply.
 pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) -> String {
     let mut consumers = Family::gauge(
         "redpanda_kafka_consumer_group_consumers",
@@ -33,7 +33,8 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
         consumers.add(&format!("redpanda_group=\"{id}\""), *members as f64);
         rebalances.add(&format!("group=\"{id}\""), f64::from(*generation));
     }
-    // Or the first rebalance after a leader change would be the first sample, of which no rate is made.
+    // Report 0 for groups that have only offsets. Otherwise their first rebalance would be the first sample of its
+    // series, and `rate` would miss it.
     let known: BTreeSet<&str> = counts.iter().map(|of| &*of.id).collect();
     for (group, _) in machine.group_offsets().iter().filter(|(group, _)| !known.contains(&**group)) {
         rebalances.add(&format!("group=\"{}\"", escaped(group)), 0.0);

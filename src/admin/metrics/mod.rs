@@ -1,8 +1,7 @@
-//! Prometheus metrics. Rooms record what they do through the `metrics` crate; what is only a view of the state
-//! (offsets, lag, sizes) is gathered anew at each scrape, so that nobody is told of a topic or a group that is gone. One family
-//! a file: labels, description, values.
+//! Prometheus metrics. Modules record events through the `metrics` crate. Views of the state, such as offsets, lag and
+//! sizes, are computed at each scrape, so that deleted topics and groups disappear. Each file here covers one subject.
 //!
-//! Names: Redpanda's where its dashboards and alerts query them, `katomic_*` for ours (surface.md §4).
+//! Metrics have Redpanda's names where its dashboards and alerts query them, and `katomic_*` names otherwise.
 
 mod cluster;
 mod family;
@@ -28,7 +27,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use super::AdminState;
 use crate::config::Config;
 
-/// Seconds: from 50 µs, where one fdatasync lies, to 10 s.
+/// Buckets in seconds, from 50 µs (a fast fdatasync) to 10 s.
 const LATENCY_BUCKETS: &[f64] = &[
     0.000_05, 0.000_1, 0.000_2, 0.000_3, 0.000_5, 0.000_75, 0.001, 0.001_5, 0.002, 0.003, 0.005, 0.007_5, 0.01, 0.02,
     0.03, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0,
@@ -62,12 +61,12 @@ impl Exporter {
         describe();
         let fsync_disabled = config.unsafe_bypass_fsync;
         let free_bytes_min = config.settings.disk_free_bytes_min.unsigned_abs();
-        // Histograms gather samples until somebody drains them, and a node that is not scraped must not grow.
+        // Histograms collect samples until they are drained, so a node that is never scraped would grow without this.
         let drained = handle.clone();
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(UPKEEP_EVERY).await;
-                // It goes through every sample since the last time, and this may be the only thread that serves clients.
+                // Upkeep visits every new sample, and this may be the only thread that serves clients.
                 let drained = drained.clone();
                 let _ = tokio::task::spawn_blocking(move || drained.run_upkeep()).await;
             }
@@ -89,25 +88,25 @@ impl Exporter {
 
 /// `/metrics` and `/public_metrics`
 pub async fn page(State(state): State<AdminState>) -> impl IntoResponse {
-    // On a thread that may take its time: with 200,000 partitions it takes some tenths of a second, and clients are served by the others.
-    let page = tokio::task::spawn_blocking(move || whole(&state));
-    // It is cut short only when the node stops.
+    // Render on a blocking thread, because 200,000 partitions take some tenths of a second.
+    let page = tokio::task::spawn_blocking(move || render_all(&state));
+    // The task is cancelled only when the node stops.
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.await.unwrap_or_default())
 }
 
-fn whole(state: &AdminState) -> String {
+fn render_all(state: &AdminState) -> String {
     let exporter = &state.metrics;
     exporter.record_build();
     let connections = (state.connections)() as f64;
     metrics::gauge!("redpanda_rpc_active_connections", "redpanda_server" => "kafka").set(connections);
-    // Joined once at the end: with 10,000 partitions they are 8 MB, and every copy is memory that the system has to clear.
+    // Concatenate once at the end: with 10,000 partitions the text is 8 MB, so copies are expensive.
     let mut pages = vec![process::record()];
     storage::record(&exporter.data_dir, exporter.free_bytes_min);
     if let Some(rooms) = state.rooms.get() {
         rooms.log.publish_metrics();
         let peers = rooms.log.peer_connections() as f64;
         metrics::gauge!("redpanda_rpc_active_connections", "redpanda_server" => "internal").set(peers);
-        // One cut for all families: O(1), and apply does not wait while it is walked over.
+        // One copy of the state for all families. Cloning is O(1), and reading the copy does not block apply.
         let machine = rooms.log.read(Clone::clone);
         let status = rooms.log.status();
         pages.push((state.topics_page)(&machine));
@@ -122,14 +121,15 @@ fn whole(state: &AdminState) -> String {
         pages.push(gathered(|| storage::record_sizes(&rooms.reader, &machine)));
         pages.push(retention::page(&rooms.log, &machine, groups::detailed(&machine, groups::SERIES_MAX)));
     } else {
-        // It replays its log. An alert looks for who leads, also when all nodes start anew.
+        // The node is still starting. The alert for a missing leader needs this series even if all nodes restart.
         metrics::gauge!("katomic_raft_is_leader").set(0.0);
     }
     pages.push(exporter.handle.render());
     pages.concat()
 }
 
-/// What `record` sets, and nothing that was set before. None of these families may be recorded elsewhere: a page names each once.
+/// Renders only what `record` sets, with a fresh recorder. These families must not be recorded elsewhere, because a
+/// page may contain each family only once.
 fn gathered(record: impl FnOnce()) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
     metrics::with_local_recorder(&recorder, || {
@@ -139,7 +139,7 @@ fn gathered(record: impl FnOnce()) -> String {
     recorder.handle().render()
 }
 
-/// HELP texts and units of everything that any room records.
+/// Registers the help texts and units of all metrics that modules record.
 fn describe() {
     cluster::describe();
     process::describe();

@@ -1,7 +1,7 @@
-//! What retention leaves of the records that groups have not committed yet (`leader::windows`), where this node leads.
+//! Retention window metrics: how long a group's unconsumed records will still be kept. Only the leader reports them.
 //!
-//! `+Inf` where nothing is waited for or nothing limits it, so that a series is there for as long as the offset is, and a
-//! minimum over several is right.
+//! The value is `+Inf` if there is no unconsumed record or no limit. A series therefore exists as long as its offset
+//! does, and a minimum over several series is correct.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ const BY_GROUP: [(&str, &str); 4] = [
     ),
 ];
 
-/// The families where this node leads, else nothing. `detailed`: those by partition too.
+/// Renders the families on the leader, and nothing on other nodes. `detailed` adds those by partition.
 pub(super) fn page(log: &Log, machine: &Machine, detailed: bool) -> String {
     let mut families = Families::new(detailed);
     match log.windows(machine, &Only::default(), |found| families.add(&found)) {
@@ -40,7 +40,7 @@ pub(super) fn page(log: &Log, machine: &Machine, detailed: bool) -> String {
     }
 }
 
-/// The least of one group's partitions.
+/// The minimum values over one group's partitions, and the sum of its lost records.
 struct Least {
     seconds: f64,
     bytes: f64,

@@ -1,4 +1,4 @@
-//! Fetch sessions: whether consumers go on from fetch to fetch, or name all partitions each time because there is no room. And fetches that are held.
+//! Metrics of fetch sessions, and of fetches that wait for their client's commit.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 

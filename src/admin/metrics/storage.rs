@@ -1,4 +1,4 @@
-//! Disk space and bytes per topic.
+//! Metrics of disk space, topic sizes, compaction and segment integrity.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,11 +9,12 @@ use crate::read::Reader;
 use crate::state::Machine;
 use crate::types::TopicId;
 
-/// Free bytes below which the alert gauge says degraded (2), and low (1), where writes go on for long after that.
+/// Free bytes below which the alert gauge reports degraded (2) and low (1), unless `katomic.disk.free.bytes.min`
+/// requires higher thresholds.
 const DEGRADED_BYTES: f64 = 1_073_741_824.0;
 const LOW_BYTES: f64 = 5.0 * DEGRADED_BYTES;
 
-/// What the alert gauge says of so many free bytes, if writes are refused below `least`.
+/// Returns the alert gauge's value for `free` bytes, given that writes are refused below `least`.
 fn alert(free: f64, least: f64) -> f64 {
     if free < least.max(DEGRADED_BYTES) {
         2.0
@@ -54,7 +55,7 @@ pub(super) fn record(data_dir: &Path, free_bytes_min: u64) {
     gauge!("redpanda_storage_disk_free_space_alert").set(alert(free, free_bytes_min as f64));
 }
 
-/// Segment bytes of every topic that has some.
+/// Returns the segment bytes of every topic that has segments.
 pub(in crate::admin) fn bytes_by_topic(reader: &Reader) -> BTreeMap<TopicId, u64> {
     let mut bytes = BTreeMap::new();
     for (of, size) in reader.segments().sizes() {
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_on_which_writes_are_refused_is_told_as_degraded() {
+    fn a_disk_on_which_writes_are_refused_is_reported_as_degraded() {
         const GIB: f64 = DEGRADED_BYTES;
         assert_eq!([0.9, 4.9, 5.1].map(|gib| alert(gib * GIB, 0.5 * GIB)), [2.0, 1.0, 0.0]);
         assert_eq!([19.0, 39.0, 41.0].map(|gib| alert(gib * GIB, 20.0 * GIB)), [2.0, 1.0, 0.0]);

@@ -1,4 +1,4 @@
-//! Finds how much more memory this process may use: the host's, or less under a cgroup (v1 or v2) limit. Linux only.
+//! Finds how much more memory this process may use, given the host's memory and cgroup (v1 or v2) limits. Linux only.
 
 use std::path::{Path, PathBuf};
 
@@ -43,8 +43,8 @@ pub(super) fn remaining(read: impl Fn(&Path) -> Option<String>) -> Option<Memory
     Some(least)
 }
 
-/// Returns the version, the mount point and the directory of this process's cgroup, if a line of `mountinfo` is a cgroup mount
-/// that can have the memory controller.
+/// Returns the version, the mount point and the directory of this process's cgroup, if a line of `mountinfo` is a
+/// cgroup mount that can have the memory controller.
 fn own_cgroup<'a>(mount: &'a str, cgroups: &str) -> Option<(&'static Version, &'a Path, PathBuf)> {
     let (place, file_system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
