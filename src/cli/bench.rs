@@ -1,7 +1,7 @@
-//! `katomic bench`: how long this cluster takes for writes, as a client sees it that waits for each.
+//! `katomic bench`: measures produce latency and throughput with synchronous clients.
 //!
-//! Every client sends one request and waits for its answer, so more clients tell how far writes share a sync. It is no
-//! replacement for a benchmark with the application's own client; it tells whether disk, network and nodes are as they should be.
+//! Each client sends one request and waits for the response, so adding clients shows how well writes share an fsync. It
+//! checks that disk, network and nodes are healthy, and does not replace a benchmark with the application's own client.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub struct BenchArgs {
     seconds: u64,
 }
 
-/// Measures, and deletes what it made.
+/// Runs the benchmark, then deletes its topic.
 pub fn run(args: &BenchArgs) -> ExitCode {
     let at = args.broker.bootstrap.as_str();
     let measured = topic::create(at, &args.topic, args.clients, &[]).and_then(|_| {
@@ -77,7 +77,7 @@ fn measure(args: &BenchArgs) -> Result<Shown, String> {
     Ok(Shown::Rows(&["clients", "requests", "records_per_s", "mib_per_s", "p50_ms", "p99_ms", "max_ms"], vec![row]))
 }
 
-/// How long each acknowledgement took.
+/// Produces to one partition until the deadline, and returns the latency of each request.
 fn write(args: &BenchArgs, partition: i32, batch: bytes::Bytes, until: Instant) -> Result<Vec<Duration>, String> {
     let mut client = Client::leader(&args.broker.bootstrap)?;
     let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
@@ -86,7 +86,7 @@ fn write(args: &BenchArgs, partition: i32, batch: bytes::Bytes, until: Instant) 
     let mut took = Vec::new();
     while Instant::now() < until {
         let sent = Instant::now();
-        let answer = client.ask(&request, 12)?;
+        let answer = client.request(&request, 12)?;
         took.push(sent.elapsed());
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let result = result.ok_or("the answer names no partition")?;

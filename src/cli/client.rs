@@ -1,4 +1,4 @@
-//! A small Kafka client for what an operator types: one connection, one request at a time.
+//! A small Kafka client for the CLI, with one connection and one request at a time.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -12,19 +12,19 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer};
 
-use super::shown::tell;
+use super::shown::write_stderr;
 
 /// How long a broker may take to accept the connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// How long an answer may take: a topic with thousands of partitions takes some seconds.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// How long a cluster without a leader is asked again.
+/// Timeout of a response. A request on a topic with thousands of partitions takes a few seconds.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+/// How long to keep retrying while the cluster has no leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// When it is said why: an election is over before.
-const TOLD_AFTER: Duration = Duration::from_secs(2);
-/// Larger than any answer to what is asked here.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Delay before the reason for the retries is printed. A normal election ends sooner.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
+/// Size limit of a response, larger than any that the CLI expects.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// A connection to one broker.
 #[derive(Debug)]
@@ -36,26 +36,26 @@ pub struct Client {
     next: i32,
 }
 
-/// What is wrong with an answer, in Kafka's words; None if nothing is.
+/// Formats a Kafka error code and message. Returns `None` for code 0.
 pub fn refusal(code: i16, message: Option<&str>) -> Option<String> {
     let error = (code != 0)
         .then(|| ResponseError::try_from_code(code).map_or(code.to_string(), |error| format!("{error:?}")))?;
     Some(message.map_or(error.clone(), |message| format!("{error}: {message}")))
 }
 
-/// An error if an answer is one.
+/// Turns a Kafka error code into a `Result`.
 ///
 /// # Errors
-/// What [`refusal`] says.
+/// The text from [`refusal`], unless the code is 0.
 pub fn check(code: i16, message: Option<&str>) -> Result<(), String> {
     refusal(code, message).map_or(Ok(()), Err)
 }
 
 impl Client {
-    /// Connects to the first of these brokers (separated by commas) that answers.
+    /// Connects to the first broker in a comma-separated list that responds.
     ///
     /// # Errors
-    /// If none does, with the reason of the last.
+    /// If none responds. The message is about the last one.
     pub fn connect(bootstrap: &str) -> Result<Self, String> {
         let mut last = "no address was given".to_owned();
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
@@ -67,16 +67,17 @@ impl Client {
         Err(last)
     }
 
-    /// Connects to the node that leads: it has all partitions, and coordinates all groups and transactions.
+    /// Connects to the leader, which leads all partitions and coordinates all groups and transactions.
     ///
     /// # Errors
-    /// If no broker answers, or nobody leads for half a minute.
+    /// If no leader can be reached within 30 seconds.
     pub fn leader(bootstrap: &str) -> Result<Self, String> {
-        let (began, mut told) = (Instant::now(), false);
+        let (began, mut reported) = (Instant::now(), false);
         loop {
             let found = Self::connect(bootstrap).and_then(|mut client| {
-                // Any group: one node coordinates them all. (The controller that Metadata names may be one that leads nobody.)
-                let leader = client.ask(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
+                // Any group id works, because one node coordinates them all. The controller that Metadata names may not
+                // be the leader.
+                let leader = client.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
                 check(leader.error_code, Some("nobody leads"))?;
                 let address = format!("{}:{}", leader.host.as_str(), leader.port);
                 if address == client.address { Ok(client) } else { Self::connect(&address) }
@@ -85,12 +86,12 @@ impl Client {
                 return found;
             }
             if let Err(error) = &found
-                && began.elapsed() > TOLD_AFTER
-                && !std::mem::replace(&mut told, true)
+                && began.elapsed() > REPORT_AFTER
+                && !std::mem::replace(&mut reported, true)
             {
-                tell(&format!("katomic: {error}; asking again for {} s\n", LEADER_WITHIN.as_secs()));
+                write_stderr(&format!("katomic: {error}; asking again for {} s\n", LEADER_WITHIN.as_secs()));
             }
-            std::thread::sleep(ASK_AGAIN_AFTER);
+            std::thread::sleep(RETRY_AFTER);
         }
     }
 
@@ -109,36 +110,36 @@ impl Client {
     fn greet(stream: TcpStream, address: &str) -> Result<Self, String> {
         stream
             .set_nodelay(true)
-            .and_then(|()| stream.set_read_timeout(Some(ANSWER_WITHIN)))
+            .and_then(|()| stream.set_read_timeout(Some(RESPONSE_WITHIN)))
             .map_err(|e| e.to_string())?;
         let version = [(ApiKey::ApiVersions as i16, (0, 3))];
         let mut client = Self { stream, address: address.to_owned(), served: version.into(), next: 0 };
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("katomic-cli"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let answer = client.ask(&request, 3)?;
-        check(answer.error_code, None)?;
-        client.served = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+        let response = client.request(&request, 3)?;
+        check(response.error_code, None)?;
+        client.served = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
         Ok(client)
     }
 
-    /// What a broker says of topics: of all if None, of no topic if empty.
+    /// Fetches the metadata of all topics for `None`, or else of the listed ones.
     ///
     /// # Errors
-    /// As [`Client::ask`].
+    /// As [`Client::request`].
     pub fn metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, String> {
         use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|topics| topics.into_iter().map(named).collect());
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.ask(&request, 12)
+        self.request(&request, 12)
     }
 
-    /// Asks, in the newest version up to this one that the broker serves, and waits for the answer.
+    /// Sends a request in the highest version up to `newest` that the broker supports, and waits for the response.
     ///
     /// # Errors
-    /// If the broker does not serve the API, closes the connection, or answers something that is no such answer.
-    pub fn ask<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
+    /// If the broker does not support the API, closes the connection, or sends a malformed response.
+    pub fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
         let name = ApiKey::try_from(R::KEY).map_or_else(|()| R::KEY.to_string(), |key| format!("{key:?}"));
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
@@ -147,9 +148,9 @@ impl Client {
         }
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| format!("{name}: {error}"))?;
-        let answer =
+        let response =
             self.exchange(R::KEY, version, &body).map_err(|error| format!("{name}: {}: {error}", self.address))?;
-        decode::<R>(answer, version).map_err(|error| format!("the answer to {name} cannot be read: {error}"))
+        decode::<R>(response, version).map_err(|error| format!("the answer to {name} cannot be read: {error}"))
     }
 
     fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
@@ -168,14 +169,14 @@ impl Client {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size)?;
         let size = u32::from_be_bytes(size) as usize;
-        if !(4..=ANSWER_BYTES_MAX).contains(&size) {
+        if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer of {size} bytes")));
         }
-        let mut answer = vec![0; size];
-        self.stream.read_exact(&mut answer)?;
-        let mut answer = Bytes::from(answer);
-        match answer.get_i32() {
-            id if id == self.next => Ok(answer),
+        let mut response = vec![0; size];
+        self.stream.read_exact(&mut response)?;
+        let mut response = Bytes::from(response);
+        match response.get_i32() {
+            id if id == self.next => Ok(response),
             id => {
                 Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer to request {id}, not {}", self.next)))
             }
@@ -183,25 +184,25 @@ impl Client {
     }
 }
 
-fn decode<R: Request>(mut answer: Bytes, version: i16) -> Result<R::Response, String> {
+fn decode<R: Request>(mut response: Bytes, version: i16) -> Result<R::Response, String> {
     use kafka_protocol::messages::ResponseHeader;
-    // The correlation id was read: what is left of a newer header are its tagged fields.
+    // The correlation id has been read. Only the tagged fields of a flexible header remain.
     if R::Response::header_version(version) >= 1 {
         let mut header = BytesMut::from(&[0; 4][..]);
-        header.extend_from_slice(&answer);
+        header.extend_from_slice(&response);
         let mut header = header.freeze();
         ResponseHeader::decode(&mut header, 1).map_err(|error| error.to_string())?;
-        answer = header;
+        response = header;
     }
-    R::Response::decode(&mut answer, version).map_err(|error| error.to_string())
+    R::Response::decode(&mut response, version).map_err(|error| error.to_string())
 }
 
-/// A topic's name as the protocol's type.
+/// Converts a topic name to the protocol's type.
 pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
     kafka_protocol::messages::TopicName(text(name))
 }
 
-/// A string as the protocol's type.
+/// Converts a string to the protocol's type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }

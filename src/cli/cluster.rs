@@ -1,5 +1,5 @@
-//! `katomic cluster`: how the nodes stand, adding and removing them, moving leadership. Talks to the admin page of any node,
-//! which passes on to the leader what only it can do.
+//! `katomic cluster`: shows the cluster's status, adds and removes nodes, and moves leadership. It calls the admin API
+//! of any node, which forwards changes to the leader.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,14 +8,14 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::http;
-use super::shown::{Shown, end, table as aligned, tell};
+use super::shown::{Shown, end, table as aligned, write_stderr};
 
-/// How often an added node is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How often a node in maintenance is looked at before it counts as one that has to lead.
-const DRAIN_LOOKS_MAX: usize = 60;
-/// For so long a missing leader is waited for while an added node is looked at.
-const LOOKS_WITHOUT_LEADER_MAX: usize = 60;
+/// How often the status is polled while waiting for a change.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// Polls of a node in maintenance before the command reports that it still leads.
+const DRAIN_POLLS_MAX: usize = 60;
+/// Polls in which an added node may be missing from the members, for example while there is no leader.
+const POLLS_WITHOUT_LEADER_MAX: usize = 60;
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -79,38 +79,38 @@ pub enum Maintenance {
     },
 }
 
-/// Does it; says on standard error what went wrong.
+/// Runs the command, and prints any error to standard error.
 pub fn run(args: &ClusterArgs) -> ExitCode {
     let admin = args.admin_addr.as_str();
     let result = match &args.command {
         ClusterCommand::Status { json } => return status(admin, *json),
         ClusterCommand::Add { address, node_id, no_wait } => add(admin, address, *node_id, !no_wait),
-        ClusterCommand::Remove { id } => ask(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None)
+        ClusterCommand::Remove { id } => request(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None)
             .map(|_| format!("node {id} is not a member\n")),
         ClusterCommand::Maintenance(Maintenance::Enable { id }) => drain(admin, *id),
         ClusterCommand::Maintenance(Maintenance::Disable { id }) => {
-            ask(admin, "DELETE", &format!("/v1/brokers/{id}/maintenance"), None)
+            request(admin, "DELETE", &format!("/v1/brokers/{id}/maintenance"), None)
                 .map(|_| format!("node {id} may lead\n"))
         }
         ClusterCommand::Transfer { to } => {
-            ask(admin, "POST", "/v1/cluster/transfer_leadership", Some(&json!({ "to": to })))
-                .map(|answer| format!("node {} leads\n", answer["node_id"]))
+            request(admin, "POST", "/v1/cluster/transfer_leadership", Some(&json!({ "to": to })))
+                .map(|response| format!("node {} leads\n", response["node_id"]))
         }
     };
     end(result.map(Shown::Text), false)
 }
 
-fn ask(admin: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
-    let (status, answer) =
+fn request(admin: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
+    let (status, response) =
         http::ask(admin, method, path, body).map_err(|error| format!("the node at {admin} (admin): {error}"))?;
     if (200..300).contains(&status) {
-        return Ok(answer);
+        return Ok(response);
     }
-    Err(answer["message"].as_str().map_or_else(|| format!("{status} {answer}"), str::to_owned))
+    Err(response["message"].as_str().map_or_else(|| format!("{status} {response}"), str::to_owned))
 }
 
 fn status(admin: &str, json: bool) -> ExitCode {
-    let overview = match ask(admin, "GET", "/v1/cluster/status", None) {
+    let overview = match request(admin, "GET", "/v1/cluster/status", None) {
         Ok(overview) => overview,
         Err(error) => return end(Err(error), false),
     };
@@ -148,44 +148,44 @@ pub(super) fn full_disk(disk: &Value) -> String {
 }
 
 fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<String, String> {
-    let added = ask(admin, "POST", "/v1/cluster/nodes", Some(&json!({ "address": address, "node_id": node_id })))?;
+    let added = request(admin, "POST", "/v1/cluster/nodes", Some(&json!({ "address": address, "node_id": node_id })))?;
     let id = added["node_id"].clone();
     if !wait {
         return Ok(format!("node {id} follows, and votes when it has caught up\n"));
     }
     let mut without_leader = 0;
-    let mut said = String::new();
+    let mut printed = String::new();
     loop {
-        let overview = ask(admin, "GET", "/v1/cluster/status", None)?;
+        let overview = request(admin, "GET", "/v1/cluster/status", None)?;
         let members = overview["members"].as_array().cloned().unwrap_or_default();
         match members.iter().find(|member| member["node_id"] == id) {
             Some(member) if member["voter"] == true => return Ok(format!("node {id} votes\n")),
             Some(member) => {
-                let now = format!("node {id} catches up: {}\n", how_far(member));
-                if now != said {
-                    tell(&now);
-                    said = now;
+                let now = format!("node {id} catches up: {}\n", progress(member));
+                if now != printed {
+                    write_stderr(&now);
+                    printed = now;
                 }
             }
-            None if without_leader < LOOKS_WITHOUT_LEADER_MAX => without_leader += 1,
+            None if without_leader < POLLS_WITHOUT_LEADER_MAX => without_leader += 1,
             None => return Err(format!("node {id} is not a member")),
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_EVERY);
     }
 }
 
 fn drain(admin: &str, id: u64) -> Result<String, String> {
-    ask(admin, "PUT", &format!("/v1/brokers/{id}/maintenance"), None)?;
-    for _ in 0..DRAIN_LOOKS_MAX {
-        if ask(admin, "GET", &format!("/v1/brokers/{id}"), None)?["maintenance_status"]["finished"] == true {
+    request(admin, "PUT", &format!("/v1/brokers/{id}/maintenance"), None)?;
+    for _ in 0..DRAIN_POLLS_MAX {
+        if request(admin, "GET", &format!("/v1/brokers/{id}"), None)?["maintenance_status"]["finished"] == true {
             return Ok(format!("node {id} is in maintenance, and another one leads: it can be restarted\n"));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_EVERY);
     }
     Err(format!("node {id} is in maintenance and still leads: no other voter follows closely (katomic cluster status)"))
 }
 
-fn how_far(member: &Value) -> String {
+fn progress(member: &Value) -> String {
     match (member["pulling"].as_array(), member["lag"].as_u64()) {
         (Some(pulling), _) => match (pulling[0].as_u64(), pulling[1].as_u64()) {
             (Some(done), Some(total)) if total > 0 => format!("checkpoint {} of {} MiB", done >> 20, total >> 20),
@@ -196,7 +196,7 @@ fn how_far(member: &Value) -> String {
     }
 }
 
-/// The cluster as people read it.
+/// Formats the cluster status as a table.
 pub fn table(overview: &Value) -> String {
     let text = |value: &Value| match value {
         Value::Null => "-".to_owned(),
@@ -237,7 +237,7 @@ pub fn table(overview: &Value) -> String {
             format!("{role}{maintained}"),
             follows.to_owned(),
             text(&member["matched"]),
-            how_far(member),
+            progress(member),
             text(&member["rpc"]),
             text(&member["kafka"]),
             text(&member["rack"]),

@@ -1,4 +1,4 @@
-//! `katomic group`: the groups, where they are in their topics, and moving them.
+//! `katomic group`: lists, describes and deletes groups, and resets their offsets.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, refusal, text, topic_name};
-use super::shown::{Shown, end, tell};
+use super::shown::{Shown, end, write_stderr};
 use super::topic::{EARLIEST, LATEST, offsets};
 
 /// Where to ask, and what.
@@ -56,7 +56,7 @@ enum GroupCommand {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Offset(i64),
-    /// What ListOffsets is asked for: a time, or an end.
+    /// A ListOffsets timestamp: a time, `EARLIEST` or `LATEST`.
     Found(i64),
 }
 
@@ -71,7 +71,7 @@ fn place(typed: &str) -> Result<Place, String> {
     found.ok_or("earliest, latest, an offset, or @MILLISECONDS".to_owned())
 }
 
-/// Does it; says on standard error what went wrong.
+/// Runs the command, and prints any error to standard error.
 pub fn run(args: &GroupArgs) -> ExitCode {
     let at = args.broker.bootstrap.as_str();
     let result = match &args.command {
@@ -86,9 +86,9 @@ pub fn run(args: &GroupArgs) -> ExitCode {
 }
 
 fn list(at: &str) -> Result<Shown, String> {
-    let answer = Client::leader(at)?.ask(&ListGroupsRequest::default(), 5)?;
-    check(answer.error_code, None)?;
-    let mut groups = answer.groups;
+    let response = Client::leader(at)?.request(&ListGroupsRequest::default(), 5)?;
+    check(response.error_code, None)?;
+    let mut groups = response.groups;
     groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
     let row = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| json!({ "group": group.group_id.to_string(), "state": group.group_state.to_string(), "type": group.group_type.to_string() });
     Ok(Shown::Rows(&["group", "state", "type"], groups.iter().map(row).collect()))
@@ -98,12 +98,12 @@ fn list(at: &str) -> Result<Shown, String> {
 type Committed = BTreeMap<(String, i32), i64>;
 
 fn committed(client: &mut Client, group: &str) -> Result<Committed, String> {
-    // Version 7 asks for one group, and for all its topics by naming none.
+    // Version 7 takes one group, and a null topic list means all topics.
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
-    let answer = client.ask(&request, 7)?;
-    check(answer.error_code, None)?;
+    let response = client.request(&request, 7)?;
+    check(response.error_code, None)?;
     let mut found = Committed::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for partition in &topic.partitions {
             found.insert((topic.name.to_string(), partition.partition_index), partition.committed_offset);
         }
@@ -111,14 +111,14 @@ fn committed(client: &mut Client, group: &str) -> Result<Committed, String> {
     Ok(found)
 }
 
-/// The group's state, and who reads which partition.
+/// The group's state, and the member assigned to each partition.
 type Readers = (String, BTreeMap<(String, i32), String>);
 
-/// Who reads each partition, whichever protocol the group speaks.
+/// Fetches the state and assignments of a group, whichever protocol it uses.
 fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
     let newer = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
     let mut readers = BTreeMap::new();
-    if let Some(group) = client.ask(&newer, 0)?.groups.into_iter().next().filter(|group| group.error_code == 0) {
+    if let Some(group) = client.request(&newer, 0)?.groups.into_iter().next().filter(|group| group.error_code == 0) {
         for member in &group.members {
             for topic in &member.assignment.topic_partitions {
                 let who = format!("{}{}", member.client_id, member.client_host);
@@ -128,8 +128,8 @@ fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
         return Ok((group.group_state.to_string(), readers));
     }
     let classic = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
-    let answer = client.ask(&classic, 5)?;
-    let group = answer.groups.first().ok_or("the answer names no group")?;
+    let response = client.request(&classic, 5)?;
+    let group = response.groups.first().ok_or("the answer names no group")?;
     check(group.error_code, group.error_message.as_deref())?;
     for member in &group.members {
         let who = format!("{}{}", member.client_id, member.client_host);
@@ -139,7 +139,7 @@ fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
     Ok((group.group_state.to_string(), readers))
 }
 
-/// What a member's client understands under its assignment; nothing if that is another protocol than `consumer`.
+/// Decodes a classic member's assignment. Returns nothing if it is not in the `consumer` protocol's format.
 fn assignment(mut bytes: Bytes) -> Vec<(String, i32)> {
     let Ok(version) = bytes.try_get_i16() else { return Vec::new() };
     let Ok(assigned) = ConsumerProtocolAssignment::decode(&mut bytes, version.clamp(0, 3)) else { return Vec::new() };
@@ -190,20 +190,20 @@ fn reset(at: &str, group: &str, of: (&str, Option<i32>), to: Place, execute: boo
         Place::Offset(offset) => vec![Ok(offset); partitions.len()],
         Place::Found(what) => offsets(&mut client, topic, &partitions, what)?,
     };
-    // Afterwards: ends go on.
+    // Fetch the bounds last, because the log end keeps advancing.
     let (begins, ends) =
         (offsets(&mut client, topic, &partitions, EARLIEST)?, offsets(&mut client, topic, &partitions, LATEST)?);
     let mut moves = Vec::new();
     for (partition, (wanted, (begin, end))) in
         partitions.iter().zip(wanted.into_iter().zip(begins.into_iter().zip(ends)))
     {
-        let told = |code: i16| refusal(code, Some(topic)).unwrap_or_default();
-        let (wanted, begin, end) = (wanted.map_err(told)?, begin.map_err(told)?, end.map_err(told)?);
-        // No record is as late as that time: behind the last one.
+        let message = |code: i16| refusal(code, Some(topic)).unwrap_or_default();
+        let (wanted, begin, end) = (wanted.map_err(message)?, begin.map_err(message)?, end.map_err(message)?);
+        // No record is at or after that time, so use the log end.
         let wanted = if wanted < 0 { end } else { wanted };
         let there = wanted.clamp(begin, end.max(begin));
         if there != wanted {
-            tell(&format!(
+            write_stderr(&format!(
                 "katomic: {topic}-{partition} has offsets from {begin} to {end}: {there} is taken for {wanted}\n"
             ));
         }
@@ -230,16 +230,16 @@ fn commit(client: &mut Client, group: &str, topic: &str, moves: &[(i32, i64)]) -
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer = client.ask(&request, 8)?;
-    let mut results = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    // Somebody who is no member may commit for a group without any.
+    let response = client.request(&request, 8)?;
+    let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
+    // A commit from outside the group succeeds only if the group has no members.
     results.try_for_each(|result| check(result.error_code, Some("does the group still have members?")))
 }
 
 fn delete(at: &str, group: &str) -> Result<Shown, String> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let answer = Client::leader(at)?.ask(&request, 2)?;
-    answer.results.iter().try_for_each(|result| check(result.error_code, Some(group)))?;
+    let response = Client::leader(at)?.request(&request, 2)?;
+    response.results.iter().try_for_each(|result| check(result.error_code, Some(group)))?;
     Ok(Shown::Done(format!("group {group} is deleted")))
 }
 

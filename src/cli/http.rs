@@ -10,31 +10,31 @@ use ureq::http::header::CONTENT_TYPE;
 
 use crate::config::address::Address;
 
-/// Where none is given.
+/// The default admin port.
 const PORT: u16 = 9644;
 /// How long a node may take to accept the connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// How long an answer may take: a change of members waits for a quorum, and perhaps for a new leader.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// The same for what a node knows by itself: one that stands still is not waited for.
-const LOOKED_WITHIN: Duration = Duration::from_secs(5);
-/// More than any answer has.
-const ANSWER_BYTES_MAX: u64 = 64 << 20;
+/// Timeout of a response. A membership change waits for a quorum, and perhaps for a new leader.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+/// Timeout for an endpoint that a node answers from its own state, so that a hung node is detected quickly.
+const LOCAL_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
+/// Size limit of a response, larger than any that is expected.
+const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
-/// Asks, and returns the status with the JSON answered.
+/// Sends a request, and returns the status and the JSON body.
 ///
 /// # Errors
-/// If the node cannot be reached, or answers something else than JSON.
+/// If the node cannot be reached, or the body is not JSON.
 pub fn ask(address: &str, method: &str, path: &str, body: Option<&Value>) -> io::Result<(u16, Value)> {
     json(text(address, method, path, body)?)
 }
 
-/// Looks at a page that a node has at hand: as [`ask`], but not for long.
+/// Sends a GET like [`ask`], but with a short timeout.
 ///
 /// # Errors
 /// As [`ask`].
 pub fn look(address: &str, path: &str) -> io::Result<(u16, Value)> {
-    json(text_within(LOOKED_WITHIN, address, "GET", path, None)?)
+    json(text_within(LOCAL_RESPONSE_WITHIN, address, "GET", path, None)?)
 }
 
 fn json((status, body): (u16, String)) -> io::Result<(u16, Value)> {
@@ -42,12 +42,12 @@ fn json((status, body): (u16, String)) -> io::Result<(u16, Value)> {
     Ok((status, value))
 }
 
-/// Asks, and returns the status with the text answered.
+/// Sends a request, and returns the status and the body as text.
 ///
 /// # Errors
-/// If the node cannot be reached, or answers something else than text.
+/// If the node cannot be reached, or the body is not UTF-8.
 pub fn text(address: &str, method: &str, path: &str, body: Option<&Value>) -> io::Result<(u16, String)> {
-    text_within(ANSWER_WITHIN, address, method, path, body)
+    text_within(RESPONSE_WITHIN, address, method, path, body)
 }
 
 fn text_within(
@@ -57,7 +57,7 @@ fn text_within(
     path: &str,
     body: Option<&Value>,
 ) -> io::Result<(u16, String)> {
-    // As `serve` reads it, which has the same variable.
+    // Parse the address as `serve` does, because both read `KATOMIC_ADMIN_ADDR`.
     let at = Address::parse_or(address, Some(PORT)).map_err(|expected| {
         io::Error::new(io::ErrorKind::InvalidInput, format!("{address} is no address; expected {expected}"))
     })?;
@@ -85,7 +85,7 @@ fn text_within(
         None => request.body(()).map(|request| agent.run(request)),
     };
     let mut response = response.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?.map_err(failed)?;
-    let bytes = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(failed)?;
+    let bytes = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(failed)?;
     Ok((response.status().as_u16(), String::from_utf8(bytes).map_err(|_| bad("is not text"))?))
 }
 
@@ -118,10 +118,10 @@ mod tests {
     #[test]
     fn an_answer_is_its_status_and_its_text() {
         let sized = "HTTP/1.1 409 Conflict\r\ncontent-length: 13\r\n\r\n{\"code\": 409}";
-        assert_eq!(get(sized, ANSWER_WITHIN).unwrap(), (409, "{\"code\": 409}".to_owned()));
+        assert_eq!(get(sized, RESPONSE_WITHIN).unwrap(), (409, "{\"code\": 409}".to_owned()));
         let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n";
-        assert_eq!(get(chunked, ANSWER_WITHIN).unwrap(), (200, "{}".to_owned()));
-        assert_eq!(get("garbage\r\n\r\n", ANSWER_WITHIN).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(get(chunked, RESPONSE_WITHIN).unwrap(), (200, "{}".to_owned()));
+        assert_eq!(get("garbage\r\n\r\n", RESPONSE_WITHIN).unwrap_err().kind(), io::ErrorKind::InvalidData);
         assert_eq!(get("", Duration::from_millis(100)).unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -1,4 +1,6 @@
-//! What an operator types. Parses, hands over, and turns errors into one clear line and an exit code.
+//! The command line. Parses the arguments, runs the command, and turns an error into a message and an exit code.
+//!
+//! Doc comments on clap items are the `--help` texts.
 
 pub mod bench;
 mod client;
@@ -82,7 +84,7 @@ struct Broker {
     json: bool,
 }
 
-/// Runs what was typed; the return value is the exit code.
+/// Runs the command line of this process, and returns the exit code.
 pub fn run() -> std::process::ExitCode {
     let line = redpanda::understood(std::env::args_os().collect());
     let command = match CommandLine::parse_from(line.words) {

@@ -1,5 +1,4 @@
-//! What is done without a running node: `katomic check` reads its data directory from end to end, `katomic dump` prints one
-//! file of its log.
+//! Commands that need no running node: `katomic check` verifies a data directory, and `katomic dump` prints a log file.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::shown::{Shown, end, tell};
+use super::shown::{Shown, end, write_stderr};
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};
@@ -44,9 +43,9 @@ pub fn dump(args: &DumpArgs) -> ExitCode {
 /// Checks the identity, the log and the partitions of a node. Writes nothing.
 pub fn check(args: &CheckArgs) -> ExitCode {
     match checked(&args.directory) {
-        Ok((shown, is_whole)) => {
+        Ok((shown, is_intact)) => {
             let ended = end(Ok(shown), args.json);
-            if is_whole { ended } else { ExitCode::FAILURE }
+            if is_intact { ended } else { ExitCode::FAILURE }
         }
         Err(error) => end(Err(error), args.json),
     }
@@ -74,8 +73,8 @@ fn checked(directory: &Path) -> Result<(Shown, bool), String> {
         rows.push(row("entries", entries(&disk, directory)));
     }
     rows.extend(partitions(&disk, &directory.join("topics")));
-    let is_whole = rows.iter().all(|row| row["ok"] == true);
-    Ok((Shown::Rows(&["ok", "what", "found"], rows), is_whole))
+    let is_intact = rows.iter().all(|row| row["ok"] == true);
+    Ok((Shown::Rows(&["ok", "what", "found"], rows), is_intact))
 }
 
 /// Checks that the log files belong to this node's cluster, have no gaps, and continue the checkpoint.
@@ -87,11 +86,11 @@ fn entries(disk: &dyn Disk, directory: &Path) -> Result<String, String> {
 
 /// Returns a summary of the segments, and a row for each damaged or missing one.
 fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
-    let mut said = Instant::now();
+    let mut last_report = Instant::now();
     let mut progress = |so_far: &Verified| {
-        if said.elapsed() > PROGRESS_EVERY {
-            said = Instant::now();
-            tell(&format!("{} partitions, {} MiB read\n", so_far.partitions, so_far.bytes >> 20));
+        if last_report.elapsed() > PROGRESS_EVERY {
+            last_report = Instant::now();
+            write_stderr(&format!("{} partitions, {} MiB read\n", so_far.partitions, so_far.bytes >> 20));
         }
     };
     let verified = match segments::verify(disk, dir, &mut progress) {
@@ -104,8 +103,8 @@ fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
     std::iter::once(summary).chain(faults).collect()
 }
 
-/// One row for each file. Only the last may end within a frame: the node was killed while it wrote, and acknowledged nothing of that. Where
-/// what follows tells that it was synced it is damage there, too.
+/// Returns one row for each log file. Only the last file may end in a partial frame, which a crash leaves and which was
+/// never acknowledged. Even there it counts as damage if later bytes show that the frame had been synced.
 fn log(disk: &dyn Disk, dir: &Path) -> Result<Vec<Value>, String> {
     let names = match disk.list(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),

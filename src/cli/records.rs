@@ -1,4 +1,4 @@
-//! Records as lines: `katomic topic produce` and `katomic topic consume`.
+//! `katomic topic produce` and `katomic topic consume`, which treat each record as a line.
 
 mod partitioner;
 
@@ -18,18 +18,18 @@ use kafka_protocol::records::{
 use serde_json::{Value, json};
 
 use super::client::{Client, check, topic_name};
-use super::shown::{Shown, say};
+use super::shown::{Shown, write_stdout};
 use super::topic::{EARLIEST, LATEST, offsets};
 use crate::config::escape;
 
-/// Records in one batch: what is typed goes at once, what is piped in large steps.
+/// Lines in one batch. Typed lines are sent at once, and piped lines in large batches.
 const LINES_PER_BATCH: usize = 1_000;
 /// Bytes of lines in one batch; a single line may be longer.
 const BYTES_PER_BATCH: usize = 512 << 10;
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;
-/// After a leader change: how long until the next look.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// The pause before reconnecting after a leader change.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
 const READ_COMMITTED: i8 = 1;
 
 /// What to write where.
@@ -64,7 +64,7 @@ pub struct ConsumeArgs {
     follow: bool,
 }
 
-/// An offset, or what Kafka's `OffsetSpec` has for it.
+/// Parses an offset, or `earliest` or `latest` as their ListOffsets timestamps.
 fn beginning(typed: &str) -> Result<i64, String> {
     match typed {
         "earliest" => Ok(EARLIEST),
@@ -82,7 +82,7 @@ fn partitions(client: &mut Client, topic: &str) -> Result<Vec<i32>, String> {
     Ok(all)
 }
 
-/// The next lines: as many as are there, one at least; none at the end.
+/// Reads the lines that are available, waiting for at least one. Returns none at the end of the input.
 fn lines(input: &mut BufReader<impl Read>) -> std::io::Result<Vec<Vec<u8>>> {
     let (mut lines, mut bytes) = (Vec::new(), 0);
     loop {
@@ -101,14 +101,14 @@ fn lines(input: &mut BufReader<impl Read>) -> std::io::Result<Vec<Vec<u8>>> {
     }
 }
 
-/// Splits a line into key and value at the first separator. Returns None if the line has no key.
+/// Splits a line into key and value at the first separator. Returns `None` if the line has no key.
 fn key_and_value<'a>(line: &'a [u8], separator: Option<&str>) -> Option<(&'a [u8], &'a [u8])> {
     let separator = separator.filter(|separator| !separator.is_empty())?;
     let at = line.windows(separator.len()).position(|window| window == separator.as_bytes())?;
     Some((&line[..at], &line[at + separator.len()..]))
 }
 
-/// Lines as a batch; what stands in front of the separator is the key.
+/// Encodes lines as a record batch. The text before the separator is the key.
 pub fn batch(lines: Vec<Vec<u8>>, separator: Option<&str>) -> Result<Bytes, String> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let timestamp = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
@@ -139,7 +139,7 @@ pub fn batch(lines: Vec<Vec<u8>>, separator: Option<&str>) -> Result<Bytes, Stri
     Ok(out.freeze())
 }
 
-/// Writes what comes in as records, acknowledged by a quorum.
+/// Produces the lines of standard input with `acks=all`.
 pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
     let mut client = Client::leader(at)?;
     let all = partitions(&mut client, &args.name)?;
@@ -166,10 +166,10 @@ pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
         }
         let topic = TopicProduceData::default().with_name(topic_name(&args.name)).with_partition_data(data);
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
-        let told = |error| {
+        let with_counts = |error| {
             format!("{error} (written before: {written} records; what of the last {count} is written is not known)")
         };
-        let (accepted, error) = outcome(&client.ask(&request, 12).map_err(told)?, &counts);
+        let (accepted, error) = outcome(&client.request(&request, 12).map_err(with_counts)?, &counts);
         if let Some(error) = error {
             let others = format!("; of the last {count}, {accepted} were written to other partitions");
             let others = if accepted > 0 { &others } else { "" };
@@ -180,7 +180,8 @@ pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
     Ok(Shown::Done(format!("{written} records written to {}", args.name)))
 }
 
-/// Returns how many records were accepted, and the first error. `counts` has the number of records sent to each partition.
+/// Returns how many records were accepted, and the first error. `counts` has the number of records sent to each
+/// partition.
 fn outcome(response: &ProduceResponse, counts: &[(i32, usize)]) -> (usize, Option<String>) {
     let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let results: BTreeMap<i32, _> = results.map(|result| (result.index, result)).collect();
@@ -195,14 +196,14 @@ fn outcome(response: &ProduceResponse, counts: &[(i32, usize)]) -> (usize, Optio
     (accepted, first_error)
 }
 
-/// Where reading is in one partition, and where it ends.
-struct Place {
+/// The read position in one partition, and the offset at which reading ends.
+struct Cursor {
     partition: i32,
     next: i64,
     end: i64,
 }
 
-/// Prints records in the order of their partitions' offsets, committed ones only.
+/// Prints committed records, in offset order within each partition.
 pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, String> {
     let mut client = Client::leader(at)?;
     let all = partitions(&mut client, &args.name)?;
@@ -213,23 +214,23 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
     };
     let ends = found(&mut client, LATEST)?;
     let begins = if args.offset < 0 { found(&mut client, args.offset)? } else { vec![args.offset; all.len()] };
-    let place = |(partition, (next, end)): (&i32, (i64, i64))| Place { partition: *partition, next, end };
-    let mut places: Vec<Place> = all.iter().zip(begins.into_iter().zip(ends)).map(place).collect();
+    let cursor = |(partition, (next, end)): (&i32, (i64, i64))| Cursor { partition: *partition, next, end };
+    let mut cursors: Vec<Cursor> = all.iter().zip(begins.into_iter().zip(ends)).map(cursor).collect();
     let (mut shown, to_terminal) = (0, std::io::stdout().is_terminal());
     let mut unreadable: Vec<String> = Vec::new();
     loop {
-        places.retain(|place| args.follow || place.next < place.end);
-        if places.is_empty() || args.count.is_some_and(|count| shown >= count) {
+        cursors.retain(|cursor| args.follow || cursor.next < cursor.end);
+        if cursors.is_empty() || args.count.is_some_and(|count| shown >= count) {
             return if unreadable.is_empty() { Ok(Shown::Nothing) } else { Err(unreadable.join("; ")) };
         }
-        // What was read of some partitions is shown, whatever became of the others.
-        let (records, failed) = fetch(&mut client, &args.name, &mut places);
+        // Print the records that were read, even if other partitions failed.
+        let (records, failed) = fetch(&mut client, &args.name, &mut cursors);
         let left = args.count.map_or(usize::MAX, |count| usize::try_from(count - shown).unwrap_or(usize::MAX));
         for (partition, record) in records.iter().take(left) {
             let line = line(*partition, record, as_json);
-            match say(if to_terminal { for_terminal(&line).into_bytes() } else { line }) {
+            match write_stdout(if to_terminal { for_terminal(&line).into_bytes() } else { line }) {
                 Ok(()) => shown += 1,
-                // Who reads has seen enough.
+                // The reader has closed the pipe.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Shown::Nothing),
                 Err(error) => return Err(format!("a record cannot be written: {error}")),
             }
@@ -237,40 +238,40 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
         match failed {
             None => {}
             Some(Failed::Unreadable(partition, error)) => {
-                unreadable.push(format!("partition {partition} from offset {}: {error}", next_of(&places, partition)));
-                places.retain(|place| place.partition != partition);
+                unreadable.push(format!("partition {partition} from offset {}: {error}", next_of(&cursors, partition)));
+                cursors.retain(|cursor| cursor.partition != partition);
                 if args.follow {
                     return Err(unreadable.join("; "));
                 }
             }
             Some(Failed::LeaderGone) => {
-                std::thread::sleep(ASK_AGAIN_AFTER);
+                std::thread::sleep(RETRY_AFTER);
                 client = Client::leader(at)?;
             }
         }
     }
 }
 
-fn next_of(places: &[Place], partition: i32) -> i64 {
-    places.iter().find(|place| place.partition == partition).map_or(-1, |place| place.next)
+fn next_of(cursors: &[Cursor], partition: i32) -> i64 {
+    cursors.iter().find(|cursor| cursor.partition == partition).map_or(-1, |cursor| cursor.next)
 }
 
 enum Failed {
     LeaderGone,
-    /// A partition, and why no more can be read of it.
+    /// A partition that cannot be read further, and the reason.
     Unreadable(i32, String),
 }
 
-/// The next records, and what went wrong beside them.
-fn fetch(client: &mut Client, topic: &str, places: &mut [Place]) -> (Vec<(i32, Record)>, Option<Failed>) {
-    let wanted = |place: &Place| {
+/// Fetches the next records. Also returns the failure of a partition or of the request, if there was one.
+fn fetch(client: &mut Client, topic: &str, cursors: &mut [Cursor]) -> (Vec<(i32, Record)>, Option<Failed>) {
+    let wanted = |cursor: &Cursor| {
         FetchPartition::default()
-            .with_partition(place.partition)
-            .with_fetch_offset(place.next)
+            .with_partition(cursor.partition)
+            .with_fetch_offset(cursor.next)
             .with_partition_max_bytes(FETCH_BYTES)
     };
     let wanted =
-        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(places.iter().map(wanted).collect());
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(cursors.iter().map(wanted).collect());
     let request = FetchRequest::default()
         .with_max_wait_ms(FETCH_WAIT_MS)
         .with_min_bytes(1)
@@ -278,14 +279,15 @@ fn fetch(client: &mut Client, topic: &str, places: &mut [Place]) -> (Vec<(i32, R
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(vec![wanted]);
-    let Ok(answer) = client.ask(&request, 12) else { return (Vec::new(), Some(Failed::LeaderGone)) };
+    let Ok(response) = client.request(&request, 12) else { return (Vec::new(), Some(Failed::LeaderGone)) };
     let (mut found, mut failed) = (Vec::new(), None);
-    for partition in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-        // Kafka calls them retriable: a topic may be about to come, and another replica may be whole. Here it is gone, and asked of the leader.
-        let for_good = [ResponseError::UnknownTopicOrPartition, ResponseError::KafkaStorageError];
+    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        // Kafka treats these as retriable, because the topic may be being created or another replica may be intact.
+        // Here the leader answers about a topic that existed, so they are final.
+        let permanent = [ResponseError::UnknownTopicOrPartition, ResponseError::KafkaStorageError];
         match ResponseError::try_from_code(partition.error_code) {
             None => {}
-            Some(error) if error.is_retriable() && !for_good.contains(&error) => {
+            Some(error) if error.is_retriable() && !permanent.contains(&error) => {
                 failed = Some(Failed::LeaderGone);
                 continue;
             }
@@ -294,7 +296,7 @@ fn fetch(client: &mut Client, topic: &str, places: &mut [Place]) -> (Vec<(i32, R
                 continue;
             }
         }
-        let Some(place) = places.iter_mut().find(|place| place.partition == partition.partition_index) else {
+        let Some(cursor) = cursors.iter_mut().find(|cursor| cursor.partition == partition.partition_index) else {
             continue;
         };
         let mut bytes = partition.records.clone().unwrap_or_default();
@@ -302,24 +304,25 @@ fn fetch(client: &mut Client, topic: &str, places: &mut [Place]) -> (Vec<(i32, R
         let sets = match RecordBatchDecoder::decode_all(&mut bytes) {
             Ok(sets) => sets,
             Err(error) => {
-                failed = Some(Failed::Unreadable(place.partition, error.to_string()));
+                failed = Some(Failed::Unreadable(cursor.partition, error.to_string()));
                 continue;
             }
         };
         for record in sets.into_iter().flat_map(|set| set.records) {
-            // A batch is answered whole: it may begin in front of what was asked for.
-            if record.offset >= place.next {
-                place.next = record.offset + 1;
-                found.extend((!record.control).then_some((place.partition, record)));
+            // A batch is returned whole, so it may start before the requested offset.
+            if record.offset >= cursor.next {
+                cursor.next = record.offset + 1;
+                found.extend((!record.control).then_some((cursor.partition, record)));
             }
         }
-        // Compaction may have left nothing at the end of a batch.
-        place.next = place.next.max(end.unwrap_or(place.next));
+        // Compaction may have removed the last records of a batch.
+        cursor.next = cursor.next.max(end.unwrap_or(cursor.next));
     }
     (found, failed)
 }
 
-/// Behind the last offset that whole batches cover (Kafka's record batch: base offset at 0, length at 8, last offset delta at 23).
+/// Returns the offset after the last complete batch in `bytes`. A batch has its base offset at byte 0, its length at
+/// byte 8 and its last offset delta at byte 23.
 fn batches_end(mut bytes: &[u8]) -> Option<i64> {
     let mut end = None;
     while let Some(head) = bytes.first_chunk::<27>() {

@@ -1,4 +1,4 @@
-//! `katomic unsafe-recover` and `katomic fork`: turn the data directory of a stopped node into a new cluster of one node.
+//! `katomic unsafe-recover` and `katomic fork`: turn a stopped node's data directory into a new cluster of one node.
 //!
 //! Both commands make the same change. Only their messages differ.
 
@@ -10,7 +10,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use super::offline::{PROGRESS_EVERY, lock_if_used};
-use super::shown::{Shown, end, say, tell};
+use super::shown::{Shown, end, write_stderr, write_stdout};
 use crate::disk::{Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile};
 
@@ -54,9 +54,9 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<d
     // Read first, so that no lock file is created in a directory that is not a node's.
     NodeFile::read(&read_only, &path)?;
     let _lock = if args.execute { lock_dir(&path).map(Some) } else { lock_if_used(&path) }.map_err(in_directory)?;
-    tell("reading the log\n");
+    write_stderr("reading the log\n");
     let dir = DataDir::read(&read_only, &path, &path.join("topics"))?;
-    say(plan(command, &dir))?;
+    write_stdout(plan(command, &dir))?;
     if !args.execute {
         return Err("nothing was changed; add --execute to make this change".into());
     }
@@ -65,7 +65,7 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<d
     let node = dir.rebuild(&disk, &mut |index| {
         if shown.elapsed() >= PROGRESS_EVERY {
             shown = Instant::now();
-            tell(&format!("copied the log up to entry {index} of {last}\n"));
+            write_stderr(&format!("copied the log up to entry {index} of {last}\n"));
         }
     });
     let node = node.map_err(|error| format!("{error}. No data was removed; fix the cause and run this again"))?;

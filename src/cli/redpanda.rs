@@ -1,30 +1,30 @@
-//! Command lines of Redpanda's image, so that a compose file needs another image and no other line.
+//! Accepts the command lines of Redpanda's image, so that a compose file needs only a different image name.
 //!
-//! | there | here |
+//! | in Redpanda's command line | treatment |
 //! |---|---|
-//! | `redpanda start`, `rpk redpanda start`, `start` | `start` |
-//! | several words in one item, `"--smp 1"`: that image's entry point parts them | parted |
-//! | `--set redpanda.NAME=VALUE` | Kafka's name of the same setting, if it has one |
-//! | flags and settings that mean nothing here (as there, flags nobody knows) | left out, and named in a warning |
-//! | settings that say who may connect, or where | left as they are: refused, rather than a node that is more open than asked for |
+//! | `redpanda start`, `rpk redpanda start`, `start` | becomes `start` |
+//! | several words in one argument, such as `"--smp 1"` | split, as that image's entry point does |
+//! | `--set redpanda.NAME=VALUE` | renamed to the equivalent Katomic setting, if there is one |
+//! | unknown flags, and settings that have no meaning here | ignored, with a warning |
+//! | settings for authentication, listeners or the data directory | refused, because ignoring them would be unsafe |
 //!
-//! Only lines that say `start` are read so; `serve` takes what it knows.
+//! Only `start` is translated. `serve` accepts only its own flags.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 
 use clap::CommandFactory;
 
-/// A command line, and what was left out of it.
+/// A translated command line, and the parts that were ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Line {
-    /// What is to be parsed.
+    /// The arguments to parse.
     pub words: Vec<OsString>,
     /// Flags and settings without a meaning here.
     pub ignored: Vec<String>,
 }
 
-/// Redpanda's names of settings, and Kafka's.
+/// Redpanda's setting names, and their equivalents.
 const SETTINGS: &[(&str, &str)] = &[
     ("auto_create_topics_enabled", "auto.create.topics.enable"),
     ("default_topic_partitions", "num.partitions"),
@@ -37,8 +37,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("storage_min_free_bytes", "katomic.disk.free.bytes.min"),
 ];
 
-/// What settings begin with that say who may connect, or where, or where data is.
-const MATTERS: &[&str] = &[
+/// Prefixes of the settings that must not be ignored: authentication, listeners, seeds and the data directory.
+const NEVER_IGNORED: &[&str] = &[
     "admin",
     "advertised_",
     "data_directory",
@@ -51,13 +51,13 @@ const MATTERS: &[&str] = &[
     "seed_servers",
 ];
 
-/// What turns such a setting off.
-const NOTHING: &[&str] = &["", "false", "[]", "null"];
+/// Values that turn such a setting off, so that it can be ignored.
+const OFF_VALUES: &[&str] = &["", "false", "[]", "null"];
 
-/// Whose settings Redpanda's `--set` reaches.
-const OWNERS: &[&str] = &["redpanda.", "rpk.", "pandaproxy.", "pandaproxy_client.", "schema_registry."];
+/// The sections that Redpanda's `--set` accepts.
+const SECTIONS: &[&str] = &["redpanda.", "rpk.", "pandaproxy.", "pandaproxy_client.", "schema_registry."];
 
-/// The command line as it was typed, or what Redpanda's says in our words.
+/// Translates a Redpanda `start` command line. Returns any other command line unchanged.
 pub fn understood(typed: Vec<OsString>) -> Line {
     let Some(words) = start(&typed) else { return Line { words: typed, ignored: Vec::new() } };
     let known = flags();
@@ -72,11 +72,11 @@ pub fn understood(typed: Vec<OsString>) -> Line {
                 line.add(flag, value);
             }
             Some(_) => line.add(flag, value.map(str::to_owned)),
-            // What stands behind it is for Seastar.
+            // Redpanda passes the flags after `--` to Seastar.
             None if flag == "--" => {}
             None if flag.starts_with('-') => {
                 line.ignored.push(flag.to_owned());
-                // There are no arguments but those of flags.
+                // There are no positional arguments, so the following words are this flag's values.
                 while words.front().is_some_and(|next| !next.starts_with('-')) {
                     words.pop_front();
                 }
@@ -90,9 +90,9 @@ pub fn understood(typed: Vec<OsString>) -> Line {
 impl Line {
     fn add(&mut self, flag: &str, value: Option<String>) {
         let value = match value {
-            Some(setting) if flag == "--set" => match setting_here(&setting) {
+            Some(setting) if flag == "--set" => match translate_setting(&setting) {
                 Some(setting) => Some(setting),
-                // Without its value, which may be a password.
+                // Omit the value, which may be a password.
                 None => return self.ignored.extend(setting.split('=').next().map(str::to_owned)),
             },
             value => value,
@@ -101,7 +101,7 @@ impl Line {
     }
 }
 
-/// The words behind `start`, if the line is one that Redpanda's image takes.
+/// Returns the words after `start`, if this is a command line for Redpanda's image.
 fn start(typed: &[OsString]) -> Option<Vec<String>> {
     let words: Option<Vec<&str>> = typed.iter().skip(1).map(|word| word.to_str()).collect();
     let mut words = words?.into_iter().flat_map(str::split_whitespace).map(str::to_owned);
@@ -109,7 +109,7 @@ fn start(typed: &[OsString]) -> Option<Vec<String>> {
     (first == "start").then(|| words.collect())
 }
 
-/// The flags of `serve`, and whether each must have a value.
+/// Returns the flags of `serve`, and whether each requires a value.
 fn flags() -> BTreeMap<String, bool> {
     let mut cli = super::Cli::command();
     cli.build();
@@ -118,15 +118,15 @@ fn flags() -> BTreeMap<String, bool> {
     serve.filter_map(|flag| Some((format!("--{}", flag.get_long()?), valued(flag)))).collect()
 }
 
-/// `KEY=VALUE` as this node takes it; None if it means nothing here.
-fn setting_here(setting: &str) -> Option<String> {
+/// Translates `KEY=VALUE`. Returns `None` if the setting is to be ignored.
+fn translate_setting(setting: &str) -> Option<String> {
     let Some((key, value)) = setting.split_once('=') else { return Some(setting.to_owned()) };
-    let Some(name) = OWNERS.iter().find_map(|owner| key.strip_prefix(owner)) else { return Some(setting.to_owned()) };
+    let Some(name) = SECTIONS.iter().find_map(|owner| key.strip_prefix(owner)) else { return Some(setting.to_owned()) };
     if let Some((_, here)) = SETTINGS.iter().find(|(there, _)| *there == name) {
         return Some(format!("{here}={value}"));
     }
-    let matters = key.starts_with("redpanda.") && MATTERS.iter().any(|begin| name.starts_with(begin));
-    (matters && !NOTHING.contains(&value)).then(|| setting.to_owned())
+    let matters = key.starts_with("redpanda.") && NEVER_IGNORED.iter().any(|begin| name.starts_with(begin));
+    (matters && !OFF_VALUES.contains(&value)).then(|| setting.to_owned())
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! `katomic serve`: flags (with environment twins) over a TOML file over the defaults. `katomic start` takes the lines of
-//! Redpanda's compose files ([`redpanda`](super::redpanda)).
+//! `katomic serve`: runs a node. Flags and their environment variables override the TOML file, which overrides the
+//! defaults. `katomic start` also accepts Redpanda's command lines ([`redpanda`](super::redpanda)).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -66,7 +66,7 @@ fn parse_bypass_fsync(value: &str) -> Result<bool, &'static str> {
 }
 
 impl ServeArgs {
-    /// The flags as one source of choices.
+    /// Converts the flags to a configuration source.
     fn choices(&self) -> Result<Choices, ConfigError> {
         let mut set = std::collections::BTreeMap::new();
         for pair in self.env_set.iter().chain(&self.set).filter(|pair| !pair.trim().is_empty()) {
@@ -90,7 +90,7 @@ impl ServeArgs {
         })
     }
 
-    /// What runs: flags over the file over the defaults.
+    /// Resolves the configuration from the flags, the file and the defaults.
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
         let mut sources = Vec::new();
         if let Some(path) = &self.config {
@@ -100,13 +100,13 @@ impl ServeArgs {
         Config::resolve(&sources)
     }
 
-    /// The same, once the file may have changed.
+    /// Resolves the configuration again for a reload.
     fn read_again(&self) -> Result<Config, ConfigError> {
         if self.config.is_none() { Err(ConfigError::NoFile) } else { self.config() }
     }
 }
 
-/// Runs a node until it is told to stop. `ignored` was left out of the command line.
+/// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
     let config = args.config();
     let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();

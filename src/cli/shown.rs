@@ -1,4 +1,4 @@
-//! What a command shows: rows with the same fields, as a table for people or as JSON for programs.
+//! Prints the output of commands, as a table or as JSON.
 
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
@@ -14,16 +14,16 @@ const LAST_CELL_CHARS_MAX: usize = 2_000;
 /// A wider cell shifts the rest of its own row, and does not widen its column.
 const COLUMN_CHARS_MAX: usize = 100;
 
-/// What a command has to say.
+/// The output of a command.
 #[derive(Debug, PartialEq)]
 pub enum Shown {
     /// Rows with these columns, in this order; each row is a JSON object that has them.
     Rows(&'static [&'static str], Vec<Value>),
-    /// That something was done.
+    /// A confirmation message.
     Done(String),
     /// Lines of text.
     Text(String),
-    /// It was printed as it came.
+    /// Nothing more, because the command printed its output as it ran.
     Nothing,
 }
 
@@ -34,8 +34,8 @@ impl Shown {
             (Shown::Nothing, _) => String::new(),
             (Shown::Text(text), _) => escape::lines(text),
             (Shown::Rows(_, rows), true) => escape::lines(&format!("{:#}\n", Value::from(rows.clone()))),
-            (Shown::Done(said), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": said }))),
-            (Shown::Done(said), false) => format!("{}\n", escape::message(said)),
+            (Shown::Done(message), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": message }))),
+            (Shown::Done(message), false) => format!("{}\n", escape::message(message)),
             (Shown::Rows(columns, rows), false) => {
                 let head = columns.iter().map(|column| column.to_uppercase().replace('_', " ")).collect();
                 let cells = |row: &Value| columns.iter().map(|column| cell(&row[column])).collect();
@@ -83,33 +83,33 @@ pub fn table(mut rows: Vec<Vec<String>>) -> String {
     out
 }
 
-/// Prints what was found, or what went wrong, and tells the exit code.
+/// Prints the output or the error, and returns the exit code.
 pub fn end(result: Result<Shown, String>, json: bool) -> ExitCode {
     match result {
-        Ok(shown) => match say(shown.render(json)) {
+        Ok(shown) => match write_stdout(shown.render(json)) {
             Ok(()) => ExitCode::SUCCESS,
-            // Who reads has seen enough.
+            // The reader has closed the pipe.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
             Err(error) => end(Err(format!("the answer cannot be written: {error}")), json),
         },
         Err(error) => {
-            tell(&format!("katomic: {}\n", escape::message(&error)));
+            write_stderr(&format!("katomic: {}\n", escape::message(&error)));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Prints what was asked for.
+/// Writes to standard output.
 ///
 /// # Errors
-/// If it cannot be written; [`ErrorKind::BrokenPipe`] if nobody reads on.
-pub fn say(text: impl AsRef<[u8]>) -> io::Result<()> {
+/// If the write fails, with [`ErrorKind::BrokenPipe`] if the reader has closed the pipe.
+pub fn write_stdout(text: impl AsRef<[u8]>) -> io::Result<()> {
     let mut out = io::stdout();
     out.write_all(text.as_ref()).and_then(|()| out.flush())
 }
 
-/// Says something beside it. Nobody is left to be told where that cannot be written.
-pub fn tell(text: &str) {
+/// Writes to standard error. A failure is ignored, because it cannot be reported anywhere.
+pub fn write_stderr(text: &str) {
     let _ = io::stderr().write_all(escape::lines(text).as_bytes());
 }
 

@@ -1,4 +1,4 @@
-//! `katomic top`: one node and its cluster at a glance, again and again.
+//! `katomic top`: shows the activity of one node and the status of its cluster, refreshed periodically.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::cluster::table;
 use super::http;
-use super::shown::say;
+use super::shown::write_stdout;
 use crate::config::escape;
 
 /// Clears a terminal and goes to its first line.
@@ -29,10 +29,10 @@ pub struct TopArgs {
     count: Option<u64>,
 }
 
-/// Sums of a metrics page, by name without labels; with one label where it tells what is counted.
+/// Metric values summed by name. The value of a label in `KEPT` is appended to the name.
 type Sums = BTreeMap<String, f64>;
 
-/// Labels that are kept apart.
+/// Labels whose values are summed separately.
 const KEPT: &[&str] = &["result=\"", "redpanda_request=\"", "redpanda_server=\""];
 
 fn sums(page: &str) -> Sums {
@@ -47,10 +47,10 @@ fn sums(page: &str) -> Sums {
     sums
 }
 
-/// What happened between two looks, and what is now.
+/// Formats the rates between two scrapes, and the current gauges.
 fn activity(before: &Sums, now: &Sums, seconds: f64) -> String {
     let value = |sums: &Sums, name: &str| sums.get(name).copied().unwrap_or(0.0);
-    // A node that was started again counts from 0.
+    // A restart resets the counters, which must not give a negative rate.
     let rate = |name: &str| (value(now, name) - value(before, name)).max(0.0) / seconds;
     let mib = |name: &str| rate(name) / f64::from(1 << 20);
     let mut out = String::new();
@@ -78,7 +78,7 @@ fn activity(before: &Sums, now: &Sums, seconds: f64) -> String {
     out
 }
 
-fn look(args: &TopArgs) -> Result<(String, Sums), String> {
+fn poll(args: &TopArgs) -> Result<(String, Sums), String> {
     let error = |error: std::io::Error| format!("the node at {} (admin): {error}", args.admin_addr);
     let (status, overview) = http::ask(&args.admin_addr, "GET", "/v1/cluster/status", None).map_err(error)?;
     if status != 200 {
@@ -88,12 +88,12 @@ fn look(args: &TopArgs) -> Result<(String, Sums), String> {
     Ok((table(&overview), sums(&page)))
 }
 
-/// Shows it until it is interrupted. A node that does not answer is asked again.
+/// Refreshes the display until it is interrupted or has reached `--count`. Keeps polling a node that does not respond.
 pub fn run(args: &TopArgs) -> ExitCode {
     let mut before: Option<(Instant, Sums)> = None;
-    let mut looks = 0;
+    let mut polls = 0;
     loop {
-        let shown = match look(args) {
+        let shown = match poll(args) {
             Err(error) => error + "\n",
             Ok((members, now)) => {
                 let at = Instant::now();
@@ -102,11 +102,11 @@ pub fn run(args: &TopArgs) -> ExitCode {
                 format!("{members}\n{}", activity(&last, &now, seconds))
             }
         };
-        if say(format!("{CLEAR}{}", escape::lines(&shown))).is_err() {
+        if write_stdout(format!("{CLEAR}{}", escape::lines(&shown))).is_err() {
             return ExitCode::SUCCESS;
         }
-        looks += 1;
-        if args.count.is_some_and(|count| looks >= count) {
+        polls += 1;
+        if args.count.is_some_and(|count| polls >= count) {
             return if before.is_some() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
         }
         std::thread::sleep(Duration::from_secs(args.every));

@@ -1,4 +1,4 @@
-//! `katomic topic`: what topics there are, making and deleting them, their settings.
+//! `katomic topic`: lists, describes, creates and deletes topics, and changes their settings.
 
 use std::process::ExitCode;
 
@@ -25,9 +25,9 @@ const TOPIC: i8 = 2;
 /// Kafka's `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// Kafka's `OffsetSpec`.
+/// The ListOffsets timestamp for the log start offset.
 pub const EARLIEST: i64 = -2;
-/// See [`EARLIEST`].
+/// The ListOffsets timestamp for the log end offset.
 pub const LATEST: i64 = -1;
 
 /// Where to ask, and what.
@@ -77,13 +77,13 @@ enum TopicCommand {
     Consume(records::ConsumeArgs),
 }
 
-/// `name=value`.
+/// Parses `name=value`.
 fn setting(typed: &str) -> Result<(String, String), String> {
     let (name, value) = typed.split_once('=').ok_or("it has the form name=value")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// Does it; says on standard error what went wrong.
+/// Runs the command, and prints any error to standard error.
 pub fn run(args: &TopicArgs) -> ExitCode {
     let at = args.broker.bootstrap.as_str();
     let result = match &args.command {
@@ -111,7 +111,7 @@ fn list(at: &str) -> Result<Shown, String> {
     Ok(Shown::Rows(&["topic", "partitions", "replicas", "id"], rows))
 }
 
-/// Makes a topic.
+/// Creates a topic.
 pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]) -> Result<Shown, String> {
     let config = config
         .iter()
@@ -122,21 +122,21 @@ pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]
         .with_replication_factor(-1)
         .with_configs(config.collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_WITHIN_MS);
-    let answer = Client::leader(at)?.ask(&request, 7)?;
-    let made = answer.topics.first().ok_or("the answer names no topic")?;
-    check(made.error_code, made.error_message.as_deref())?;
-    Ok(Shown::Done(format!("topic {name} has {} partitions", made.num_partitions)))
+    let response = Client::leader(at)?.request(&request, 7)?;
+    let created = response.topics.first().ok_or("the answer names no topic")?;
+    check(created.error_code, created.error_message.as_deref())?;
+    Ok(Shown::Done(format!("topic {name} has {} partitions", created.num_partitions)))
 }
 
-/// Earliest or latest offset of each partition, or the one of that time; the code of a refusal instead.
+/// Sends ListOffsets with the timestamp `of`. Returns each partition's offset or error code.
 pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) -> Result<Vec<Result<i64, i16>>, String> {
     let partition = |index: &i32| ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(of);
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
         .with_partitions(partitions.iter().map(partition).collect());
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let answer = client.ask(&request, 7)?;
-    let found = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let response = client.request(&request, 7)?;
+    let found = response.topics.iter().flat_map(|topic| &topic.partitions);
     let offset = |index: &i32| {
         let partition = found.clone().find(|partition| partition.partition_index == *index);
         partition.map_or(Err(-1), |found| if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) })
@@ -176,8 +176,8 @@ pub fn delete(at: &str, names: &[String]) -> Result<Shown, String> {
         .with_topics(names.iter().map(topic).collect())
         .with_topic_names(names.iter().map(|name| topic_name(name)).collect())
         .with_timeout_ms(CHANGE_WITHIN_MS);
-    let answer = Client::leader(at)?.ask(&request, 6)?;
-    for topic in &answer.responses {
+    let response = Client::leader(at)?.request(&request, 6)?;
+    for topic in &response.responses {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         check(topic.error_code, Some(topic.error_message.as_deref().unwrap_or(&name)))?;
     }
@@ -196,15 +196,15 @@ fn configs(at: &str, name: &str, set: &[(String, String)], reset: &[String]) -> 
             .with_resource_type(TOPIC)
             .with_resource_name(text(name))
             .with_configs(changes);
-        let answer = client.ask(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1)?;
-        answer.responses.iter().try_for_each(|of| check(of.error_code, of.error_message.as_deref()))?;
+        let response = client.request(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1)?;
+        response.responses.iter().try_for_each(|of| check(of.error_code, of.error_message.as_deref()))?;
     }
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(text(name))
         .with_configuration_keys(None);
-    let answer = client.ask(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4)?;
-    let result = answer.results.first().ok_or("the answer names no topic")?;
+    let response = client.request(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4)?;
+    let result = response.results.first().ok_or("the answer names no topic")?;
     check(result.error_code, result.error_message.as_deref())?;
     // Kafka's `ConfigSource`: 1 is this topic's own setting.
     let row = |config: &kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult| {

@@ -1,4 +1,4 @@
-//! `katomic txn`: the transactional ids, what is open, and ending it.
+//! `katomic txn`: lists and describes transactional ids, and aborts open transactions.
 
 use std::process::ExitCode;
 
@@ -36,7 +36,7 @@ enum TxnCommand {
     Abort { transactional_id: String },
 }
 
-/// Does it; says on standard error what went wrong.
+/// Runs the command, and prints any error to standard error.
 pub fn run(args: &TxnArgs) -> ExitCode {
     let at = args.broker.bootstrap.as_str();
     let result = match &args.command {
@@ -56,21 +56,21 @@ fn list(at: &str, open_for: Option<i64>) -> Result<Shown, String> {
     let at_least_ms = open_for.map_or(-1, |seconds| seconds.saturating_mul(1000));
     let mut request = ListTransactionsRequest::default().with_duration_filter(at_least_ms);
     if open_for.is_some() {
-        // Kafka's filter lets those pass that have none open, too.
+        // Kafka's duration filter also matches ids without an open transaction.
         request.state_filters = vec![text("Ongoing")];
     }
-    let answer = Client::leader(at)?.ask(&request, 1)?;
-    check(answer.error_code, None)?;
+    let response = Client::leader(at)?.request(&request, 1)?;
+    check(response.error_code, None)?;
     let row = |one: &kafka_protocol::messages::list_transactions_response::TransactionState| json!({ "transactional_id": one.transactional_id.to_string(), "state": one.transaction_state.to_string(), "producer": one.producer_id.0 });
-    let mut rows: Vec<Value> = answer.transaction_states.iter().map(row).collect();
+    let mut rows: Vec<Value> = response.transaction_states.iter().map(row).collect();
     rows.sort_by(|one, other| one["transactional_id"].as_str().cmp(&other["transactional_id"].as_str()));
     Ok(Shown::Rows(&["transactional_id", "state", "producer"], rows))
 }
 
 fn described(at: &str, id: &str) -> Result<Value, String> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text(id))]);
-    let answer = Client::leader(at)?.ask(&request, 0)?;
-    let found = answer.transaction_states.first().ok_or("the answer names no transaction")?;
+    let response = Client::leader(at)?.request(&request, 0)?;
+    let found = response.transaction_states.first().ok_or("the answer names no transaction")?;
     check(found.error_code, Some(id))?;
     let topics: Vec<String> =
         found.topics.iter().map(|of| format!("{}{:?}", of.topic.as_str(), of.partitions)).collect();
@@ -81,7 +81,7 @@ fn described(at: &str, id: &str) -> Result<Value, String> {
     }))
 }
 
-/// As a new producer of that id begins: it ends what is open and fences whoever had it.
+/// Sends InitProducerId as a new producer would, which aborts the open transaction and fences its producer.
 fn abort(at: &str, id: &str) -> Result<Shown, String> {
     let found = described(at, id)?;
     if found["state"] != "Ongoing" {
@@ -89,10 +89,10 @@ fn abort(at: &str, id: &str) -> Result<Shown, String> {
     }
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text(id))))
-        // Always within the bounds, whatever it was opened under. The next producer sets its own.
+        // 1 ms is always a valid timeout. The next producer sets its own.
         .with_transaction_timeout_ms(1)
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
-    check(Client::leader(at)?.ask(&request, 4)?.error_code, Some(id))?;
+    check(Client::leader(at)?.request(&request, 4)?.error_code, Some(id))?;
     Ok(Shown::Done(format!("the open transaction of {id} is aborted, and its producer fenced")))
 }

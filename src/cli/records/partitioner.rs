@@ -26,7 +26,8 @@ fn murmur2(key: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// The expected values are what `Utils.murmur2` and `BuiltInPartitioner.partitionForKey` of Kafka's Java client return.
+    /// The expected values are what `Utils.murmur2` and `BuiltInPartitioner.partitionForKey` of Kafka's Java client
+    /// return.
     #[test]
     fn keys_get_the_hash_and_partition_of_the_java_client() {
         let cases: &[(&[u8], i32, usize)] = &[

@@ -1,4 +1,4 @@
-//! Lines as public compose files, scripts and test containers have them.
+//! Tests with command lines from public compose files, scripts and test containers.
 
 use clap::Parser;
 
