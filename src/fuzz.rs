@@ -1,8 +1,8 @@
-//! Hostile bytes, for tests of every room that reads some: good bytes with damage in them, and what it costs to read them.
+//! Fuzzing helpers for tests: they damage valid bytes, and measure the memory that parsing them takes.
 //!
-//! Whoever reads bytes that it did not write itself has a `hostile` test beside it, which says what must hold whatever they
-//! are: no panic, no more memory than the bytes and the bounds in `config/limits.rs` justify, and never another content where
-//! there is a checksum. `FUZZ_TIMES=100 cargo test --lib hostile` tries a hundred times as many cases as the gate.
+//! Each parser of untrusted bytes has a `hostile` test. For any input it checks that there is no panic, that memory
+//! stays within what the input and `config/limits.rs` justify, and that checksummed data is never misread.
+//! `FUZZ_TIMES=100 cargo test --lib hostile` runs a hundred times as many cases as the default.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -11,31 +11,31 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-/// As many cases, times what `FUZZ_TIMES` says.
+/// Returns a configuration for `count` cases, multiplied by `FUZZ_TIMES`.
 pub fn cases(count: u32) -> ProptestConfig {
     let times = std::env::var("FUZZ_TIMES").map_or(1, |times| times.parse().expect("FUZZ_TIMES is a number"));
     ProptestConfig::with_cases(count * times)
 }
 
-/// One thing that is wrong.
+/// One mutation of the input.
 #[derive(Clone, Debug)]
 pub enum Damage {
-    /// A byte is another.
+    /// Flips bits of one byte.
     Flip(Index, u8),
-    /// These bytes stand where others did.
+    /// Overwrites bytes.
     Overwrite(Index, Vec<u8>),
-    /// These bytes are too much.
+    /// Inserts bytes.
     Insert(Index, Vec<u8>),
-    /// Bytes are missing.
+    /// Removes bytes.
     Remove(Index, usize),
-    /// A part is there twice.
+    /// Duplicates a range.
     Repeat(Index, usize),
-    /// The rest is missing.
+    /// Truncates the input.
     Cut(Index),
 }
 
-/// Lengths and counts that lie, as the formats here write them: big and little endian, and variable-length.
-const LIES: [&[u8]; 14] = [
+/// Extreme lengths and counts in each encoding that the formats use: big-endian, little-endian and varint.
+const EXTREME_LENGTHS: [&[u8]; 14] = [
     &[0x7f, 0xff, 0xff, 0xff],
     &[0x80, 0, 0, 0],
     &[0xff, 0xff, 0xff, 0xff],
@@ -52,9 +52,10 @@ const LIES: [&[u8]; 14] = [
     &[0, 0x10, 0, 0],
 ];
 
-/// Damage that leaves the length as it is, as a decaying disk does.
+/// Generates damage that keeps the length, as a failing disk does.
 pub fn decay() -> impl Strategy<Value = Vec<Damage>> {
-    let bytes = prop_oneof![prop::sample::select(&LIES[..]).prop_map(<[u8]>::to_vec), vec(any::<u8>(), 1..20)];
+    let bytes =
+        prop_oneof![prop::sample::select(&EXTREME_LENGTHS[..]).prop_map(<[u8]>::to_vec), vec(any::<u8>(), 1..20)];
     let one = prop_oneof![
         (any::<Index>(), 1..=255u8).prop_map(|(at, mask)| Damage::Flip(at, mask)),
         (any::<Index>(), bytes).prop_map(|(at, bytes)| Damage::Overwrite(at, bytes)),
@@ -62,7 +63,7 @@ pub fn decay() -> impl Strategy<Value = Vec<Damage>> {
     vec(one, 1..4)
 }
 
-/// Any damage.
+/// Generates any kind of damage.
 pub fn damage() -> impl Strategy<Value = Vec<Damage>> {
     let one = prop_oneof![
         2 => (any::<Index>(), vec(any::<u8>(), 1..20)).prop_map(|(at, bytes)| Damage::Insert(at, bytes)),
@@ -73,7 +74,7 @@ pub fn damage() -> impl Strategy<Value = Vec<Damage>> {
     prop_oneof![3 => decay(), 2 => vec(one, 1..3)]
 }
 
-/// The bytes with all of that wrong.
+/// Returns the bytes with the damage applied.
 pub fn damaged(good: &[u8], damage: &[Damage]) -> Vec<u8> {
     let mut bytes = good.to_vec();
     for one in damage {
@@ -107,54 +108,54 @@ pub fn damaged(good: &[u8], damage: &[Damage]) -> Vec<u8> {
     bytes
 }
 
-/// Counts what each thread of a test holds; the system allocates.
+/// Wraps the system allocator, and counts the bytes that each thread holds.
 struct Counting;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
 thread_local! {
-    /// Bytes held since the count began, which others may have allocated or freed, and the most there were.
+    /// The current and peak bytes since counting began. Freeing older memory can make the first negative.
     static HELD: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
 }
 
 fn count(bytes: isize) {
-    // A thread that ends frees what it has when its count is gone.
+    // An exiting thread may free memory after its thread-local counter is gone.
     let _ = HELD.try_with(|held| {
         let (now, most) = held.get();
         held.set((now + bytes, most.max(now + bytes)));
     });
 }
 
-// SAFETY: everything is passed on to the system's allocator as it came.
+// SAFETY: every call is passed unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
         count(-(layout.size() as isize));
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.dealloc(at, layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(size as isize - layout.size() as isize);
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { System.realloc(at, layout, size) }
     }
 }
 
-/// What `run` returns, and the most bytes that this thread held meanwhile beyond what it had. What was asked for counts, whether it
-/// was used or not; what C libraries and other threads allocate does not.
+/// Returns the result of `run`, and the peak of the bytes that this thread allocated meanwhile. Allocated bytes count
+/// whether or not they were used. Allocations by C libraries and other threads do not count.
 pub fn held_by<T>(run: impl FnOnce() -> T) -> (T, usize) {
     HELD.set((0, 0));
     let done = run();

@@ -1,6 +1,6 @@
 //! Katomic: a Kafka-wire-compatible broker in which every write of a cluster is an entry of one Raft log.
 //!
-//! The rooms, in reading order (`src/docs/architecture.md` tells how data flows through them):
+//! The modules follow in reading order. `docs/architecture.md` describes how data flows through them.
 
 pub mod types;
 

@@ -1,6 +1,6 @@
-//! The `katomic` binary: parses the command line and hands over to the library.
+//! The `katomic` binary, which runs the library's command line.
 
-/// glibc's allocator keeps what a burst of large requests took; this one gives it back.
+/// glibc's allocator keeps the memory of a burst of large requests. mimalloc returns it to the system.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

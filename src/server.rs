@@ -1,11 +1,13 @@
-//! Builds the rooms, joins them, starts and stops them. Decides nothing.
+//! Builds a node's modules, connects them, and starts and stops them.
 //!
-//! Start: admin HTTP first (so `ready` can say 503 while the log is replayed), then segments, log and reader, then the
-//! Kafka listener. Stop (SIGTERM, SIGINT): no new requests, answers finished, a checkpoint, exit 0. SIGHUP: the configuration is
-//! read again.
+//! The admin server starts first, so that the readiness endpoint can return 503 while the log is replayed. Then come
+//! the segments, the reader and the log, and last the Kafka listeners. On SIGTERM or SIGINT the node hands over
+//! leadership, stops taking requests, finishes its responses, writes a checkpoint and exits with 0. SIGHUP reloads the
+//! configuration.
 //!
-//! What flows where: `net` → `api` → `log` (writes) and `read` (fetches); `log` wakes `read` once per applied chunk;
-//! `admin` looks at `log` and `read`. Kafka connections and the admin pages share one tokio runtime; Raft has its own.
+//! Requests flow from `net` to `api`, and on to `log` (writes) or `read` (fetches). `log` wakes `read` once for each
+//! run of applied entries, and `admin` reads from both. Kafka connections and the admin server share one tokio runtime.
+//! Raft has its own.
 
 mod options;
 
@@ -38,23 +40,23 @@ use crate::traces::Tracer;
 pub(crate) use options::leader_settings;
 use options::{bytes, net_settings, segment_options, staging_settings};
 
-/// How long unfinished answers may take at a stop.
+/// How long pending responses may take during a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
-/// How long a whole stop may take. What is cut short then (a checkpoint) only makes the next start longer: the log has everything.
+/// How long a whole stop may take. An interrupted checkpoint loses nothing, and only makes the next start slower.
 const STOP_WITHIN: Duration = Duration::from_millis(4_500);
 
-/// Threads of the runtime that serves connections.
+/// The name of the threads that serve connections.
 const KAFKA_THREAD: &str = "kafka";
 
 /// Why a node could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    /// The data directory cannot be used, or another process has it.
+    /// The data directory cannot be used, or another process has locked it.
     #[error("data directory {path}: {source}")]
     DataDir {
-        /// Which.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// An address cannot be listened on.
@@ -62,9 +64,9 @@ pub enum ServerError {
     Listen {
         /// `kafka`, `rpc` or `admin`.
         what: &'static str,
-        /// Which.
+        /// The address.
         address: String,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// The process cannot get what it needs from the system.
@@ -73,18 +75,18 @@ pub enum ServerError {
     /// Metrics cannot be set up.
     #[error("metrics: {0}")]
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
-    /// Partition logs.
+    /// The partition logs cannot be opened.
     #[error("segments: {0}")]
     Segments(#[from] SegmentError),
-    /// The replicated log.
+    /// The replicated log cannot be opened.
     #[error("log: {0}")]
     Log(#[from] LogError),
-    /// Something failed after which no write may be acknowledged any more.
+    /// A failure after which no write may be acknowledged.
     #[error("stopped to keep what is acknowledged safe: {0}")]
     Failed(String),
 }
 
-/// Runs a node until SIGTERM or SIGINT. `read` reads its configuration again.
+/// Runs a node until SIGTERM or SIGINT. `read` rereads the configuration for a reload.
 ///
 /// # Errors
 /// If it cannot start, or had to stop.
@@ -99,16 +101,16 @@ pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
     let runtime = runtime.worker_threads(threads).thread_name(KAFKA_THREAD).enable_all().build()?;
     let data_dir = open_data_dir(&config)?;
     let path = data_dir.path.clone();
-    // Held until the process has ended: a thread that is still opening or closing files may outlive this function.
+    // Hold the lock until the process exits: a thread that still opens or closes files may outlive this function.
     std::mem::forget(data_dir);
     let result = runtime.block_on(serve(config, path, reload));
     runtime.shutdown_background();
     result
 }
 
-/// A panic in a connection's handler closes that connection (`net` catches it); anywhere else (raft, apply, a writer
-/// thread) nobody would notice that the work has stopped, so the process ends, and a restart recovers. Each is logged where
-/// everything is, with a backtrace if `RUST_BACKTRACE` asks for one.
+/// Installs the panic hook. A panic in a connection's handler closes only that connection, because `net` catches it. A
+/// panic on any other thread (Raft, apply, a writer) would silently stop its work, so it aborts the process, and a
+/// restart recovers. Every panic is logged, with a backtrace if `RUST_BACKTRACE` is set.
 fn end_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -116,7 +118,7 @@ fn end_on_panic() {
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
         let ends = thread != KAFKA_THREAD;
-        let message = panic.payload_as_str().unwrap_or("something without words");
+        let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
             std::process::abort();
@@ -124,8 +126,8 @@ fn end_on_panic() {
     }));
 }
 
-/// Keeps what may be open within what the system allows. Half is for clients, and an eighth each for the segments that are kept open
-/// and for those that clients still read; the log, the other nodes and what is opened for a moment have the rest.
+/// Lowers the connection and segment limits to fit the limit on open files. Clients get half, and cached segments and
+/// segments that are still being read an eighth each. The rest is for the log, peers and short-lived files.
 fn fit_open_files(settings: &mut Settings, limit: u64) {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let (connections, segments) = (&mut settings.max_connections, &mut settings.segment_open_files_max);
@@ -135,7 +137,7 @@ fn fit_open_files(settings: &mut Settings, limit: u64) {
             limit,
             connections,
             segments,
-            "this process may open few files (ulimit -n): fewer clients are served"
+            "the limit on open files is low (ulimit -n): reduced the limits on connections and open segments"
         );
     }
 }
@@ -156,7 +158,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
         },
         stopped(stopping.clone()),
     ));
-    // Bound before the replay, so that a taken port is found at once; accepting begins after it.
+    // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
     let mut sockets = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {
         sockets.push(listen("kafka", &listener.address).await?);
@@ -166,7 +168,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
 
     let opening = {
         let (config, path) = (config.clone(), data_dir.clone());
-        tokio::task::spawn_blocking(move || open_rooms(&config, path, advertised, peers))
+        tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, peers))
     };
     let opened = tokio::select! {
         opened = crate::net::hold(&sockets, opening) => opened.map_err(|panic| ServerError::Failed(panic.to_string()))??,
@@ -174,10 +176,10 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     };
     let Opened { log, reader, segments } = opened;
     if rooms.set(Rooms { log: log.clone(), reader: reader.clone() }).is_err() {
-        return Err(ServerError::Failed("the rooms were opened twice".into()));
+        return Err(ServerError::Failed("the log was opened twice".into()));
     }
     let api = options::api(&config, &log, reader, &segments);
-    follow(&reload, &config.settings, &log, &api);
+    enable_reload(&reload, &config.settings, &log, &api);
     let served: Vec<_> = config.listeners.iter().map(|listener| api.on_listener(&listener.name)).collect();
     let settings = NetSettings { tracer: tracer(config.node_id), ..net_settings(&config.settings) };
     let introduced = log.clone();
@@ -194,15 +196,15 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     let outcome = tokio::select! {
         () = signals.stop() => Ok(()),
         error = log.failed() => Err(ServerError::Failed(error)),
-        _ = &mut kafka => Err(ServerError::Failed("nobody listens for clients any more".into())),
+        _ = &mut kafka => Err(ServerError::Failed("the Kafka listener has stopped".into())),
     };
     tracing::info!("stopping");
-    // Clients are served meanwhile: their open transactions are logged, and outlive the stop.
+    // Keep serving clients during the handover, so that their open transactions are logged and survive the stop.
     if outcome.is_ok() {
         log.step_aside().await;
     }
     stop.send_replace(true);
-    if tokio::time::timeout(STOP_WITHIN, stop_rooms(kafka, log, segments)).await.is_ok() {
+    if tokio::time::timeout(STOP_WITHIN, stop_modules(kafka, log, segments)).await.is_ok() {
         tracing::info!("stopped");
     } else {
         tracing::warn!("stopped without a checkpoint: it took too long; the next start replays the log");
@@ -211,8 +213,8 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     outcome
 }
 
-/// In the order in which they lean on each other: clients, the log, the segments with their checkpoint.
-async fn stop_rooms(kafka: JoinHandle<()>, log: Log, segments: Segments) {
+/// Stops the modules in dependency order: the listeners, the log, then the segments with their checkpoint.
+async fn stop_modules(kafka: JoinHandle<()>, log: Log, segments: Segments) {
     if !kafka.is_finished() && kafka.await.is_err() {
         tracing::warn!("the listener ended in a panic");
     }
@@ -222,7 +224,7 @@ async fn stop_rooms(kafka: JoinHandle<()>, log: Log, segments: Segments) {
     }
 }
 
-/// A data directory that no other process has. The lock lives as long as this does.
+/// A data directory that is locked for as long as this value lives.
 struct DataDir {
     path: PathBuf,
     _lock: DirLock,
@@ -238,7 +240,8 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
     if config.settings.outbox_fused_enabled {
         tracing::warn!(
             prefix = config.settings.outbox_fused_prefix,
-            "outbox.fused.enabled: records of clients so named are acknowledged before they are in the log (src/docs/outbox.md, A1)"
+            "outbox.fused.enabled: records of clients with this prefix are acknowledged before they are in the log; \
+             see docs/outbox.md"
         );
     }
     Ok(DataDir { path, _lock: lock })
@@ -247,19 +250,19 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
 async fn listen(what: &'static str, address: &Address) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { what, address: address.to_string(), source };
     let listener = TcpListener::bind((address.host.as_str(), address.port)).await.map_err(failed)?;
-    // tokio listens with a backlog of 128. A second listen call changes it, and the kernel caps it at its maximum (somaxconn).
+    // tokio listens with a backlog of 128. A second call raises it, and the kernel caps it at `somaxconn`.
     rustix::net::listen(&listener, i32::MAX).map_err(|error| failed(error.into()))?;
     Ok(listener)
 }
 
-/// What clients of each listener are told: as configured; port 0 becomes the port that is listened on.
+/// Returns the advertised address of each listener, with port 0 replaced by the port that was bound.
 fn advertised(config: &Config, sockets: &[TcpListener]) -> Result<Vec<(String, Address)>, ServerError> {
-    let mut told = Vec::with_capacity(sockets.len());
+    let mut addresses = Vec::with_capacity(sockets.len());
     for (Listener { name, advertised, .. }, socket) in config.listeners.iter().zip(sockets) {
         let port = if advertised.port == 0 { socket.local_addr()?.port() } else { advertised.port };
-        told.push((name.clone(), Address { host: advertised.host.clone(), port }));
+        addresses.push((name.clone(), Address { host: advertised.host.clone(), port }));
     }
-    Ok(told)
+    Ok(addresses)
 }
 
 struct Opened {
@@ -268,8 +271,8 @@ struct Opened {
     segments: Segments,
 }
 
-/// Opens segments and log: blocks while the log is replayed.
-fn open_rooms(
+/// Opens the segments and the log. Blocks while the log is replayed.
+fn open_storage(
     config: &Config,
     data_dir: PathBuf,
     advertised: Vec<(String, Address)>,
@@ -320,8 +323,8 @@ fn open_rooms(
     Ok(Opened { log, reader, segments })
 }
 
-/// Lets the rooms go by what a reload takes over.
-fn follow(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
+/// Enables reloads, and passes each reload's settings to the running modules.
+fn enable_reload(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
     crate::net::log_slower_than(running.slow_request_ms.unsigned_abs());
     let (log, running) = (log.clone(), api.settings.running.clone());
     reload.start(Box::new(move |settings, changes| {
@@ -338,11 +341,12 @@ fn follow(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
     }));
 }
 
-/// Follows requests, if the environment names a collector. What it says wrongly is no reason not to serve: it may be meant for others.
+/// Starts tracing if the environment names a collector. An invalid variable only disables tracing, because it may be
+/// meant for other services.
 fn tracer(node_id: u64) -> Option<&'static Tracer> {
     let settings = TraceSettings::of(|name| std::env::var(name).ok());
     let settings = settings.unwrap_or_else(|error| {
-        tracing::warn!(%error, "nothing is traced");
+        tracing::warn!(%error, "tracing is disabled");
         None
     })?;
     tracing::info!(collector = %settings.collector, share = settings.share, "requests are traced");
@@ -362,7 +366,7 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 /// SIGTERM, SIGINT and SIGHUP.
 struct Signals {
     reload: Arc<Reload>,
-    /// Somebody looked at the log when the node was started.
+    /// Whether standard error was a terminal when the node started.
     in_terminal: bool,
     hangup: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
@@ -381,7 +385,7 @@ impl Signals {
         })
     }
 
-    /// Waits for one that means a stop; reads the configuration again for those that do not.
+    /// Waits for a signal to stop. Reloads the configuration on SIGHUP meanwhile.
     async fn stop(&mut self) {
         loop {
             tokio::select! {
@@ -389,12 +393,12 @@ impl Signals {
                 _ = self.interrupt.recv() => return,
                 _ = self.hangup.recv() => {}
             }
-            // Its terminal was closed: that is what the signal was made for.
+            // A SIGHUP because the terminal was closed means stop.
             if self.in_terminal && !std::io::stderr().is_terminal() {
                 return;
             }
             let reload = self.reload.clone();
-            // What became of it is logged.
+            // The reload logs its own result.
             let _ = tokio::task::spawn_blocking(move || reload.reload()).await;
         }
     }

@@ -139,8 +139,8 @@ pub fn install(filter: Option<&str>, json: bool) {
         let handle = builder.reload_handle();
         (builder.into(), Box::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())))
     };
-    // Unlike the builder's `init`, this does not forward the `log` crate's records. Only the HTTP client writes any, and at trace
-    // level they hold whole requests with their credentials.
+    // Unlike the builder's `init`, this does not forward the `log` crate's records. Only the HTTP client writes any,
+    // and at trace level they hold whole requests with their credentials.
     tracing::dispatcher::set_global_default(subscriber).expect("logging is installed once");
     FILTER.lock().given = given.to_owned();
     // This cannot fail: a second call would have panicked above.

@@ -261,10 +261,7 @@ impl Config {
     pub fn warn_of_traps(&self) {
         if !self.overridden.is_empty() {
             let keys = self.overridden.join(", ");
-            tracing::warn!(
-                keys,
-                "what the file says of these is not followed: a flag or the environment says otherwise"
-            );
+            tracing::warn!(keys, "a flag or environment variable overrides these keys of the configuration file");
         }
         let has_others = self.seeds.iter().any(|seed| !seed.is_loopback());
         if has_others && self.listeners.iter().all(|listener| listener.advertised.is_loopback()) {
@@ -272,7 +269,7 @@ impl Config {
                 self.listeners.iter().map(|listener| listener.advertised.to_string()).collect();
             tracing::warn!(
                 advertised = advertised.join(","),
-                "clients on other machines are told to connect to themselves: give --kafka-addr or --advertise-kafka-addr"
+                "remote clients cannot reach a loopback address: set --kafka-addr or --advertise-kafka-addr"
             );
         }
     }
@@ -284,7 +281,7 @@ impl Config {
         if !open.is_empty() {
             tracing::warn!(
                 addresses = open.join(","),
-                "whoever reaches these addresses may read, write and administer: there is no authentication"
+                "there is no authentication: any client that reaches these addresses can read, write and administer"
             );
         }
     }

@@ -75,7 +75,7 @@ impl Reload {
                 let needs_restart = needs_restart.join(", ");
                 tracing::warn!(?changed, needs_restart, "the configuration was read again; some of it needs a restart");
             }
-            Err(error) => tracing::error!(%error, "the configuration was not taken over: nothing has changed"),
+            Err(error) => tracing::error!(%error, "the configuration was not reloaded: nothing has changed"),
         }
         result
     }

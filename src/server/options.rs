@@ -16,7 +16,7 @@ use crate::net::NetSettings;
 use crate::read::Reader;
 use crate::segments::{SegmentOptions, Segments};
 
-/// Settings are checked to be positive when they are parsed.
+/// Converts a setting to `usize`. Parsing has checked that it is not negative.
 pub(super) fn bytes(setting: i64) -> usize {
     usize::try_from(setting).unwrap_or(usize::MAX)
 }

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use crate::api::folders::{Folders, NAME_BYTES_MAX};
 
-/// Bytes for the name of a segment's file: two numbers of 20 digits and an extension, and a third number when it is set aside.
+/// Bytes of a segment's file name: two 20-digit numbers and an extension, plus a third number if it is set aside.
 const FILE_NAME_BYTES: usize = 80;
 
 /// Probes `dir`, and warns if it holds fewer topic names than Kafka allows.
@@ -31,7 +31,7 @@ pub(super) fn folders(dir: &Path) -> Folders {
     Folders::new(name_bytes_max, ignores_case)
 }
 
-/// Returns the longest folder name for which a segment's path is not too long. Looking a path up is enough to find out.
+/// Returns the longest folder name for which a segment's path is not too long. It only looks paths up.
 fn longest_name(dir: &Path) -> usize {
     let is_too_long = |bytes: usize| {
         let path = dir.join("@".repeat(bytes)).join("0".repeat(FILE_NAME_BYTES));
