@@ -86,7 +86,7 @@ impl Machine {
         self.append_from(at, batch, None, effects)
     }
 
-    /// Appends a batch. If `source` names a stage and a location, the records are on disk and are appended by reference.
+    /// Appends a batch. If `source` is set, the records are in that stage's hidden partition, and are referenced there.
     pub(super) fn append_from(
         &mut self,
         at: At,

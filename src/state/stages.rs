@@ -46,8 +46,8 @@ pub struct ReplicatedStage {
     pub groups: BTreeSet<String>,
     /// The latest offset for each group and partition, with its stamp. A [`TxnStep`] uses its own index as the stamp.
     pub offsets: Vec<StagedOffsets>,
-    /// Batches, in the order in which they came. A small stage has their records here and in the checkpoint. A large one has
-    /// only their headers, and the records are on disk.
+    /// Batches, in the order in which they came. A small stage has their records here and in the checkpoint. A large
+    /// one has only their headers, and the records are on disk.
     pub batches: Vec<Batch>,
 }
 
@@ -141,8 +141,8 @@ impl ReplicatedStage {
 }
 
 impl Stages {
-    /// Returns the batches of a stage as the commit appends them, by partition and sequence: a retried batch may have arrived
-    /// after its successors. Each has its location if its records are on disk.
+    /// Returns the batches of a stage as the commit appends them, by partition and sequence: a retried batch may have
+    /// arrived after its successors. Each has its location if its records are on disk.
     pub(super) fn in_sequence<'a>(
         &self,
         stage: &'a ReplicatedStage,
@@ -216,8 +216,8 @@ impl Transactions {
         self.stages.extension.details.get(transactional_id)?.members.get(&stamp)
     }
 
-    /// Returns whether the log promises that every transaction is logged, or else has a grant or a begin marker. A leader
-    /// with `memory` staging withdraws the promise before it stages anything.
+    /// Returns whether the log promises that every transaction is logged, or else has a grant or a begin marker. A
+    /// leader with `memory` staging withdraws the promise before it stages anything.
     pub fn staging_is_replicated(&self) -> bool {
         self.stages.run.is_some_and(|run| !run.ends)
     }

@@ -36,8 +36,8 @@ pub struct StampedStep {
     pub step: TxnStep,
     /// Offsets; a later one for the same partition replaces an earlier one.
     pub offsets: Vec<MemberOffsets>,
-    /// The leader has acknowledged more than the steps so far contain: a promotion is under way, and this is not its last
-    /// step. Only a step that is not partial revokes the id's grant and removes its begin marker.
+    /// The leader has acknowledged more than the steps so far contain: a promotion is under way, and this is not its
+    /// last step. Only a step that is not partial revokes the id's grant and removes its begin marker.
     pub partial: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Golden scripts, and what must hold for every sequence of entries.
+//! Tests of the state machine: golden scripts, and properties of every sequence of entries.
 
 mod hostile;
 mod properties;

@@ -202,7 +202,8 @@ impl Machine {
     /// Recomputes the shares of deduplication keys after topics were created or got more partitions.
     pub(super) fn follow_partitions(&mut self, effects: &Effects) {
         let created = effects.created.iter().map(|(id, ..)| *id);
-        let is_deduplicated = |id: &TopicId| self.topics.get(*id).is_some_and(|topic| topic.settings.dedupe_header.is_some());
+        let is_deduplicated =
+            |id: &TopicId| self.topics.get(*id).is_some_and(|topic| topic.settings.dedupe_header.is_some());
         let created: BTreeSet<TopicId> = created.filter(is_deduplicated).collect();
         if !created.is_empty() {
             self.dedupe.follow(&self.topics, &created);

@@ -209,8 +209,11 @@ impl Snappy {
     }
 
     fn next_block(&mut self) -> io::Result<Bytes> {
-        let len =
-            if self.framed { self.compressed.try_get_u32().map_err(|_| malformed())? as usize } else { self.compressed.len() };
+        let len = if self.framed {
+            self.compressed.try_get_u32().map_err(|_| malformed())? as usize
+        } else {
+            self.compressed.len()
+        };
         if len > self.compressed.len() {
             return Err(malformed());
         }

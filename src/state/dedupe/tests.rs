@@ -1,4 +1,4 @@
-//! Windows, bounds and what survives a checkpoint.
+//! Tests of deduplication windows, key limits and checkpoints.
 
 use super::*;
 use crate::state::Machine;

@@ -1,5 +1,5 @@
-//! A checkpoint's state under a right checksum that is no state: another node made it, or a build with a fault. It is read within its
-//! size, or refused. (Damage is told by the checksum; `properties` shows that.)
+//! Tests with malformed state under a correct checksum, as another node or a faulty build could write it. Decoding must
+//! refuse it or stay within its size. `properties` checks that the checksum detects damage.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Properties of every sequence of entries: replicas that apply the same become the same, also through a checkpoint.
+//! Property tests: replicas that apply the same entries reach the same state, also across a checkpoint.
 
 use bytes::Bytes;
 use proptest::prelude::*;

@@ -1,32 +1,43 @@
-//! The commands of the golden scripts in `src/state/scripts`. Each applies one entry; outcome and effects are printed.
+//! Interprets the golden scripts in `src/state/scripts`. Most commands apply one entry and print its outcome and
+//! effects.
+//!
+//! `0:1` is producer id 0 at epoch 1, and `a/0` is partition 0 of topic `a`. `a~` is the previous topic named `a`.
+//! A BATCH `a/0:10+5` has 5 records from sequence 10. `a/0:10+@k,l!,-` has real records with these deduplication ids,
+//! where `-` has no id and `!` marks a record that was dropped as a duplicate.
 //!
 //! ```text
-//! topic a 2 [key=value ..]       create topic `a` with 2 partitions        delete a
-//! produce 0:1 a/0:10+5 ..        producer 0 at epoch 1 (`-`: none), 5 records from sequence 10; `=text` other data, `txn` transactional
-//!                                `a/0:10+@k,l!,-`: real records with these ids, `-`: none, `!`: dropped as a duplicate
-//! init t [0:1]                   InitProducerId of `t` (`-`: no transactional id), holding pair 0:1
-//! begin t 0:1                    TV1's marker
+//! topic a 2 [key=value ..]       create topic `a` with 2 partitions
+//! delete a                       DeleteTopics
+//! produce 0:1|- BATCH ..         `-`: no producer id; `=text`: other data; `txn`: transactional
+//! init t|- [0:1]                 InitProducerId of `t` (`-`: no transactional id), sending 0:1
+//! begin t 0:1                    the begin marker of a TV1 transaction
 //! chunk t 0:1 new|STAGE NUMBER BATCH ..
-//! step t 0:1 new|STAGE NUMBER [doomed] [add:a/0 ..] [group:g ..] [g:a/0=7 ..] BATCH ..      of a replicated stage
-//! staging replicated|memory      how leaders stage from here on
-//! commit t 0:1 begin:4|epoch [bump] [chunks:STAGE:COUNT[:bad]] [g:a/0=7@3 ..] BATCH ..      (offset 7, staged at index 3)
+//! step t 0:1 new|STAGE NUMBER [doomed] [add:a/0 ..] [group:g ..] [g:a/0=7 ..] BATCH ..
+//!                                a step of a replicated stage
+//! staging replicated|memory      the staging mode from here on
+//! commit t 0:1 begin:4|epoch [bump] [chunks:STAGE:COUNT[:bad]] [g:a/0=7@3 ..] BATCH ..
+//!                                `g:a/0=7@3`: offset 7 of group `g`, staged at index 3
 //!                                `as:1:0`: batches of another producer; `plain`: without the transactional bit
 //! abort t 0:1 [begin:4] [bump] [unknown] [a/0:10-14 ..]
-//! offsets g a/0=7 ..             a plain OffsetCommit
+//! offsets g a/0=7 ..             OffsetCommit outside a transaction
 //! set a|broker key=value|key     AlterConfigs
 //! grow a 3                       CreatePartitions
-//! trim a/0=5 a/1=-1 ..           the log starts at 5, at its end
-//! expire SINCE [producer:0] [id:t] [offset:g:a/0] ..                        drop STAGE ..
-//! behind 0:1 gap:a/0:3-4 a/0:5+1     produce behind a gap; `produce` without one
-//! arm w g m | fused w ARMED NUMBER 0:1|- [gap:a/0:3-4 ..] a/0:5+1 .. [g:a/0=7 ..] | forget SINCE w ..   outbox workers, of group g
-//! handover [t 0:1] ..           a planned transfer, with those transactions open
-//! term 2 | clock 5000 | epoch-max 2 | sequence of entries, time, edge       reload: through bytes and back
+//! trim a/0=5 a/1=-1 ..           move the log start to 5, or to the log end
 //! delete-records a/0=5           the same by DeleteRecords
-//! compact a/0=5 ..               segments that end at 5 or in front of it
+//! expire SINCE [producer:0] [id:t] [offset:g:a/0] ..
+//! drop STAGE ..                  DropStages
+//! behind 0:1 gap:a/0:3-4 BATCH   produce after a sequence gap
+//! arm w g m                      arm outbox worker `w` as member `m` of group `g`
+//! fused w ARMED NUMBER 0:1|- [gap:a/0:3-4 ..] BATCH .. [g:a/0=7 ..]
+//! forget SINCE w ..              remove idle outbox workers
+//! handover [t 0:1] ..            a planned leader transfer, with these transactions open
+//! term 2 | clock 5000            the term or time of the following entries
+//! epoch-max 2                    the highest producer epoch
+//! reload                         encode the state and decode it again
+//! compact a/0=5 ..               compact the segments that end at or before 5
 //! delete-offsets g [a/0 ..]      DeleteGroups, OffsetDelete
 //! show topics | a/0 | keys | keys a/0 k l | producer 0 | id t | group g | chunks | stages | outbox
 //! ```
-//! `a~` is the topic that had the name `a` before the last one that has it.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Where the batches of logged transactions are kept, and that the place changes nothing that a commit stores.
+//! Tests of where the batches of logged transactions are kept, and that a commit stores the same records either way.
 
 use std::collections::BTreeMap;
 

@@ -52,7 +52,7 @@ fn the_time_of_the_log_stays_that_of_every_record() {
     assert_eq!(part(sifted(&stamped, &[4])).max_timestamp(), 77);
 }
 
-/// RE03, RE04: nothing of a record is read but its key, and nothing of it is written anew.
+/// Compaction reads only a record's key, and copies the record's bytes unchanged.
 #[test]
 fn headers_keys_and_values_stay_to_the_byte() {
     use crate::types::codec::unpacked_whole;

@@ -1,7 +1,7 @@
 //! Checks that every record of a produced batch can be read, as Kafka's `LogValidator` and `DefaultRecord` do.
 //!
-//! Keys, values and headers are skipped, never copied. Compressed records are read as a stream, so the memory used is that of
-//! the decoder, whatever the batch decompresses to.
+//! Keys, values and headers are skipped, never copied. Compressed records are read as a stream, so the memory used is
+//! that of the decoder, whatever the batch decompresses to.
 
 use std::io::{self, BufRead, BufReader, Read};
 
