@@ -1,6 +1,6 @@
 //! Katomic: a Kafka-wire-compatible broker in which every write of a cluster is an entry of one Raft log.
 //!
-//! The rooms, in reading order (`src/docs/architecture.md` tells how data flows through them):
+//! The modules follow in reading order. `docs/architecture.md` describes how data flows through them.
 
 // The simulator builds only the modules up to `log`, so some of their items have no caller.
 #![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]

@@ -1,7 +1,7 @@
 //! Checks that every record of a produced batch can be read, as Kafka's `LogValidator` and `DefaultRecord` do.
 //!
-//! Keys, values and headers are skipped, never copied. Compressed records are read as a stream, so the memory used is that of
-//! the decoder, whatever the batch decompresses to.
+//! Keys, values and headers are skipped, never copied. Compressed records are read as a stream, so the memory used is
+//! that of the decoder, whatever the batch decompresses to.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -53,7 +53,7 @@ pub(crate) fn validate(
         return read_records(batch, &batch.bytes()[HEADER_BYTES..], visit);
     }
     let decoder = decompress_strictly(batch, (*bytes_left).min(BLOCK_BYTES_MAX) as usize)?;
-    // One byte more than the limit tells a batch that fills it from one that exceeds it.
+    // Read one byte more than the limit, to distinguish a batch that fills it from one that exceeds it.
     let mut limited = decoder.take(bytes_left.saturating_add(1));
     let result = read_records(batch, BufReader::with_capacity(BUFFER_BYTES, &mut limited), visit);
     *bytes_left = limited.limit().saturating_sub(1);
