@@ -1,7 +1,8 @@
 //! DescribeAcls (key 29), CreateAcls (30) and DeleteAcls (31), versions 1–3.
 //!
-//! There is no authorizer here. Kafka without one answers SECURITY_DISABLED, and that is what tools wait for: MirrorMaker 2, which asks
-//! every ten minutes, and those that keep a cluster as files describe it go on without ACLs then. An API that is not there at all ends them.
+//! There is no authorizer, so these APIs return SECURITY_DISABLED, as Kafka does without one. Tools expect that code
+//! and carry on without ACLs, but fail if the API is missing. Examples are MirrorMaker 2, which asks every ten minutes,
+//! and tools that manage a cluster from configuration files.
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;

@@ -1,11 +1,11 @@
 //! AlterConfigs (key 33, versions 0–2) and IncrementalAlterConfigs (key 44, versions 0–1).
 //!
-//! - AlterConfigs puts what it names in the place of all that was given; IncrementalAlterConfigs (KIP-339) sets, deletes, and
-//!   appends to or subtracts from lists.
-//! - Topics, and (resource name empty) all brokers together: of those the settings that take effect while they run, which are
-//!   the defaults of retention. Settings of one broker come from its start.
-//! - Each resource is judged alone, as a whole: one wrong setting and nothing of it changes.
-//! - Lists are worked out from what is applied now; of two that race, the later wins.
+//! - AlterConfigs replaces all settings of a resource. IncrementalAlterConfigs (KIP-339) sets and deletes single
+//!   settings, and appends to or subtracts from lists.
+//! - Topic settings can be changed, and so can the cluster-wide broker settings (empty resource name) for retention and
+//!   `message.max.bytes`. The settings of a single broker cannot be changed through these APIs.
+//! - Each resource is validated separately. One invalid setting leaves the whole resource unchanged.
+//! - A list operation starts from the applied value. If two race, the later one overwrites the earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// Broker settings that take effect while brokers run.
+/// The broker settings that can be changed at run time.
 const DYNAMIC: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
@@ -43,13 +43,13 @@ const DYNAMIC: [&str; 5] =
 struct Asked {
     kind: i8,
     name: StrBytes,
-    /// All that is not named goes.
+    /// Whether settings that the request does not name are removed.
     replaces: bool,
     /// Name, operation, value.
     operations: Vec<(String, i8, Option<String>)>,
 }
 
-/// Each resource of a request, in order: what changes, or why not.
+/// Each resource of a request, in order, with its changes or its error.
 type Plan = Vec<(Asked, Result<Vec<ConfigChange>, Fault>)>;
 
 /// Answers AlterConfigs.
@@ -112,7 +112,7 @@ fn told(fault: Option<Fault>) -> (i16, Option<StrBytes>) {
     fault.map_or((0, None), |fault| (fault.code, Some(StrBytes::from_string(fault.message))))
 }
 
-/// What both requests have in common; `shape` gets each resource with its fault, in order.
+/// Runs either request. `respond` gets each resource with its error, if any, in request order.
 fn alter(
     call: Call<'_>,
     api: ApiKey,
@@ -162,7 +162,7 @@ fn plan(asked: Vec<Asked>, api: ApiKey, machine: &Machine) -> Plan {
     asked.into_iter().map(one).collect()
 }
 
-/// What changes of one resource.
+/// Validates one resource and returns its changes.
 fn changes(asked: &Asked, machine: &Machine) -> Result<Vec<ConfigChange>, (E, String)> {
     let name = asked.name.as_str();
     let (resource, given) = match asked.kind {
@@ -176,7 +176,8 @@ fn changes(asked: &Asked, machine: &Machine) -> Result<Vec<ConfigChange>, (E, St
             let given = machine.configs().iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
             (ConfigResource::Broker, given.collect())
         }
-        // Nothing is ever set of one broker, so there is nothing to take away: `kafka-reassign-partitions.sh` does so with throttles.
+        // A single broker has no dynamic settings, so deleting one is a no-op. `kafka-reassign-partitions.sh` deletes
+        // throttle settings this way.
         BROKER if asked.operations.iter().all(|(_, operation, _)| *operation == DELETE) => return Ok(Vec::new()),
         BROKER => {
             let message = "Settings of one broker cannot be changed while it runs; those of all brokers can.";
@@ -215,7 +216,7 @@ fn check(kind: i8, name: &str, value: &str) -> Result<(), (E, String)> {
     }
 }
 
-/// The settings given once the operations are carried out.
+/// Returns the resource's settings after the operations.
 fn wanted(asked: &Asked, given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, (E, String)> {
     let mut wanted = if asked.replaces { BTreeMap::new() } else { given.clone() };
     let mut seen = BTreeSet::new();
@@ -240,7 +241,7 @@ fn wanted(asked: &Asked, given: &BTreeMap<String, String>) -> Result<BTreeMap<St
     Ok(wanted)
 }
 
-/// A list with members added, or without them.
+/// Returns a list setting with the items of `value` appended or removed.
 fn listed(name: &str, append: bool, value: &str, given: &BTreeMap<String, String>) -> Result<String, (E, String)> {
     let Some(setting) = topic_setting(name).filter(|setting| setting.kind == SettingType::List) else {
         let what = if append { "APPEND" } else { "SUBTRACT" };
@@ -273,7 +274,7 @@ mod tests {
         Asked { kind, name: StrBytes::from_string(name.to_owned()), replaces, operations }
     }
 
-    /// What becomes of topic `a` with three settings: each change as `name=value` or `name`, or the error's code.
+    /// Alters topic `a`, which has three settings. Returns each change as `name=value` or `name`, or the error code.
     fn changed(asked: Asked) -> Result<Vec<String>, i16> {
         let given = [("retention.ms", "5"), ("cleanup.policy", "compact"), ("redpanda.x", "1")];
         let machine = sample::machine(&[("a", 1, &given)]);

@@ -1,12 +1,12 @@
 //! DescribeCluster (key 60, versions 0–2) and FindCoordinator (key 10, versions 0–6).
 //!
-//! - One log, one leader: it is controller and coordinator of everything. FindCoordinator never looks at the key.
-//! - DescribeCluster v1 (KIP-919) endpoint type: this is a broker's, so asking for controllers is MISMATCHED_ENDPOINT_TYPE; v2
-//!   (KIP-1073) fenced brokers, of which there are none.
-//! - While nobody is known to lead, FindCoordinator's answer waits a little for who will.
-//! - FindCoordinator v1 key type: group 0, transaction 1; v4 (KIP-699) several keys in one request; v5, v6: share groups (key type 2),
-//!   which are not served: INVALID_REQUEST, as for every other type.
-//! - A key that is named twice is told once, or a small request could ask for a huge answer.
+//! - The Raft leader is the controller and the only coordinator, so FindCoordinator ignores the key's value.
+//! - DescribeCluster v1 adds the endpoint type (KIP-919). This is a broker endpoint, so a request for controllers gets
+//!   MISMATCHED_ENDPOINT_TYPE. v2 can include fenced brokers (KIP-1073); there are none.
+//! - While no leader is known, FindCoordinator waits briefly for one.
+//! - FindCoordinator v1 adds the key type (0 for a group, 1 for a transaction) and v4 several keys (KIP-699). Any other
+//!   key type gets INVALID_REQUEST. That includes share groups (type 2), which are not supported.
+//! - A repeated key is answered once, so that a small request cannot cause a huge response.
 
 use std::collections::BTreeSet;
 

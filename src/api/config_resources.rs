@@ -1,10 +1,9 @@
-//! ListConfigResources (key 74, versions 0–1).
+//! ListConfigResources (key 74, versions 0–1): lists the resources that DescribeConfigs can describe.
 //!
-//! - What DescribeConfigs can be asked about, by type. v0 (KIP-1000) lists subscriptions to clients' metrics; v1 (KIP-1142) all types, or
-//!   those asked for.
-//! - Topics and brokers have settings here; groups, loggers and clients' metrics have none, so none is listed. Kafka lists each
-//!   broker as a logger too.
-//! - A type that its version does not know makes the whole request UNSUPPORTED_VERSION, as Kafka's.
+//! - v0 lists client metrics subscriptions (KIP-1000). v1 lists the requested resource types, or all (KIP-1142).
+//! - Only topics and brokers are listed, because groups, loggers and client metrics have no settings here. Kafka also
+//!   lists each broker as a logger.
+//! - A type that the version does not define fails the whole request with UNSUPPORTED_VERSION, as in Kafka.
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
@@ -16,7 +15,7 @@ use super::errors::told;
 use super::view::id;
 use super::{Call, Malformed, Reply};
 
-/// Kafka's `ConfigResource.Type`, of which nothing is configured here.
+/// The values of Kafka's `ConfigResource.Type` that have no settings here.
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;

@@ -1,12 +1,13 @@
 //! DescribeConfigs (key 32, versions 1–4).
 //!
-//! - Topics: every setting of the table, with the value given or the default, and what else was given at creation. Brokers: the settings that
-//!   mean something here; an empty name asks for those that were changed for the whole cluster. Other resources are refused one by one.
-//! - v1 (KIP-226) source and synonyms; v3 (KIP-569) type and documentation.
-//! - An empty list of keys asks for all, as null does (KAFKA-14360 in Kafka's `ConfigHelper`).
-//! - A resource that is named twice is told once, as it is asked for first, or a small request could ask for a huge
-//!   answer.
-//! - Not checked: nothing is sensitive while there is no security; a broker's settings are read-only here, they come from its start.
+//! - A topic returns every known setting with its value or default, plus any unknown setting that is stored for it.
+//! - A broker returns the settings that Katomic knows, all as read-only. An empty broker name returns the settings that
+//!   were changed for the whole cluster. Any other resource type gets an error of its own.
+//! - v1 adds the source and synonyms (KIP-226), and v3 the type and documentation (KIP-569).
+//! - An empty list of keys means all keys, like null (KAFKA-14360, in Kafka's `ConfigHelper`).
+//! - A repeated resource is answered once, for its first occurrence, so that a small request cannot cause a huge
+//!   response.
+//! - No setting is marked as sensitive, because there are no security settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,14 +45,14 @@ pub struct Value {
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: i8,
-    /// The table's row; None for a setting that is kept and means nothing here.
+    /// The setting's definition. None for a setting that is stored but has no effect here.
     pub setting: Option<&'static Setting>,
-    /// Where the value would come from otherwise: (name, value, source), nearest first, itself included.
+    /// The name, value and source of every candidate value, in order of precedence, including the effective one.
     pub synonyms: Vec<(String, Option<String>, i8)>,
 }
 
-/// All settings of a topic, given those that were set. `of_brokers` tells what brokers say of a setting of theirs, nearest
-/// first, where topics follow it.
+/// Returns all settings of a topic, where `given` holds those that were set explicitly. `of_brokers` returns the values
+/// and sources of a broker setting that topics inherit, in order of precedence.
 pub fn topic_values<'a>(
     given: &'a BTreeMap<String, String>,
     of_brokers: impl Fn(&str) -> Vec<(String, i8)> + 'a,
@@ -85,7 +86,7 @@ pub fn topic_values<'a>(
     TOPIC_SETTINGS.iter().map(one).chain(unknown)
 }
 
-/// The broker settings that a topic's default follows, finest first, and how many of its units one of theirs is.
+/// Returns the broker settings that a topic setting inherits, finest unit first, each with its conversion factor.
 fn broker_names(setting: &Setting) -> &'static [(&'static str, i64)] {
     match setting.name {
         "retention.ms" => {
@@ -97,8 +98,8 @@ fn broker_names(setting: &Setting) -> &'static [(&'static str, i64)] {
     }
 }
 
-/// The broker setting that a topic's default comes from, with its own default. As Kafka, which names the coarsest one behind the finest
-/// only (`ConfigHelper.configSynonyms`).
+/// Returns the broker setting that supplies a topic setting's default, with its own default. As in Kafka, the coarsest
+/// unit is listed only after the finest one (`ConfigHelper.configSynonyms`).
 fn default_name(setting: &Setting) -> Option<(&'static str, Option<String>)> {
     let coarsest = || broker_names(setting).last().map(|(name, _)| *name);
     let broker = broker_setting(setting.broker_name.or_else(coarsest)?)?;
@@ -112,7 +113,7 @@ fn in_units(value: &str, unit: i64) -> String {
     }
 }
 
-/// What all brokers together were told of a setting, and what this one was started with, unless that is the default.
+/// Returns a broker setting's cluster-wide dynamic value, then this node's value unless that is the default.
 pub(super) fn of_brokers(configs: &Configs, settings: &ApiSettings, name: &str) -> Vec<(String, i8)> {
     let default = broker_setting(name).and_then(|setting| setting.default);
     let started = settings.running.read().get(name).filter(|value| Some(value.as_str()) != default).cloned();
@@ -120,7 +121,7 @@ pub(super) fn of_brokers(configs: &Configs, settings: &ApiSettings, name: &str) 
     changed.into_iter().chain(started.map(|value| (value, STATIC_BROKER))).collect()
 }
 
-/// All settings of this broker.
+/// Returns all settings of this broker.
 fn broker_values(configs: &Configs, status: &LogStatus, settings: &ApiSettings) -> Vec<Value> {
     let this = status.members.iter().find(|member| member.node_id == status.node_id);
     let chosen = |name: &str| match name {
@@ -145,7 +146,7 @@ fn broker_values(configs: &Configs, status: &LogStatus, settings: &ApiSettings) 
     BROKER_SETTINGS.iter().map(one).collect()
 }
 
-/// Settings that were changed for all brokers.
+/// Returns the settings that were changed for the whole cluster.
 fn changed_values(configs: &Configs) -> Vec<Value> {
     let one = |(name, value): (&str, &str)| Value {
         name: name.to_owned(),
@@ -165,7 +166,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeConfigsRequest = call.decode("DescribeConfigs")?;
     let status = call.api.cluster.status();
     let settings = &call.api.settings;
-    // Copied out: nothing is applied while the state is read, and there may be thousands of topics to tell of.
+    // Copy the state: reading it blocks apply, and a request may describe thousands of topics.
     let (topics, configs) = call.api.log.read(|machine| (machine.topics().clone(), machine.configs().clone()));
     Ok(Reply::now(&describe(&request, &topics, &configs, &status, settings, call.version), call.version))
 }
@@ -222,9 +223,9 @@ fn values(
         BROKER if name.parse::<i32>().is_err() => {
             Err((E::InvalidRequest, format!("Broker id must be an integer, but it is: {name}")))
         }
-        // No other spelling of the number, such as `01`: each would be told once more.
+        // Accept only one spelling of the id. Variants such as `01` would get past the check for repeated resources.
         BROKER if name == status.node_id.to_string() => Ok(broker_values(configs, status, settings)),
-        // Behind a load balancer each node names itself as the only one, and the next connection goes to another.
+        // Behind a load balancer each node names itself as the only broker, but the next connection may reach another.
         BROKER if settings.proxy && status.members.iter().any(|member| name == member.node_id.to_string()) => {
             let named = LogStatus { node_id: name.parse().unwrap_or(status.node_id), ..status.clone() };
             Ok(broker_values(configs, &named, settings))

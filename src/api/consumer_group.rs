@@ -1,10 +1,14 @@
-//! ConsumerGroupHeartbeat (key 68, versions 0–1) and ConsumerGroupDescribe (69, 0–1): groups of the consumer protocol (KIP-848).
+//! ConsumerGroupHeartbeat (key 68, versions 0–1) and ConsumerGroupDescribe (69, 0–1): the consumer group protocol
+//! (KIP-848). The group logic is in `leader/groups/consumer`.
 //!
-//! - ConsumerGroupHeartbeat v1 SubscribedTopicRegex, and a member id that the client chooses (KIP-1082); in v0 a member that joins without
-//!   one is given it. What Kafka's `GroupCoordinatorService` refuses before it looks at the group is refused here, in its words.
-//! - A pattern is compiled here, in RE2's syntax as far as the `regex` crate knows it, and must match a whole topic name.
-//! - ConsumerGroupDescribe v1 member type. A classic group is GROUP_ID_NOT_FOUND, upon which clients ask DescribeGroups.
-//! - What the answers mean is decided in `leader/groups/consumer`.
+//! - ConsumerGroupHeartbeat v1 adds SubscribedTopicRegex and lets the client choose its member id (KIP-1082). In v0 a
+//!   member that joins without an id is assigned one.
+//! - The checks that Kafka's `GroupCoordinatorService` makes before it reads the group are made here, with its
+//!   messages.
+//! - A pattern is compiled here and must match the whole topic name. Its syntax is RE2's, as far as the `regex` crate
+//!   supports it.
+//! - ConsumerGroupDescribe v1 adds the member type. A classic group gets GROUP_ID_NOT_FOUND, after which clients fall
+//!   back to DescribeGroups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,13 +40,13 @@ use crate::types::{TopicId, TopicPartition};
 const HEARTBEAT_MEMBER_ID: i16 = 1;
 /// First ConsumerGroupDescribe version with the type of a member.
 const DESCRIBE_MEMBER_TYPE: i16 = 1;
-/// Epochs of a member that joins, that leaves, and that leaves for a while.
+/// The member epochs that mean join, leave, and the temporary leave of a static member.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 const AWAY: i32 = -2;
-/// «As before», for a number.
+/// The value of a numeric field that has not changed since the last heartbeat.
 const UNCHANGED: i32 = -1;
-/// What a compiled pattern may take in memory: it counts as the first of these that it fits into.
+/// Memory limits for a compiled pattern. A pattern is charged the first limit that it fits into.
 const PATTERN_BYTES: [usize; 3] = [32 << 10, 256 << 10, PATTERN_BYTES_MAX];
 
 fn arc(string: &str) -> Arc<str> {
@@ -79,7 +83,7 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// The request in our words, if it makes sense by itself (Kafka's `throwIfConsumerGroupHeartbeatRequestIsInvalid`).
+/// Validates the request like Kafka's `throwIfConsumerGroupHeartbeatRequestIsInvalid`, and converts it for the leader.
 fn checked(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<ConsumerGroupHeartbeat, (E, String)> {
     let invalid = |message: &str| Err((E::InvalidRequest, message.to_owned()));
     let empty = |text: Option<&StrBytes>| text.is_some_and(|text| text.trim().is_empty());
@@ -173,7 +177,7 @@ fn told(standing: ConsumerGroupStanding) -> ConsumerGroupHeartbeatResponse {
         .with_assignment(assignment)
 }
 
-/// Partitions, which are in the order of their topics, by topic.
+/// Groups partitions by topic. They must be sorted by topic.
 fn by_topic(partitions: &[TopicPartition]) -> Vec<(TopicId, Vec<i32>)> {
     let of_one = partitions.chunk_by(|one, next| one.topic == next.topic);
     of_one.map(|parts| (parts[0].topic, parts.iter().map(|of| of.partition).collect())).collect()
@@ -220,7 +224,7 @@ fn not_found(id: &GroupId) -> (E, Option<StrBytes>) {
     if id.is_empty() {
         return (E::InvalidGroupId, None);
     }
-    // Of a classic group Kafka says that it is none of consumers. Nobody reads that: administrators ask again with DescribeGroups.
+    // Kafka has a separate message for a classic group. Clients ignore the text and fall back to DescribeGroups.
     (E::GroupIdNotFound, Some(wire(&format!("Group {} not found.", id.as_str()))))
 }
 

@@ -1,4 +1,4 @@
-//! What a handler gets and gives: [`Call`] in, [`Reply`] out, and the few steps that all handlers share.
+//! A handler's input ([`Call`]) and output ([`Reply`]), and the steps that all handlers share.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,38 +20,38 @@ use crate::types::{Refusal, TopicId};
 
 /// One request of one connection.
 pub struct Call<'a> {
-    /// What it may use.
+    /// The services and connection state that the handler may use.
     pub api: &'a Api,
-    /// Who asks; ApiVersions replaces it when the client names its software.
+    /// The client. ApiVersions updates it with the name of the client's software.
     pub caller: &'a mut Arc<Caller>,
-    /// Version of the request, within the table's range.
+    /// The request's version, which is within the advertised range.
     pub version: i16,
-    /// The body, behind the request header.
+    /// The body, without the request header.
     pub body: Bytes,
-    /// Where the request's way is noted, if somebody wants to know.
+    /// The request's trace, if requests are traced.
     pub trail: Option<Arc<Trail>>,
 }
 
-/// A response body in pieces, without size and response header.
+/// A response body as a list of pieces, without the size and the response header.
 pub type Encoded = Vec<ReadPiece>;
 
 /// How a request is answered.
 pub enum Reply {
-    /// Not at all (Produce with acks=0); false closes the connection, the only way to tell of an error.
+    /// No response is sent (Produce with acks=0). False closes the connection, the only way to report an error.
     Silent(Pin<Box<dyn Future<Output = bool> + Send>>),
-    /// At once.
+    /// The response is ready.
     Now(Encoded),
-    /// Later; None closes the connection.
+    /// The response comes from a future. None closes the connection.
     Later(Pin<Box<dyn Future<Output = Option<Encoded>> + Send>>),
 }
 
 impl Reply {
-    /// An answer that is worked out by a future.
+    /// Wraps a future that produces the response.
     pub fn later(answer: impl Future<Output = Option<Encoded>> + Send + 'static) -> Self {
         Reply::Later(Box::pin(answer))
     }
 
-    /// A response that is ready.
+    /// Encodes a response that is ready.
     pub fn now<R: Encodable>(response: &R, version: i16) -> Self {
         Reply::Now(encode(response, version))
     }
@@ -70,7 +70,7 @@ pub struct Malformed {
 }
 
 impl Call<'_> {
-    /// Decodes the body; stray bytes behind it are ignored (see [`Shape::check`](super::shape::Shape::check)).
+    /// Decodes the body. Trailing bytes are ignored (see [`Shape::check`](super::shape::Shape::check)).
     ///
     /// # Errors
     /// If the bytes are not such a request.
@@ -80,17 +80,19 @@ impl Call<'_> {
         R::decode(&mut body, self.version).map_err(|error| malformed(error.to_string().trim().to_owned()))
     }
 
-    /// Why this node decides nothing of what the leader decides, if so. To be asked before anything is looked up for it.
+    /// Returns the refusal to send if this node is not the serving leader.
+    ///
+    /// Call it before reading the state for a request that only the leader may answer.
     pub fn elsewhere(&self) -> Option<Refusal> {
         self.api.cluster.serving().err()
     }
 
-    /// Hands a request to the leader; decisions keep the order of these calls.
+    /// Submits a request to the leader, which decides requests in the order of these calls.
     pub fn submit(&self, request: Request) -> oneshot::Receiver<Response> {
         self.submit_within(request, None)
     }
 
-    /// The same; what it adds to the log may take as long as `within`, if that is given.
+    /// Submits a request like [`Call::submit`]. `within`, if given, is the time limit for the entry that it proposes.
     pub fn submit_within(&self, request: Request, within: Option<Duration>) -> oneshot::Receiver<Response> {
         if let Some(trail) = &self.trail {
             traced::asked(trail, &request);
@@ -102,14 +104,14 @@ impl Call<'_> {
         }
     }
 
-    /// Hands a request to the leader and answers with what `shape` makes of the response; `None` closes the connection.
+    /// Submits a request to the leader and encodes the result with `respond`. None closes the connection.
     ///
-    /// A response that is there already (a staged acknowledgement, a refusal) is encoded without a task switch.
+    /// A result that is ready at once, such as a refusal or a staged batch's ack, is encoded without a task switch.
     pub fn answer(&self, request: Request, shape: impl FnOnce(Response) -> Option<Encoded> + Send + 'static) -> Reply {
         Self::answer_of(self.submit(request), shape)
     }
 
-    /// The same for a response that was asked for already.
+    /// Replies like [`Call::answer`] to a request that was already submitted.
     pub fn answer_of(
         mut receiver: oneshot::Receiver<Response>,
         shape: impl FnOnce(Response) -> Option<Encoded> + Send + 'static,
@@ -122,15 +124,15 @@ impl Call<'_> {
     }
 }
 
-/// A refusal, where an answer is waited for.
+/// Returns a receiver that already holds `refusal`.
 pub fn refused(refusal: Refusal) -> oneshot::Receiver<Response> {
     let (sender, receiver) = oneshot::channel();
-    // The receiver is there.
+    // The receiver is alive, so this cannot fail.
     let _ = sender.send(Response::Refused(refusal));
     receiver
 }
 
-/// An answer that is there, shaped; `None` closes the connection.
+/// Wraps an encoded response in a reply. None closes the connection.
 pub fn answered(encoded: Option<Encoded>) -> Reply {
     match encoded {
         Some(encoded) => Reply::Now(encoded),
@@ -141,7 +143,7 @@ pub fn answered(encoded: Option<Encoded>) -> Reply {
 /// Encodes a response body.
 ///
 /// # Panics
-/// If the response has a field that its version cannot carry: a bug of the handler.
+/// If the response sets a field that its version cannot carry, which is a bug in the handler.
 pub fn encode<R: Encodable>(response: &R, version: i16) -> Encoded {
     let size = response.compute_size(version).expect("a handler fills only what the version has");
     let mut body = BytesMut::with_capacity(size);
@@ -149,7 +151,7 @@ pub fn encode<R: Encodable>(response: &R, version: i16) -> Encoded {
     vec![body.freeze().into()]
 }
 
-/// All bytes of an answer, for tests.
+/// Returns all bytes of a response, for tests.
 #[cfg(test)]
 pub fn whole(encoded: &Encoded) -> Bytes {
     encoded.iter().flat_map(|piece| piece.load().expect("a test's file can be read")).collect()
@@ -165,7 +167,7 @@ pub enum TopicRef<'a> {
 }
 
 impl TopicRef<'_> {
-    /// The topic, if it exists.
+    /// Returns the topic, if it exists.
     pub fn resolve<'m>(&self, machine: &'m Machine) -> Option<&'m Arc<Topic>> {
         match self {
             TopicRef::Name(name) => machine.topics().named(name),
@@ -174,7 +176,7 @@ impl TopicRef<'_> {
     }
 }
 
-/// The broker's wall clock, milliseconds since the Unix epoch.
+/// Returns the broker's wall clock in milliseconds since the Unix epoch.
 pub fn wall_clock_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -1,10 +1,11 @@
-//! DeleteRecords (key 21, versions 0–2): moves the logs of partitions up to an offset.
+//! DeleteRecords (key 21, versions 0–2): advances the log start offset of partitions.
 //!
-//! - −1 is the high watermark. Beyond it OFFSET_OUT_OF_RANGE; below the log's start nothing changes and the answer says where
-//!   it starts. POLICY_VIOLATION where a topic is compacted only (Kafka's `Partition.deleteRecordsOnLeader`).
+//! - Offset −1 means the high watermark, and an offset above that gets OFFSET_OUT_OF_RANGE. An offset below the log
+//!   start changes nothing, and the response carries the current log start.
+//! - A topic whose only cleanup policy is compaction gets POLICY_VIOLATION (Kafka's `Partition.deleteRecordsOnLeader`).
 //! - v2 is flexible; the versions do not differ otherwise.
-//! - All replicas follow through the log, so the low watermark is the leader's log start.
-//! - Not checked: `timeout_ms`; the log's own deadline is shorter than any sensible one.
+//! - Every replica applies the deletion from the Raft log, so the low watermark is the leader's log start offset.
+//! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
 
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// What is asked of each partition, in the order of the request; None where it does not exist.
+/// Returns the deletion for each partition in request order, or None if the partition does not exist.
 fn trims(request: &DeleteRecordsRequest, machine: &Machine) -> Vec<Option<Trim>> {
     let mut trims = Vec::new();
     for topic in &request.topics {
@@ -70,7 +71,7 @@ fn trims(request: &DeleteRecordsRequest, machine: &Machine) -> Vec<Option<Trim>>
     trims
 }
 
-/// A response as one result per trim; None closes the connection.
+/// Converts the leader's response to one result per partition. None closes the connection.
 fn per_partition(response: Response, asked: usize) -> Option<Vec<Result<Offset, Refusal>>> {
     match response {
         Response::Trimmed(results) => Some(results),
@@ -79,7 +80,7 @@ fn per_partition(response: Response, asked: usize) -> Option<Vec<Result<Offset, 
     }
 }
 
-/// The request's topics and partitions, each with its result: by its place in the request.
+/// Builds the response. `result` is called with each partition's position in the request.
 fn answered(
     request: DeleteRecordsRequest,
     mut result: impl FnMut(usize) -> Result<Offset, i16>,

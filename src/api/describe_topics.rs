@@ -1,10 +1,11 @@
-//! DescribeTopicPartitions (key 75, version 0; KIP-966): Metadata's topics in pages, for clients that describe very many.
+//! DescribeTopicPartitions (key 75, version 0; KIP-966): topic metadata in pages.
 //!
-//! - No topics means all. A page ends after so many partitions as are asked for, or [`DESCRIBED_PARTITIONS_MAX`], and its cursor names the first
-//!   one that it left out; topics come in the order of their names. A topic that is asked for and does not exist has an error and takes no room.
-//! - A cursor that is not among the topics asked for, or points below 0: INVALID_REQUEST for each topic.
-//! - Every replica is eligible or in sync, so that there are no others who may lead (`eligible_leader_replicas`): both lists are empty.
-//! - As Metadata, any node answers from what it has applied, and partitions without a leader have −1.
+//! - An empty topic list means all topics. Topics are sorted by name.
+//! - A page holds at most the requested number of partitions, capped at [`DESCRIBED_PARTITIONS_MAX`]. Its cursor names
+//!   the first partition that was left out. An unknown topic gets an error and does not count towards the limit.
+//! - If the cursor's topic is not among those requested, or its partition is negative, each topic gets INVALID_REQUEST.
+//! - `eligible_leader_replicas` and `last_known_elr` are always empty.
+//! - As with Metadata, any node answers from its applied state. The leader id is −1 while no leader is known.
 
 use std::collections::BTreeSet;
 
@@ -74,7 +75,7 @@ fn topic_name(name: &str) -> TopicName {
 fn all_invalid(named: &BTreeSet<&str>, all: bool) -> DescribeTopicPartitionsResponse {
     let code = told(E::InvalidRequest, ApiKey::DescribeTopicPartitions);
     let one = |name: &&str| TopicOut::default().with_name(Some(topic_name(name))).with_error_code(code);
-    // Who asked for all topics named none that could have an error.
+    // A request for all topics names none that could carry the error.
     let topics = if all { Vec::new() } else { named.iter().map(one).collect() };
     DescribeTopicPartitionsResponse::default().with_topics(topics).with_next_cursor(None)
 }
@@ -87,10 +88,10 @@ fn unknown(name: &str) -> TopicOut {
         .with_topic_authorized_operations(TOPIC_OPERATIONS)
 }
 
-/// The answer as it grows.
+/// The page that is being built.
 struct Page<'a> {
     view: &'a View,
-    /// Partitions that may follow.
+    /// How many more partitions fit.
     room: usize,
     topics: Vec<TopicOut>,
     /// Where the next page begins.
@@ -136,7 +137,7 @@ mod tests {
     use super::*;
     use crate::api::whole;
 
-    /// Topic and partitions of each topic told, and the cursor.
+    /// The name, error code and partitions of each topic in the response, and the cursor.
     type Told = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
     fn ask(topics: &[&str], limit: i32, from: Option<(&str, i32)>) -> Told {

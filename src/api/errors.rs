@@ -1,7 +1,7 @@
-//! The one place where our refusals become Kafka error codes (an exhaustive match, no wildcard arm).
+//! Maps the broker's refusals to Kafka error codes, in one exhaustive match.
 //!
-//! The same refusal has another code in another API, at another version, for another client: a code is chosen for what
-//! that client does with it (transactions.md §2, table 2), not for how well it reads.
+//! The code for a refusal depends on the API, the version and the client. Each code is chosen for how that client
+//! reacts to it, even where another code would describe the cause better. See `docs/transactions.md` for transactions.
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
@@ -16,22 +16,22 @@ pub const JAVA: &str = "apache-kafka-java";
 /// First OffsetCommit version with which members of consumer groups commit (KIP-848).
 const COMMIT_MEMBER_EPOCH: i16 = 9;
 
-/// For a request that would be taken at another time: every client asks again, without looking for another leader.
+/// A transient refusal. Every client retries it on the same node, without looking for another leader.
 pub const ASK_AGAIN: Refusal = Refusal::Overloaded;
 
-/// The code that this client, in this API and version, handles best; counts it.
+/// Returns the error code for a refusal that this client handles best in this API and version, and counts it.
 pub fn code(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> i16 {
     told(error_for(refusal, api, version, caller), api)
 }
 
-/// The code of an error that the API's handler found itself; counts it.
+/// Returns the code of an error, after counting it and recording it for the request's trace.
 pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
     traced::told(error.code());
     error.code()
 }
 
-/// Who answers an API, in Kafka's words: it decides how «not here, not now» is said.
+/// The Kafka role that serves an API. It decides which code reports a wrong node or a transient failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     /// A partition's leader.
@@ -64,7 +64,8 @@ fn role(api: ApiKey) -> Role {
 
 fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E {
     match refusal {
-        // Java's consumer does not expect 14 here, and throws. It joins again instead (`GroupCoordinator.handleSyncGroup`).
+        // The Java consumer throws on COORDINATOR_LOAD_IN_PROGRESS here. On REBALANCE_IN_PROGRESS it rejoins
+        // (`GroupCoordinator.handleSyncGroup`).
         Refusal::Loading | Refusal::Overloaded if api == ApiKey::SyncGroup => E::RebalanceInProgress,
         Refusal::NotLeader => not_leader(api),
         Refusal::Loading => match role(api) {
@@ -72,13 +73,15 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
             Role::Coordinator => E::CoordinatorLoadInProgress,
             Role::Controller => E::NotController,
         },
-        // Never definitive: the client must ask again and find out. librdkafka takes 6 as «certainly not stored» and 7 as
-        // «perhaps» (`rd_kafka_err_action`), and tells its application so.
+        // The proposal may still commit, so the client must retry to learn the result. librdkafka reports
+        // NOT_LEADER_OR_FOLLOWER to the application as "not stored", and REQUEST_TIMED_OUT as "possibly stored"
+        // (`rd_kafka_err_action`).
         Refusal::FateUnknown => match role(api) {
             Role::Leader | Role::Controller => E::RequestTimedOut,
             Role::Coordinator => E::NotCoordinator,
         },
-        // Retried everywhere, and says that nothing was stored. kafkajs does not retry 51, so coordinators say 14.
+        // Nothing was stored, and every client retries these codes. Coordinators do not use CONCURRENT_TRANSACTIONS,
+        // because kafkajs does not retry it.
         Refusal::Overloaded | Refusal::OriginalLost => match role(api) {
             Role::Leader => E::NotEnoughReplicas,
             Role::Coordinator => E::CoordinatorLoadInProgress,
@@ -133,8 +136,8 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
     }
 }
 
-/// Returns KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER before Produce v4 and Fetch v6, which introduced it. Older clients
-/// do not retry an error that they do not know.
+/// Returns KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER before Produce v4 and Fetch v6, which introduced it. Older
+/// clients do not retry an error that they do not know.
 pub(super) fn storage_error(api: ApiKey, version: i16) -> E {
     match (api, version) {
         (ApiKey::Produce, ..4) | (ApiKey::Fetch, ..6) => E::NotLeaderOrFollower,
@@ -145,14 +148,16 @@ pub(super) fn storage_error(api: ApiKey, version: i16) -> E {
 fn not_leader(api: ApiKey) -> E {
     match role(api) {
         Role::Leader => E::NotLeaderOrFollower,
-        // Who follows lists no groups, and no error. Only a node that knows no leader refuses, and clients ask it again.
+        // A follower returns an empty list without an error. Only a node that knows no leader gets here, and clients
+        // retry on that node.
         Role::Coordinator if api == ApiKey::ListGroups => E::CoordinatorNotAvailable,
         Role::Coordinator => E::NotCoordinator,
         Role::Controller => E::NotController,
     }
 }
 
-/// A commit under an epoch that is not the member's. Who may speak the classic protocol only is told so in its words.
+/// Returns the error for a request with an outdated generation or member epoch. TxnOffsetCommit, and OffsetCommit
+/// before v9, get ILLEGAL_GENERATION, because their clients may know only the classic group protocol.
 fn out_of_step(refusal: Refusal, api: ApiKey, version: i16) -> E {
     match api {
         ApiKey::TxnOffsetCommit => E::IllegalGeneration,
@@ -162,8 +167,8 @@ fn out_of_step(refusal: Refusal, api: ApiKey, version: i16) -> E {
     }
 }
 
-/// PRODUCER_FENCED from the version that defines it (KIP-588), INVALID_PRODUCER_EPOCH before (`KafkaApis`). Produce and
-/// TxnOffsetCommit never say 90: Kafka turns it into 47 there (`AddPartitionsToTxnManager`).
+/// Returns PRODUCER_FENCED from the version that defines it (KIP-588), and INVALID_PRODUCER_EPOCH before (`KafkaApis`).
+/// Produce and TxnOffsetCommit always get INVALID_PRODUCER_EPOCH, as in Kafka (`AddPartitionsToTxnManager`).
 fn fenced(api: ApiKey, version: i16) -> E {
     let defined_from = match api {
         ApiKey::InitProducerId => 4,
@@ -173,10 +178,11 @@ fn fenced(api: ApiKey, version: i16) -> E {
     if version >= defined_from { E::ProducerFenced } else { E::InvalidProducerEpoch }
 }
 
-/// E_lost (transactions.md, table 2): the code after which this client aborts, and does not commit the rest or give up.
+/// Returns the error for a transaction whose staged data is lost. The code must make this client abort the transaction.
+/// A wrong code would make it commit the remaining records, or fail fatally.
 fn lost(api: ApiKey, version: i16, caller: &Caller) -> E {
     if api != ApiKey::EndTxn {
-        // Only EndTxn tells of a lost transaction; elsewhere it would make some clients go on and commit.
+        // Only EndTxn reports a lost transaction. In other APIs some clients recover from those codes and commit.
         return E::InvalidTxnState;
     }
     let java = *caller.software == *JAVA;
@@ -295,7 +301,8 @@ mod tests {
 
     #[test]
     fn no_refusal_of_a_transactional_produce_makes_a_client_commit_the_rest() {
-        // 59 and 45 do (table 2); 45 stays possible outside transactions only, where the leader alone says it.
+        // UNKNOWN_PRODUCER_ID (59) and OUT_OF_ORDER_SEQUENCE_NUMBER (45) make some clients restart their sequence and
+        // commit the rest. Only the leader returns 45, and only outside transactions.
         for refusal in [
             Refusal::NotLeader,
             Refusal::Loading,

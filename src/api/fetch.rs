@@ -1,22 +1,30 @@
 //! Fetch (key 1), versions 4–18.
 //!
-//! - v4 isolation level; v5 log start offset; v7 (KIP-227) sessions; v9 (KIP-320) leader epochs; v11 (KIP-392) racks;
-//!   v12 flexible; v13 (KIP-516) topic ids; v15 (KIP-903), v17 and v18 (KIP-1166) change what replicas send.
-//! - Sessions ([`crate::read::sessions`]): an incremental fetch is one of all partitions of its session, of which the answer has those
-//!   with something new. One that does not go on from the last is told 70, 71 or 106, and its client begins a new session.
-//! - Both isolation levels read the same records up to the same end, since a transaction is written when it commits:
-//!   last_stable_offset = high_watermark. Aborted transactions: none with read_committed, null without, as Kafka.
-//! - A partition that cannot be read ends the wait at once, an unknown one does not. The first batch is returned whatever its size.
-//! - Soon after an answer that left records behind a fetch waits less than it allows (`backlog`); Kafka always waits it out.
-//! - A worker that would leave the answer lying until its commit returns is answered with that commit (`lockstep`); by Kafka at once.
-//! - A consumer that names its rack is sent to a follower in it, if `replica.selector.class` says so (KIP-392), and is then served by
-//!   any follower in step, at what that has applied. One that has seen more waits, and is told OFFSET_NOT_AVAILABLE when its
-//!   time is over; only the leader can tell that an offset is out of range, and only once it has applied what its followers may
-//!   have. Kafka serves consumers without a rack too, and without that setting: but there no follower is ahead of its leader.
-//! - Before v10 a topic with `compression.type=zstd` gets UNSUPPORTED_COMPRESSION_TYPE. As in Kafka only the setting counts, not the
-//!   codec of the stored batches.
-//! - Errors for which another node leads carry that leader from v16 (KIP-951).
-//! - Not done: fetches of replicas, diverging epochs, which only those are told.
+//! - Versions add: v4 isolation level, v5 log start offset, v7 sessions (KIP-227), v9 leader epochs (KIP-320), v11
+//!   racks (KIP-392), v12 flexible encoding, v13 topic ids (KIP-516). v15 (KIP-903), v17 and v18 (KIP-1166) only change
+//!   what replicas send.
+//! - An incremental fetch reads all partitions of its session ([`crate::read::sessions`]) and returns those that
+//!   changed. A fetch that does not continue its session gets FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH
+//!   or FETCH_SESSION_TOPIC_ID_ERROR, and the client starts a new session.
+//! - A transaction's records are written only when it commits. So both isolation levels read the same records, and the
+//!   last stable offset equals the high watermark. The list of aborted transactions is empty with read_committed and
+//!   null otherwise, as in Kafka.
+//! - An error in a partition ends the wait at once, unless the partition is merely unknown. The first batch is returned
+//!   whatever its size.
+//! - Shortly after a response that hit a byte limit, a fetch waits less than it allows (`backlog`). Kafka always waits
+//!   for the full time.
+//! - If a client would not read the response until its commit returns, the fetch is held until that commit is answered
+//!   (`lockstep`). Kafka responds at once.
+//! - With a rack-aware `replica.selector.class`, a consumer that names its rack is redirected to a follower in that
+//!   rack (KIP-392). Any in-sync follower then serves it from its applied state. A fetch beyond that state waits, and
+//!   gets OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only
+//!   after it has applied everything that its followers may have.
+//! - Kafka's followers also serve consumers without a rack, and without that setting. These do not, because a follower
+//!   here can be ahead of its leader.
+//! - Before v10 a topic with `compression.type=zstd` gets UNSUPPORTED_COMPRESSION_TYPE. As in Kafka only the setting
+//!   counts, not the codec of the stored batches.
+//! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
+//! - Replica fetches are not supported, so responses never carry a diverging epoch.
 
 pub(super) mod backlog;
 mod encoder;
@@ -49,7 +57,7 @@ const ZSTD: i16 = 10;
 /// First version with the consumer's rack.
 const RACKS: i16 = 11;
 
-/// What is asked for, in order, and what becomes of the session that it is asked in.
+/// The partitions of a fetch, in order, and its session.
 struct Asked {
     session: FetchContext,
     partitions: Vec<AskedPartition>,
@@ -59,9 +67,9 @@ struct Asked {
 struct AskedPartition {
     named: Named,
     wanted: Wanted,
-    /// What is counted of the topic, if it exists.
+    /// The topic's counters, if the topic exists.
     metrics: Option<Arc<TopicMetrics>>,
-    /// Why it is not read, if it is not.
+    /// The error that keeps the partition from being read, if any.
     refused: Option<E>,
 }
 
@@ -83,8 +91,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     };
     let standing = call.api.cluster.standing();
     let rack = if version >= RACKS { request.rack_id.as_str() } else { "" };
-    // Clients of a proxy, be it this node or another one, were sent to no follower. Nor was anybody without the setting, and a
-    // leader without it does not expect that somebody has read what it has not applied yet (`list_offsets`).
+    // Followers serve only consumers that can have been redirected: not through a proxy, and not without the setting.
+    // Without it, the leader assumes that no consumer has read past its applied state (`list_offsets`).
     let reads_here = !rack.is_empty() && call.api.names_leaders() && call.api.settings.rack_aware_reads;
     let mut form = Form {
         version,
@@ -102,7 +110,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         wait_max: Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into()),
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX),
-        // Of a consumer with a rack the leader knows no more: it may have read what a follower applied sooner.
+        // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
         may_be_ahead: reads_here,
     };
     fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
@@ -131,13 +139,13 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         }
         form.read(&api, standing, &asked);
         let encoded = respond(api.reader.sessions(), asked, fetched, &form);
-        // A long poll waits because there is nothing to read, not because we are slow; a disk that is slow does count.
+        // Time spent waiting for new records does not count as latency. Time spent on a slow disk does.
         metrics::fetch_answered(began.elapsed().saturating_sub(waited));
         Some(hold(encoded, share))
     }))
 }
 
-/// Reads, once a fetch that is held may. The hold is part of the wait that it allows.
+/// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
 async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -> Answered {
     let mut held_for = Duration::ZERO;
     if let Some(held) = held {
@@ -157,7 +165,8 @@ async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -
     answered
 }
 
-/// Whether what was read is the newest there is. For a follower it never is; what it may say is up to its log start.
+/// Returns false if this node read as the leader but has lost its lease, so that newer records may exist. A follower
+/// needs no lease, because it reports only offsets below its log start as out of range.
 fn certain(api: &Api, standing: Standing) -> bool {
     match standing {
         Standing::Leads(epoch) => api.cluster.leased() == Some(epoch),
@@ -165,8 +174,9 @@ fn certain(api: &Api, standing: Standing) -> bool {
     }
 }
 
-/// A leader may apply an entry later than its followers, and a consumer may have read it there: what seems to be ahead is looked at
-/// again once this node has applied as much. Whether it has.
+/// Rechecks the partitions whose fetch offset is past the end, after waiting for this leader to catch up with its
+/// followers. A consumer may have read an entry there that is not applied here yet. Returns false if the wait timed
+/// out.
 async fn look_again(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetched]) -> bool {
     let behind = |(found, of): (&Fetched, &FetchPartition)| is_behind(found, of.from);
     if !fetched.iter().zip(partitions).any(behind) {
@@ -181,31 +191,31 @@ async fn look_again(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fet
     level
 }
 
-/// Whether this node may not have applied yet what is asked for.
+/// Returns whether the fetch offset is above this node's high watermark.
 fn is_behind(found: &Fetched, from: Offset) -> bool {
     found.bounds.is_some_and(|bounds| from > bounds.high_watermark)
 }
 
-/// What all partitions of an answer have in common.
+/// What all partitions of a response have in common.
 struct Form {
     version: i16,
     read_committed: bool,
-    /// Where the consumer shall read instead.
+    /// The follower that the consumer should read from instead.
     redirect: Option<BrokerId>,
-    /// Answered by a follower.
+    /// This node answers as a follower.
     follows: bool,
-    /// Answered by a leader that has applied all that a follower may have.
+    /// False if this leader timed out waiting to apply what its followers may have applied.
     level: bool,
-    /// Nobody else can have been elected: only then is an offset certainly out of range. A consumer told so may reset.
+    /// No other leader can have been elected. OFFSET_OUT_OF_RANGE needs this, since it may make the consumer reset.
     certain: bool,
     /// The leader epoch of the newest entry that may have been read.
     epoch: i32,
-    /// Who leads, where that can be told.
+    /// The cluster view for leader hints, if the response may carry them.
     view: Option<View>,
 }
 
 impl Form {
-    /// Notes what holds of all that was read, once it was.
+    /// Records the lease and the epoch. Call it after the read.
     fn read(&mut self, api: &Api, standing: Standing, asked: &Asked) {
         self.certain = certain(api, standing);
         self.epoch = api.log.read(|machine| machine.applied().map_or(-1, |(_, term)| term.leader_epoch()));
@@ -215,14 +225,15 @@ impl Form {
         }
     }
 
-    /// Whether the leader changed while the client waited. As from Kafka, it gets no record of an epoch that it does not know: librdkafka
-    /// would take its own look at where the old one ended for a log that was cut.
+    /// Returns whether the leader epoch advanced past the client's while the fetch waited. As in Kafka, a client gets
+    /// no records of an epoch that it does not know: librdkafka would then check where the old epoch ended, and
+    /// conclude that the log was truncated.
     fn fences(&self, asked: &AskedPartition) -> bool {
         (0..self.epoch).contains(&asked.wanted.leader_epoch)
     }
 }
 
-/// The follower that a consumer in `rack` is sent to, if any, where followers serve it.
+/// Returns the follower to which the leader redirects a consumer in `rack`, if any.
 fn redirect(api: &Api, standing: Standing, reads_here: bool, rack: &str) -> Option<BrokerId> {
     if reads_here && matches!(standing, Standing::Leads(_)) {
         preferred_replica(&api.cluster.status(), rack)
@@ -231,7 +242,8 @@ fn redirect(api: &Api, standing: Standing, reads_here: bool, rack: &str) -> Opti
     }
 }
 
-/// Ties the share to the last piece in memory, which is dropped when it has been written or its connection ends.
+/// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or
+/// the connection closes.
 fn hold(mut encoded: Encoded, share: Option<Share>) -> Encoded {
     struct Held {
         piece: Bytes,
@@ -254,7 +266,8 @@ fn hold(mut encoded: Encoded, share: Option<Share>) -> Encoded {
     encoded
 }
 
-/// What a fetch must know of a topic. Copied out: apply would have to copy a topic that is held here, and a fetch may wait for minutes.
+/// What a fetch needs of a topic. It is a copy, because a fetch may wait for minutes, and holding the topic would force
+/// apply to clone it.
 #[derive(Clone)]
 struct Known {
     id: TopicId,
@@ -271,7 +284,7 @@ impl Known {
     }
 }
 
-/// Decides per partition whether it may be read, and adds what may to `reads`, in order.
+/// Checks each partition, and appends the readable ones to `reads` in order.
 fn plan(
     call: &Call<'_>,
     asked: Vec<(Named, Wanted)>,
@@ -282,7 +295,7 @@ fn plan(
     let topics = call.api.log.read(|machine| {
         let mut topics: Vec<Option<Known>> = Vec::with_capacity(asked.len());
         for (at, ((key, _), _)) in asked.iter().enumerate() {
-            // Partitions of a topic mostly follow each other.
+            // Partitions of one topic are usually adjacent, so reuse the previous lookup.
             let before = at.checked_sub(1).filter(|before| asked[*before].0.0 == *key);
             topics.push(match before {
                 Some(before) => topics[before].clone(),
@@ -294,7 +307,7 @@ fn plan(
     let decide = |((named, wanted), topic): ((Named, Wanted), Option<Known>)| {
         let admitted = standing.admit(wanted.leader_epoch, reads_here);
         let located = admitted.and_then(|_| {
-            // A follower may only not have heard of it yet.
+            // A follower may not have applied the topic's creation yet.
             let follows = matches!(standing, Standing::Follows(_));
             locate(topic.as_ref(), &named).map_err(|error| if follows { E::NotLeaderOrFollower } else { error })
         });
@@ -306,12 +319,13 @@ fn plan(
     asked.into_iter().zip(topics).map(decide).collect()
 }
 
-/// As Kafka: an unknown topic beside quiet ones is no reason to answer, or its consumers would ask without pause.
+/// Returns whether an error makes the fetch return at once. As in Kafka, an unknown topic next to idle ones does not,
+/// or its consumers would poll in a busy loop.
 fn ends_the_wait(error: E) -> bool {
     !matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId)
 }
 
-/// Only once the node may answer: before everything is applied the log looks shorter than it is, and a topic may be missing.
+/// Resolves a partition. Call it only after the role check: a node that has not applied everything may lack the topic.
 fn locate(topic: Option<&Known>, (key, number): &Named) -> Result<TopicPartition, E> {
     let topic = topic.ok_or(match key {
         TopicKey::Name(_) => E::UnknownTopicOrPartition,
@@ -372,7 +386,7 @@ fn read_part(fetched: &mut impl Iterator<Item = Fetched>, from: Offset, form: &F
         Err(SegmentError::UnknownPartition) => Err(E::UnknownTopicOrPartition),
         Err(SegmentError::OffsetOutOfRange) if is_behind(&fetched, from) && !form.level => Err(E::OffsetNotAvailable),
         Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(form)),
-        // Damage is logged once, where it is found. Clients retry without a pause.
+        // The damage is logged once where it is found, not here: clients retry without a pause.
         Err(SegmentError::Damaged { .. }) => Err(E::KafkaStorageError),
         Err(error @ SegmentError::Io { .. }) => {
             tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
@@ -381,7 +395,7 @@ fn read_part(fetched: &mut impl Iterator<Item = Fetched>, from: Offset, form: &F
     }
 }
 
-/// One partition of the response. All offsets are −1 beside an error, as Kafka's.
+/// Builds one partition of the response. With an error all offsets are −1, as in Kafka.
 fn answer(asked: &AskedPartition, read: Result<Fetched, E>, form: &Form) -> PartitionAnswer {
     let (fetched, error) = match read {
         Ok(fetched) => (Some(fetched), None),

@@ -1,7 +1,7 @@
 //! Refuses topics and partitions whose folders, `<topic>-<partition>`, the file system cannot hold.
 //!
-//! A replica that cannot create a partition's folder exits, and does so again at each restart. The check runs before the
-//! proposal and uses the leader's file system, so applying an entry stays the same on every node.
+//! A replica that cannot create a partition's folder exits, and does so again at each restart. The check runs before
+//! the proposal and uses the leader's file system, so applying an entry stays the same on every node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 
 use crate::state::Machine;
 
-/// The longest file name of common file systems. It is also the limit where more would fit, since other nodes store the same.
+/// The longest file name on common file systems. It also applies where more would fit, since other nodes store the same
+/// folders and may have other file systems.
 pub(crate) const NAME_BYTES_MAX: usize = 255;
 
 /// An error and its message.
@@ -69,10 +70,10 @@ impl Folders {
     }
 }
 
-/// The new topics of one request. Their names stay reserved until this is dropped, which is when the proposal has its result.
+/// The new topics of one request. Their names stay reserved until this is dropped, when the proposal has its result.
 pub(super) struct NewFolders {
     folders: Folders,
-    /// Existing topics by lowercase name, once they were needed.
+    /// Existing topics by lowercase name, built on first use.
     existing: Option<BTreeMap<String, String>>,
     claimed: Vec<Arc<str>>,
 }

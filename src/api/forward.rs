@@ -1,12 +1,13 @@
-//! What any node takes, and only the leader does: passed on to the leader, whose answer goes back as it is.
+//! Forwards to the leader the requests that clients send to any broker, and relays its response.
 //!
-//! Kafka's brokers forward administrative requests to the controller (KIP-590) and get producer ids from it for whoever asks
-//! (KIP-730), so clients send these to any broker and ask the same one again. What a client sends to a leader or a coordinator
-//! that it looks for itself is not passed on: it gets the error upon which it looks again.
+//! Kafka's brokers forward administrative requests to the controller (KIP-590) and get producer ids from it (KIP-730).
+//! Clients therefore send these requests to any broker, and retry on the same one. Requests for a partition leader or a
+//! coordinator are not forwarded: they get the error that makes the client look it up again.
 //!
-//! What is told of topics comes from any node, but not from one that has been away and does not know yet what it missed.
+//! Any node describes topics from its own state. A node that has not caught up since it started forwards those requests
+//! too.
 //!
-//! A connection to the leader's Kafka address for each such request ([`upstream::forward`]): they are rare.
+//! Forwarded requests are rare, so each opens its own connection to the leader's Kafka address ([`upstream::forward`]).
 
 use std::io;
 use std::sync::Arc;
@@ -21,13 +22,13 @@ use super::{Api, ApiRow, Call, Caller, Encoded, Frame, Reply, metadata, proxy, u
 use crate::log::Member;
 use crate::types::Refusal;
 
-/// How long a request waits for somebody to lead: an election and a restart, and less than any client's own patience.
+/// How long a request waits for a leader. It covers an election and a restart, and is below the clients' own timeouts.
 const LEADER_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } else { Duration::from_secs(5) };
-/// The same for what any node can answer, if it must: longer than an election after a kill.
+/// The wait for requests that this node can answer itself as a last resort. It exceeds an election after a crash.
 const DESCRIBED_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } else { Duration::from_secs(2) };
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
-/// How long a request waits for somebody to lead if the leader is to answer it; None if any node may.
+/// Returns how long the request may wait for a leader, or None if this node should answer it itself.
 fn patience(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Duration> {
     if asks_any_node(api, key, version, body) {
         return Some(LEADER_WITHIN);
@@ -35,10 +36,10 @@ fn patience(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Durati
     (describes_topics(key, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
 }
 
-/// Whether it asks what topics are like. A node that was away would tell those of before as if they were all.
+/// Returns whether the request describes topics. A node that has not caught up would return an outdated list.
 fn describes_topics(key: ApiKey, version: i16, body: &Bytes) -> bool {
     match key {
-        // Who asks for no topics wants to know the brokers.
+        // A request for no topics only asks for the brokers.
         ApiKey::Metadata => MetadataRequest::decode(&mut body.clone(), version)
             .is_ok_and(|request| version == 0 || request.topics.is_none_or(|topics| !topics.is_empty())),
         ApiKey::DescribeTopicPartitions => true,
@@ -48,7 +49,7 @@ fn describes_topics(key: ApiKey, version: i16, body: &Bytes) -> bool {
     }
 }
 
-/// Whether clients send this request to any node, and only the leader can answer it.
+/// Returns whether clients send this request to any node although only the leader can answer it.
 fn asks_any_node(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
     let mut body = body.clone();
     match key {
@@ -63,7 +64,7 @@ fn asks_any_node(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
         ApiKey::InitProducerId => {
             InitProducerIdRequest::decode(&mut body, version).is_ok_and(|init| init.transactional_id.is_none())
         }
-        // Only where it would create a topic: the rest is answered from what is known here.
+        // Only if it would create a topic. Other Metadata requests are answered from the local state.
         ApiKey::Metadata => MetadataRequest::decode(&mut body, version).is_ok_and(|metadata| {
             let named = metadata.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
             let may_create = api.settings.auto_create_topics && (version < 4 || metadata.allow_auto_topic_creation);
@@ -74,10 +75,11 @@ fn asks_any_node(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
     }
 }
 
-/// Passes the request on if clients send it to any node and another one leads; None where this node answers.
+/// Forwards the request if it needs the leader and this node is not the serving leader. Returns None if it is to be
+/// handled here at once.
 pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &Frame, body: &Bytes) -> Option<Reply> {
     let version = frame.version;
-    // Who passed it on to this node took it for the leader: it waits until it serves, and is not passed on again.
+    // A request relayed by another node is never forwarded again. It only waits if this node is a loading leader.
     let waits = match api.cluster.serving() {
         Ok(_) => false,
         Err(refusal) => !api.link.is_relayed() || refusal == Refusal::Loading,
@@ -89,13 +91,13 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
         while let Some(leader) = awaited_leader(&api, until).await {
             match upstream::forward(&leader, &caller, frame.bytes.clone(), frame.correlation_id).await {
                 Ok(mut answer) => {
-                    // The header's end, where it has one, is written with this node's own.
+                    // This node writes its own response header, so drop the tagged fields of the leader's.
                     let flexible = row.key.response_header_version(version) >= 1;
                     if flexible && answer.try_get_u8() != Ok(0) {
                         return None;
                     }
                     return match row.key {
-                        // Somebody was elected meanwhile, or the connection would have passed it on itself.
+                        // A proxy gets here if the leader was elected while the request waited.
                         _ if api.settings.proxy && proxy::names_nodes(row.key) => {
                             proxy::named_alone(answer, row.key, version, &api.cluster.view())
                         }
@@ -103,27 +105,28 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
                         _ => Some(vec![answer.into()]),
                     };
                 }
-                // Dead, and the next one is not elected yet. Nothing was sent.
+                // The leader is down and no successor is elected yet. Nothing was sent, so retrying is safe.
                 Err(error) if error.kind() == io::ErrorKind::NotConnected && Instant::now() < until => {
                     tokio::time::sleep(LEADER_POLL).await;
                     continue;
                 }
                 Err(error) => tracing::debug!(api = row.name, leader = leader.node_id, %error, "not passed on"),
             }
-            // The leader may have done it, and this node, which leads by now, would do it again: the client asks anew.
+            // The old leader may have executed the request. If this node leads by now, it would execute it a second
+            // time, so close the connection and let the client retry.
             if api.cluster.serving().is_ok() {
                 return None;
             }
             break;
         }
-        // This node's own answer: it leads by now, or it says that it does not.
+        // Handle it here: either this node leads by now, or the handler answers as a follower.
         let own = (row.handler)(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
         finished(own).await
     }))
 }
 
-/// The node that leads, waited for while nobody does, as Kafka's brokers wait for a controller; None where it is this one,
-/// or nobody in time.
+/// Waits for a leader, as Kafka's brokers wait for a controller. Returns None if this node serves as the leader, if the
+/// request was relayed already, or if no leader is known by `until`.
 async fn awaited_leader(api: &Api, until: Instant) -> Option<Member> {
     loop {
         if api.cluster.serving().is_ok() {

@@ -1,13 +1,15 @@
-//! JoinGroup (key 11, versions 0–9), SyncGroup (14, 0–5), Heartbeat (12, 0–4) and LeaveGroup (13, 0–5): the classic group protocol.
+//! JoinGroup (key 11, versions 0–9), SyncGroup (14, 0–5), Heartbeat (12, 0–4) and LeaveGroup (13, 0–5): the classic
+//! group protocol. This file converts requests and responses; the group logic is in `leader/groups`.
 //!
-//! - JoinGroup v1 rebalance timeout; v4 (KIP-394) MEMBER_ID_REQUIRED; v5 (KIP-345) instance ids; v7 (KIP-559) protocol type in
-//!   the answer, protocol name null on errors; v8 (KIP-800) reason; v9 (KIP-814) skip assignment.
-//! - SyncGroup v3 (KIP-345) instance id; v5 (KIP-559) protocol type and name in both directions.
-//! - Heartbeat v3 (KIP-345) instance id. Before the new leader serves, every heartbeat is good, as in Kafka.
-//! - LeaveGroup v3 (KIP-345) several members, by id or instance id, each with its own code; before, one member whose code is
-//!   the answer's; v5 (KIP-800) reasons, which are not kept.
-//! - What the answers mean is decided in `leader/groups`; here bytes become words, and refusals codes. A new member's id is
-//!   made here, because the leader has no randomness: `<instance or client id>-<uuid>`, as Kafka's.
+//! - JoinGroup adds: v1 the rebalance timeout, v4 MEMBER_ID_REQUIRED (KIP-394), v5 instance ids (KIP-345), v7 the
+//!   protocol type in the response and a null protocol name on errors (KIP-559), v8 a reason (KIP-800), v9 skipping the
+//!   assignment (KIP-814).
+//! - SyncGroup adds: v3 the instance id (KIP-345), v5 the protocol type and name in both directions (KIP-559).
+//! - Heartbeat v3 adds the instance id (KIP-345). While a new leader is loading, every heartbeat succeeds, as in Kafka.
+//! - LeaveGroup v3 takes several members, by member id or instance id, and returns a code for each (KIP-345). Earlier
+//!   versions take one member and return its code at the top level. The reasons of v5 (KIP-800) are ignored.
+//! - New member ids are generated here, because the leader has no source of randomness. Their format is Kafka's:
+//!   `<instance or client id>-<uuid>`.
 
 use std::sync::Arc;
 
@@ -42,7 +44,7 @@ fn wire(string: &str) -> StrBytes {
     StrBytes::from_string(string.to_owned())
 }
 
-/// Answers JoinGroup: when the rebalance completes.
+/// Answers JoinGroup when the rebalance completes.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -57,13 +59,13 @@ pub fn join(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Bytes of the client's or instance's id that a new member id begins with.
+/// The most bytes of the client id or instance id that a new member id starts with.
 const STEM_BYTES_MAX: usize = 255;
 
 fn joining(request: JoinGroupRequest, version: i16, caller: &Caller) -> JoinGroup {
     let instance_id = request.group_instance_id.as_ref().map(arc);
     let stem = instance_id.as_deref().unwrap_or(&caller.client_id);
-    // Without its end it is still told apart, and the id fits into every version's strings.
+    // Truncate so that the id fits into a string of every version. The UUID keeps it unique.
     let stem = &stem[..stem.floor_char_boundary(STEM_BYTES_MAX)];
     let fresh_member_id = Arc::from(format!("{stem}-{}", uuid::Uuid::new_v4()));
     JoinGroup {
@@ -107,7 +109,7 @@ fn join_response(
 
 fn joined_response(joined: Joined, version: i16) -> JoinGroupResponse {
     let member = |(id, instance_id, metadata): (Arc<str>, Option<Arc<str>>, _)| {
-        // An old leader cannot be told instance ids; it assigns by member id.
+        // Older versions cannot carry instance ids. Such a group leader assigns by member id.
         let instance_id = instance_id.filter(|_| version >= JOIN_INSTANCE_ID);
         JoinGroupResponseMember::default()
             .with_member_id(wire(&id))
@@ -124,7 +126,7 @@ fn joined_response(joined: Joined, version: i16) -> JoinGroupResponse {
         .with_members(joined.members.into_iter().map(member).collect())
 }
 
-/// Answers SyncGroup: when the leader's assignment is there.
+/// Answers SyncGroup when the group leader's assignment has arrived.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -179,7 +181,7 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
     };
     Ok(call.answer(Request::Heartbeat(member), move |response| {
         let code = match response {
-            // Kafka too is content with a heartbeat while it loads: aiokafka takes COORDINATOR_LOAD_IN_PROGRESS for a fault here.
+            // As in Kafka, succeed while loading: aiokafka treats COORDINATOR_LOAD_IN_PROGRESS as a failure here.
             Response::Done | Response::Refused(Refusal::Loading) => 0,
             Response::Refused(refusal) => errors::code(refusal, ApiKey::Heartbeat, version, &caller),
             _ => return None,
@@ -208,7 +210,7 @@ pub fn leave(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Who leaves; before v3 one member, by its id.
+/// Returns the members that leave. Before v3 a request names one member, by its id.
 fn leaving(request: &LeaveGroupRequest, version: i16) -> Vec<MemberIdentity> {
     if version >= LEAVE_MEMBERS {
         request.members.clone()
@@ -261,7 +263,7 @@ mod tests {
         }
     }
 
-    /// Stands in for the table of codes: these tests look at where a code goes, not at which it is.
+    /// Replaces the error mapping. These tests check where a code goes, not which code it is.
     fn code(refusal: Refusal) -> i16 {
         match refusal {
             Refusal::MemberIdRequired => 79,
@@ -270,7 +272,7 @@ mod tests {
         }
     }
 
-    /// The body as a client of that version reads it.
+    /// Encodes a response and decodes it as a client of that version would.
     fn read<R: Decodable + kafka_protocol::protocol::Encodable>(response: &R, version: i16) -> R {
         let mut body = crate::api::whole(&encode(response, version));
         let read = R::decode(&mut body, version).unwrap();
@@ -319,7 +321,7 @@ mod tests {
             let refused = Response::Refused(Refusal::UnknownMemberId);
             let read_back = read(&join_response(refused, wire("mine"), version, code).unwrap(), version);
             assert_eq!((read_back.error_code, read_back.generation_id, &*read_back.member_id), (25, -1, "mine"));
-            // Null where the version knows null, as Kafka.
+            // The name is null in versions that allow null, as in Kafka.
             assert_eq!(read_back.protocol_name.as_deref(), (version < 7).then_some(""));
             let required = Response::MemberIdRequired("fresh".into());
             let read_back = read(&join_response(required, wire(""), version, code).unwrap(), version);
@@ -349,7 +351,7 @@ mod tests {
 
     #[test]
     fn a_join_of_version_0_has_no_rebalance_timeout() {
-        // GR01: group, session timeout, member id, type, no protocols.
+        // A v0 body: group, session timeout, member id, protocol type, no protocols.
         let mut body = Bytes::from_static(b"\0\x01g\0\0\x27\x10\0\0\0\x08consumer\0\0\0\0");
         let request = JoinGroupRequest::decode(&mut body, 0).unwrap();
         assert!(joining(request, 0, &caller()).rebalance_timeout_ms <= 0);

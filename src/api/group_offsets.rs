@@ -1,14 +1,17 @@
-//! OffsetCommit (key 8, versions 2–9) and OffsetFetch (key 9, versions 1–9): committed offsets of groups.
+//! OffsetCommit (key 8, versions 2–9) and OffsetFetch (key 9, versions 1–9): the committed offsets of groups.
 //!
-//! - OffsetCommit v2–4 retention time, ignored as Kafka does; v6 leader epoch; v7 (KIP-345) instance id. v10 (topic ids) is
-//!   not served. An unknown topic or partition is 3 for its part, the rest is committed. Null metadata is stored as empty.
-//! - OffsetFetch v2 null topics = all that have an offset, and a code for the whole answer, here with the same code
-//!   in every partition, where v1 has its only one; v5 leader epoch; v7 (KIP-447) require_stable; v8 (KIP-709) several
-//!   groups, each with its own code; v9 (KIP-848) member id and epoch, which only consumer groups check. v10 is not served.
-//! - A partition without an offset, and one that does not exist, is −1 without an error, as in Kafka: the client then follows
-//!   `auto.offset.reset`. Metadata is never null, though it could be (CO08).
-//! - All of a request's groups are looked up at once, in the order of the request. A group that is named twice is told
-//!   once, as it is asked for first, and so is a partition, or a small request could ask for a huge answer.
+//! - OffsetCommit v2–4 carry a retention time, which is ignored as in Kafka. v6 adds the leader epoch and v7 the
+//!   instance id (KIP-345). v10 (topic ids) is not served.
+//! - In a commit, an unknown partition gets UNKNOWN_TOPIC_OR_PARTITION and the other offsets are committed. Null
+//!   metadata is stored as an empty string.
+//! - OffsetFetch adds: v2 a null topic list for all committed offsets and a top-level error code, v5 the leader epoch,
+//!   v7 require_stable (KIP-447), v8 several groups with a code for each (KIP-709), v9 the member id and epoch, which
+//!   only KIP-848 groups check. v10 is not served. Before v8 a group's error is also set in every partition.
+//! - A partition that has no committed offset, or does not exist, returns −1 without an error, as in Kafka. The client
+//!   then follows `auto.offset.reset`. Metadata is never null: the protocol allows it, but some versions of sarama
+//!   cannot decode it.
+//! - All groups of a request are submitted at once, in request order. A repeated group or partition is answered once,
+//!   for its first occurrence, so that a small request cannot cause a huge response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,25 +37,25 @@ use crate::state::Machine;
 use crate::state::command::OffsetWrite;
 use crate::types::{Offset, PartitionId, Refusal, TopicPartition};
 
-/// First OffsetFetch version with a code for the whole answer.
+/// First OffsetFetch version with a top-level error code.
 const FETCH_TOP_LEVEL_CODE: i16 = 2;
 /// First OffsetFetch version with several groups.
 const FETCH_GROUPS: i16 = 8;
-/// What a partition without a committed offset is answered.
+/// The offset returned for a partition without a committed offset.
 const NO_OFFSET: i64 = -1;
 
 fn arc(string: &StrBytes) -> Arc<str> {
     Arc::from(&**string)
 }
 
-/// The partition of that topic name and number, if both exist.
+/// Resolves a topic name and partition index, if both exist.
 pub(super) fn locate(machine: &Machine, name: &TopicName, index: PartitionId) -> Option<TopicPartition> {
     let topic = machine.topics().named(name)?;
     topic.partitions.get(usize::try_from(index).ok()?)?;
     Some(TopicPartition { topic: topic.id, partition: index })
 }
 
-/// Answers OffsetCommit: when the entry is applied.
+/// Answers OffsetCommit when its entry is applied.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -84,13 +87,13 @@ pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
     })
 }
 
-/// Every partition of the request, in order; None for those that do not exist.
+/// Resolves every partition of the request, in order. Those that do not exist are None.
 fn locate_all(machine: &Machine, topics: &[OffsetCommitRequestTopic]) -> Vec<Option<TopicPartition>> {
     let named = topics.iter().flat_map(|topic| topic.partitions.iter().map(|part| (&topic.name, part.partition_index)));
     named.map(|(name, index)| locate(machine, name, index)).collect()
 }
 
-/// The offsets to commit: those of partitions that exist.
+/// Returns the offsets to commit, which are those of existing partitions.
 fn writes(topics: &[OffsetCommitRequestTopic], found: &[Option<TopicPartition>]) -> Vec<OffsetWrite> {
     let parts = topics.iter().flat_map(|topic| &topic.partitions).zip(found);
     let write = |(part, of): (&OffsetCommitRequestPartition, &Option<TopicPartition>)| {
@@ -111,7 +114,8 @@ fn commit_response(
     code: impl Fn(Refusal) -> i16,
 ) -> Option<OffsetCommitResponse> {
     let known = found.iter().flatten().count();
-    // Whether a topic exists the leader alone knows, and says: some clients take «unknown» for final.
+    // After a transient refusal, do not report partitions as unknown. Only the serving leader can know that, and some
+    // clients treat it as final.
     let everywhere = match response {
         Response::Refused(refusal) if refusal.is_of_the_moment() => Some(refusal),
         _ => None,
@@ -138,22 +142,22 @@ fn commit_response(
     Some(OffsetCommitResponse::default().with_topics(answered))
 }
 
-/// What one group is asked for: topics and partition numbers by name, or None for all.
+/// The topics and partitions requested for one group. None means all.
 type Asked = Option<Vec<(TopicName, Vec<PartitionId>)>>;
 
-/// Who asks: member id and epoch of a member of a consumer group, where it says them.
+/// The member id and epoch of a KIP-848 consumer, if the request carries them.
 type Asking = Option<(Arc<str>, i32)>;
 
-/// One group of an OffsetFetch on its way.
+/// One group of an OffsetFetch that is waiting for the leader.
 struct Fetching {
     group: GroupId,
     asked: Asked,
-    /// The partitions asked for, in order; None for those that do not exist.
+    /// The requested partitions, in order. Those that do not exist are None.
     found: Vec<Option<TopicPartition>>,
     answer: oneshot::Receiver<Response>,
 }
 
-/// One group's part of the answer, whatever the version.
+/// One group of the response, independent of the version.
 #[derive(Debug, PartialEq)]
 struct Fetched {
     group: GroupId,
@@ -161,7 +165,7 @@ struct Fetched {
     topics: Vec<(TopicName, Vec<Part>)>,
 }
 
-/// One partition's part of it.
+/// One partition of the response.
 #[derive(Debug, PartialEq)]
 struct Part {
     index: PartitionId,
@@ -208,7 +212,7 @@ pub fn fetch(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// The groups of a request of any version, each once.
+/// Returns the groups of a request of any version, without repeats.
 fn asked(request: OffsetFetchRequest, version: i16) -> Vec<(GroupId, Asked, Asking)> {
     if version < FETCH_GROUPS {
         let topics = request.topics.map(|topics| once(topics.into_iter().map(|one| (one.name, one.partition_indexes))));
@@ -223,7 +227,7 @@ fn asked(request: OffsetFetchRequest, version: i16) -> Vec<(GroupId, Asked, Aski
     request.groups.into_iter().filter(|one| seen.insert(one.group_id.clone())).map(group).collect()
 }
 
-/// What is asked for of a group, each partition once.
+/// Removes repeated partitions from a group's topics.
 fn once(topics: impl Iterator<Item = (TopicName, Vec<PartitionId>)>) -> Vec<(TopicName, Vec<PartitionId>)> {
     let mut seen: BTreeMap<TopicName, BTreeSet<PartitionId>> = BTreeMap::new();
     let one = |(name, mut indexes): (TopicName, Vec<PartitionId>)| {
@@ -243,12 +247,12 @@ fn ask(call: &Call<'_>, group: GroupId, asked: Asked, (member, require_stable): 
     let found = call.api.log.read(locate_asked);
     let partitions = asked.as_ref().map(|_| found.iter().copied().flatten().collect());
     let fetch = OffsetFetch { group: arc(&group), partitions, require_stable, member };
-    // A topic that is not applied here yet would be answered «no offset», and its consumers would start anew (GR13).
+    // A follower may not have applied the topic yet. It would return "no offset", and the consumer would reset.
     let answer = elsewhere.map_or_else(|| call.submit(Request::OffsetFetch(fetch)), refused_as);
     Fetching { group, asked, found, answer }
 }
 
-/// One group's answer; None closes the connection.
+/// Builds one group's result. None closes the connection.
 fn fetched(
     log: &Log,
     group: GroupId,
@@ -270,7 +274,7 @@ fn fetched(
     }
 }
 
-/// The parts in the order of the request.
+/// Returns the results of the requested partitions, in request order.
 fn offsets_asked_for(
     asked: Vec<(TopicName, Vec<PartitionId>)>,
     found: &[Option<TopicPartition>],
@@ -288,7 +292,7 @@ fn offsets_asked_for(
     asked.into_iter().map(|(name, indexes)| (name, indexes.into_iter().map(&mut part).collect())).collect()
 }
 
-/// All offsets of a group by topic name; a topic that was deleted meanwhile took its offsets with it.
+/// Returns all offsets of a group by topic name. Offsets of a topic that was deleted meanwhile are skipped.
 fn all_offsets(
     machine: &Machine,
     offsets: Vec<(TopicPartition, Result<Option<FetchedOffset>, Refusal>)>,
@@ -298,7 +302,7 @@ fn all_offsets(
     let mut last = None;
     for (of, result) in offsets {
         let Some(topic) = machine.topics().get(of.topic) else { continue };
-        // They come in the order of topics, so a topic's parts are neighbours.
+        // The offsets are sorted by topic, so a topic's partitions are adjacent.
         if last != Some(of.topic) {
             topics.push((TopicName(StrBytes::from_string(topic.name.clone())), Vec::new()));
             last = Some(of.topic);
@@ -310,7 +314,7 @@ fn all_offsets(
     topics
 }
 
-/// A group that is refused as a whole. The parts carry the code too, for the version that has no other place.
+/// Builds the result of a refused group. Each partition carries the code too, because v1 has no top-level code.
 fn refused(group: GroupId, asked: Asked, code: i16) -> Fetched {
     let part = |index| Part::without_offset(index, code);
     let topic = |(name, indexes): (TopicName, Vec<PartitionId>)| (name, indexes.into_iter().map(part).collect());
@@ -323,8 +327,8 @@ fn fetch_response(groups: Vec<Fetched>, version: i16) -> OffsetFetchResponse {
         return answer.with_groups(groups.into_iter().map(group_response).collect());
     }
     let Some(Fetched { code, topics, .. }) = groups.into_iter().next() else { return answer };
-    // The parts carry the code too. Kafka leaves them out, but aiokafka and kafka-python look nowhere else, and would take
-    // the answer of a node that does not lead for «no offset committed» (GR13).
+    // Unlike Kafka, keep the partitions and their codes. aiokafka and kafka-python check only those, and would read a
+    // follower's refusal as "no offset committed".
     let answer = if version >= FETCH_TOP_LEVEL_CODE { answer.with_error_code(code) } else { answer };
     let partition = |part: Part| {
         let answer = OffsetFetchResponsePartition::default()

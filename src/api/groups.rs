@@ -1,15 +1,16 @@
-//! ListGroups (key 16, versions 0–5), DescribeGroups (15, 0–6), DeleteGroups (42, 0–2) and OffsetDelete (47, 0): what
-//! operators ask of groups.
+//! Group administration: ListGroups (key 16, versions 0–5), DescribeGroups (15, 0–6), DeleteGroups (42, 0–2) and
+//! OffsetDelete (47, 0). The logic is in `leader/group_admin`.
 //!
-//! - ListGroups goes to every broker, and each answers for the groups it coordinates: so whoever does not lead lists none, and
-//!   a node that knows no leader says COORDINATOR_NOT_AVAILABLE, or the union of the answers would lack all groups. v4 (KIP-518)
-//!   states, v5 (KIP-848) types; both filters ignore case, and a word nobody knows matches no group, as in Kafka.
-//! - DescribeGroups: a consumer group is unknown here, and an unknown group is Dead, from v6 (KIP-1043) on with GROUP_ID_NOT_FOUND. v3 (KIP-430) authorized operations,
-//!   v4 (KIP-345) instance ids. A group that is named twice is told once, or a small request could ask for a huge answer.
-//! - DeleteGroups: GROUP_ID_NOT_FOUND, NON_EMPTY_GROUP. v3 is not served.
-//! - OffsetDelete: GROUP_SUBSCRIBED_TO_TOPIC for what the group's consumers read, NON_EMPTY_GROUP while it has members that
-//!   are no consumers. The group is looked at even if no partition exists.
-//! - What the answers mean is decided in `leader/group_admin`.
+//! - Clients send ListGroups to every broker and merge the results, so a follower returns an empty list. A node that
+//!   knows no leader returns COORDINATOR_NOT_AVAILABLE, or the merged list would silently lack all groups.
+//! - ListGroups v4 filters by state (KIP-518) and v5 by type (KIP-848). Both filters ignore case, and an unknown value
+//!   matches no group, as in Kafka.
+//! - DescribeGroups reports an unknown group as Dead, and from v6 with GROUP_ID_NOT_FOUND (KIP-1043). A KIP-848 group
+//!   counts as unknown. v3 adds authorized operations (KIP-430) and v4 instance ids (KIP-345). A repeated group is
+//!   answered once, so that a small request cannot cause a huge response.
+//! - DeleteGroups can return GROUP_ID_NOT_FOUND or NON_EMPTY_GROUP. v3 is not served.
+//! - OffsetDelete returns GROUP_SUBSCRIBED_TO_TOPIC for a topic that the group's consumers read, and NON_EMPTY_GROUP if
+//!   the group has members that are not consumers. The group is checked even if none of the partitions exists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,14 +41,14 @@ const LIST_TYPES: i16 = 5;
 const DESCRIBE_INSTANCE_ID: i16 = 4;
 /// First DescribeGroups version in which an unknown group is an error.
 const DESCRIBE_NOT_FOUND: i16 = 6;
-/// The types of groups here, in Kafka's words.
+/// Kafka's names for the group types.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 /// State of a group that has offsets and nothing else.
 const EMPTY: &str = "Empty";
 /// State of a group that does not exist.
 const DEAD: &str = "Dead";
-/// Who may do everything: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits.
+/// All operations on a group, as bits: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
 pub(super) const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 fn arc(id: &GroupId) -> Arc<str> {
@@ -58,7 +59,7 @@ fn wire(string: &str) -> StrBytes {
     StrBytes::from_string(string.to_owned())
 }
 
-/// The groups of a request, each once, in its order.
+/// Removes repeated groups and keeps the order.
 pub(super) fn each_once(groups: Vec<GroupId>) -> Vec<GroupId> {
     let mut seen = BTreeSet::new();
     groups.into_iter().filter(|group| seen.insert(group.clone())).collect()
@@ -78,7 +79,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(call.answer(Request::ListGroups, move |response| {
         let answer = match response {
             Response::Groups(groups) => {
-                // Later than what the leader said: a group that has offsets and members is never left out.
+                // Read the offsets after the leader's response, so that a group with offsets is never missed.
                 let offsets = log.read(|machine| machine.group_offsets().clone());
                 answer.with_groups(listed(groups, &offsets, &Filter::of(&request), version))
             }
@@ -109,7 +110,7 @@ impl Filter {
     }
 }
 
-/// The groups that the leader knows, and those of which only offsets are left; both are in the order of their ids.
+/// Lists the groups that the leader knows, then those that have only offsets left. Each part is sorted by id.
 fn listed(groups: Vec<ListedGroup>, offsets: &GroupOffsetsTable, filter: &Filter, version: i16) -> Vec<ListedOut> {
     let known: BTreeSet<Arc<str>> = groups.iter().map(|group| Arc::clone(&group.id)).collect();
     let out = |id: &str, group_type: &str, state: &str, protocol_type: &str| {
@@ -171,7 +172,7 @@ fn described(id: GroupId, found: Option<DescribedGroup>, operations: Option<i32>
     permitted(out, operations)
 }
 
-/// A group that does not exist.
+/// Describes a group that does not exist.
 fn dead(id: GroupId, operations: Option<i32>, version: i16) -> DescribedOut {
     let told = wire(&format!("Group {} not found.", &*id));
     let out = DescribedOut::default().with_group_id(id).with_group_state(StrBytes::from_static_str(DEAD));
@@ -188,7 +189,7 @@ fn permitted(out: DescribedOut, operations: Option<i32>) -> DescribedOut {
     }
 }
 
-/// Answers DeleteGroups: when the entry is applied.
+/// Answers DeleteGroups when its entry is applied.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -207,7 +208,7 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// A response as one result per part; None closes the connection.
+/// Converts the leader's response to one result per group. None closes the connection.
 fn per_part(response: Response, parts: usize) -> Option<Vec<Result<(), Refusal>>> {
     match response {
         Response::Parts(results) => Some(results),
@@ -216,7 +217,7 @@ fn per_part(response: Response, parts: usize) -> Option<Vec<Result<(), Refusal>>
     }
 }
 
-/// Answers OffsetDelete: when the entry is applied.
+/// Answers OffsetDelete when its entry is applied.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -247,7 +248,7 @@ pub fn delete_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// The parts in the order of the request; `results` has those of partitions that exist.
+/// Builds the response in request order. `results` covers only the partitions that exist.
 fn offsets_deleted(
     topics: Vec<OffsetDeleteRequestTopic>,
     found: &[Option<TopicPartition>],

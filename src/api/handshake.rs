@@ -1,13 +1,13 @@
 //! ApiVersions (key 18), versions 0–4.
 //!
-//! - v0 the list; v1 throttle time; v3 (KIP-511) the client's software name and version, flexible, features; v4 (KIP-848's
-//!   fix KAFKA-17011) features with a minimum of 0.
-//! - A version we do not know (5 and up: Java 4.4) is answered UNSUPPORTED_VERSION in a v0 body that carries the list,
-//!   so that the client asks again at once (KIP-511). The response header is always v0.
-//! - `transaction.version` is finalized at 2 (or 0) and `group.version` at 1 (KIP-848) with epoch 0, which never goes back;
-//!   `kraft.version` is not ours.
-//! - The software's name decides how staged batches are acknowledged and which code a lost transaction gets.
-//!   Kafka refuses an invalid name with INVALID_REQUEST; so do we.
+//! - Versions add: v1 the throttle time, v3 the client's software name and version (KIP-511), flexible encoding and
+//!   features, v4 features with a minimum version of 0 (KAFKA-17011).
+//! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists the APIs. The
+//!   client then retries at once (KIP-511). The response header is always v0.
+//! - `transaction.version` is finalized at 2 (or 0) and `group.version` at 1 (KIP-848). The features epoch is always 0,
+//!   so it never decreases. `kraft.version` is not advertised.
+//! - The software name decides how batches in a transaction are acknowledged, and which error reports a lost
+//!   transaction. An invalid name gets INVALID_REQUEST, as in Kafka.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{APIS, Call, Malformed, Reply};
 
-/// The feature that tells clients of KIP-848's groups.
+/// The feature that advertises the consumer group protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
-/// The feature that tells clients of KIP-890's second protocol.
+/// The feature that advertises version 2 of the transaction protocol (KIP-890).
 const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Answers ApiVersions.
@@ -56,7 +56,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::now(&response, call.version))
 }
 
-/// The answer to a version that we do not know: v0, with the list.
+/// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the list of APIs.
 pub fn unsupported() -> Reply {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())

@@ -1,15 +1,18 @@
-//! DescribeProducers (key 61, version 0), DescribeTransactions (65, 0) and ListTransactions (66, 0–2), which `kafka-transactions.sh` asks.
+//! DescribeProducers (key 61, version 0), DescribeTransactions (65, 0) and ListTransactions (66, 0–2), which
+//! `kafka-transactions.sh` uses.
 //!
-//! - ListTransactions v1 (KIP-994) a least duration, v2 (KIP-1152) a pattern for the whole id. Clients ask every node: one that follows
-//!   lists none, as a broker that coordinates nothing does; where nobody is known to lead, 14.
-//! - A transaction is Empty, Ongoing, CompleteCommit or CompleteAbort: its end is one entry, so the states in between (`PrepareCommit`, …)
-//!   never show. One that ran out of time, or was lost with its leader, is CompleteAbort before its client has aborted it.
-//! - DescribeTransactions tells when an open transaction began, −1 for others (Kafka: when the last one began). Group offsets belong to
-//!   no partition here, so none is told for them.
-//! - DescribeProducers tells of those that have written to a partition's log. A transaction has no place in it before it commits, so
-//!   `current_txn_start_offset` is always −1: nothing can hang in a log, and `find-hanging` finds nothing. No marker was ever written
-//!   either: `coordinator_epoch` is −1. A follower in step answers too, as Kafka's replicas do.
-//! - What is named twice is answered once.
+//! - ListTransactions v1 adds a minimum duration (KIP-994), and v2 a pattern that must match the whole id (KIP-1152).
+//!   Clients ask every node. A follower returns an empty list, like a broker that coordinates nothing. A node that
+//!   knows no leader returns COORDINATOR_LOAD_IN_PROGRESS.
+//! - A transaction is Empty, Ongoing, CompleteCommit or CompleteAbort. It ends with a single entry, so intermediate
+//!   states such as PrepareCommit never appear. A transaction that timed out or was lost in a leader change shows as
+//!   CompleteAbort even before its client aborts it.
+//! - DescribeTransactions returns the start time of an open transaction, and −1 otherwise; Kafka returns the start of
+//!   the last one. Group offsets are not stored in a partition, so no partition is listed for them.
+//! - DescribeProducers lists the producers that have written to a partition's log. A transaction is not in that log
+//!   before it commits, so `current_txn_start_offset` is always −1 and `find-hanging` finds nothing. There are no
+//!   transaction markers, so `coordinator_epoch` is −1. An in-sync follower answers too, like Kafka's replicas.
+//! - A repeated id or partition is answered once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +42,7 @@ use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::{TopicId, TopicPartition};
 
-/// Kafka's `TransactionState`: name, and what it is called here.
+/// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
 const STATES: [(&str, Option<Phase>); 8] = [
     ("Empty", Some(Phase::Empty)),
     ("Ongoing", Some(Phase::Ongoing)),
@@ -74,7 +77,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::later(async move {
         let listed = match receiver.await.ok()? {
             Response::Transactions(all) => {
-                // Beside the tasks that serve sockets: there may be very many, and a pattern is tried on each.
+                // Use a blocking thread: there may be very many transactions, and the pattern is tried on each.
                 tokio::task::spawn_blocking(move || listed(&request, Some(&all), version)).await.ok()?
             }
             Response::Refused(_) => loading(),
@@ -84,7 +87,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Whatever stands in the way is of the moment: clients ask again.
+/// Returns the response for any refusal. All of them are transient here, so clients should retry.
 fn loading() -> ListTransactionsResponse {
     let code = told(E::CoordinatorLoadInProgress, ApiKey::ListTransactions);
     ListTransactionsResponse::default().with_error_code(code)
@@ -113,7 +116,7 @@ fn listed(
     let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, standing)| {
         (producers.is_empty() || producers.contains(&standing.producer.producer_id))
             && (request.state_filters.is_empty() || phases.contains(&standing.phase))
-            // As Kafka's, for which what never began began at −1.
+            // As in Kafka, an id that has had no transaction counts as started at −1.
             && (longer_ms < 0 || now_ms.saturating_sub(standing.since_ms.unwrap_or(-1)) > longer_ms)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     });
@@ -126,10 +129,10 @@ fn listed(
     response.with_transaction_states(states.collect())
 }
 
-/// The pattern for a whole text, if it takes no more memory than that.
+/// Compiles a pattern that must match the whole text, with `bytes_max` as its memory limit.
 pub(super) fn whole_match(pattern: &StrBytes, bytes_max: usize) -> Result<Regex, regex::Error> {
     let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
-    // By itself first: what is around it could make a wrong one right.
+    // Compile it alone first: the wrapping group could make an invalid pattern valid.
     compile(pattern)?;
     compile(&format!(r"\A(?:{})\z", pattern.as_str()))
 }
@@ -194,7 +197,7 @@ fn described_states(
     ids.iter().map(&mut one).collect()
 }
 
-/// Partitions by topic; without those of topics that are gone.
+/// Groups partitions by topic, and skips deleted topics.
 fn topics(partitions: &[TopicPartition], machine: &Machine) -> Vec<TopicData> {
     let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
     for of in partitions {
@@ -217,7 +220,7 @@ pub fn producers(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeProducersRequest = call.decode("DescribeProducers")?;
     let (api, version) = (call.api.clone(), call.version);
     Ok(Reply::later(async move {
-        // All that anybody wrote is looked through: beside the tasks that serve sockets.
+        // This scans all producers, so use a blocking thread.
         let answer = tokio::task::spawn_blocking(move || written(&api, request)).await.ok()?;
         Some(encode(&answer, version))
     }))
@@ -247,7 +250,7 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
         match located.get(&(name.clone(), number)) {
             Some(of) => Ok(found.remove(of).unwrap_or_default()),
             None if leads => Err(E::UnknownTopicOrPartition),
-            // It may only not have reached this node yet.
+            // This follower may not have applied the topic's creation yet.
             None => Err(E::NotLeaderOrFollower),
         }
     })
@@ -267,7 +270,7 @@ fn located(
     asked.iter().filter_map(of_topic).flatten().collect()
 }
 
-/// What was written to these partitions, by whom: once through all producers, whatever the number of partitions.
+/// Collects the producers of the `wanted` partitions in a single pass over all producers.
 fn by_partition(all: &Producers, wanted: BTreeSet<TopicPartition>) -> BTreeMap<TopicPartition, Vec<ProducerState>> {
     let mut found: BTreeMap<TopicPartition, Vec<ProducerState>> = BTreeMap::new();
     for (id, producer) in all.iter() {

@@ -1,12 +1,15 @@
 //! ListOffsets (key 2), versions 1–10, and OffsetForLeaderEpoch (key 23), versions 2–4.
 //!
-//! - ListOffsets v2 isolation level (both see the high watermark, since nothing is open in the log); v4 leader epochs;
-//!   v7 (KIP-734) −3, the record with the greatest timestamp; v8 (KIP-405) −4, the earliest local offset: ours are all
-//!   local; v9 (KIP-1005) −5, the latest tiered one: there is none, offset −1; v10 (KIP-1075) a timeout for tiered reads.
-//! - A timestamp behind the last record finds nothing: offset −1 without an error. Other negative timestamps, and those
-//!   above at lower versions: UNSUPPORTED_VERSION, as Kafka's `ReplicaManager.fetchOffset`.
-//! - A partition that is named twice is INVALID_REQUEST each time, as Kafka's: looking for a timestamp may read files.
-//! - OffsetForLeaderEpoch tells where an epoch ends (KIP-101, KIP-320), which consumers ask after a leader change.
+//! - ListOffsets v2 adds the isolation level. Both levels see the high watermark, since the log holds no open
+//!   transactions. v4 adds leader epochs, and v10 a timeout for tiered storage (KIP-1075).
+//! - Special timestamps: from v7, −3 finds the record with the greatest timestamp (KIP-734). From v8, −4 finds the
+//!   earliest local offset (KIP-405), which is the log start. From v9, −5 asks for the latest tiered offset (KIP-1005)
+//!   and returns −1, because there is no tiered storage.
+//! - A timestamp after the last record returns offset −1 without an error. An undefined negative timestamp, or one that
+//!   is too new for the version, gets UNSUPPORTED_VERSION, as in Kafka's `ReplicaManager.fetchOffset`.
+//! - Every occurrence of a repeated partition gets INVALID_REQUEST, as in Kafka. A timestamp search may read files.
+//! - OffsetForLeaderEpoch returns the end offset of an epoch (KIP-101, KIP-320). Consumers request it after a leader
+//!   change.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +33,7 @@ use crate::state::Machine;
 use crate::state::partitions::Partition;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
 
-/// The turns of requests that look for timestamps.
+/// Limits the number of concurrent timestamp searches.
 static TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
 
 const LATEST: i64 = -1;
@@ -39,10 +42,10 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// What was found: (timestamp, offset, leader epoch), each −1 for none.
+/// A lookup's timestamp, offset and leader epoch. Each is −1 if there is none.
 type Found = (i64, i64, i32);
 
-/// Answers ListOffsets. Looking for a timestamp may read files, so that it runs beside the tasks that serve sockets.
+/// Answers ListOffsets. A timestamp search may read files, so it runs on a blocking thread.
 ///
 /// # Errors
 /// If the request cannot be decoded.
@@ -64,7 +67,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let turn = TIME_QUERIES.acquire().await.ok()?;
         let lookup = Lookup::level(&api).await;
         let listed = tokio::task::spawn_blocking(move || {
-            // Held until the work is done, and not only until its client has gone.
+            // Hold the permit until the search ends, even if the client disconnects first.
             let _turn = turn;
             list(&lookup, request, version)
         });
@@ -94,7 +97,7 @@ fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffse
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-/// How often the request names each partition.
+/// Counts how often the request names each partition.
 fn times_named(request: &ListOffsetsRequest) -> BTreeMap<TopicName, BTreeMap<PartitionId, usize>> {
     let mut times: BTreeMap<TopicName, BTreeMap<PartitionId, usize>> = BTreeMap::new();
     for topic in &request.topics {
@@ -141,13 +144,13 @@ fn ends_of_epochs(lookup: &Lookup, request: OffsetForLeaderEpochRequest) -> Offs
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-/// Whether no consumer can have read from a follower what this node has not applied. Only of leaders that send consumers to
-/// followers is more asked than what they have applied.
+/// Returns whether this node has applied everything that a consumer can have read from a follower. This is always true
+/// if it does not redirect consumers to followers.
 fn is_level(api: &Api) -> bool {
     !(api.settings.rack_aware_reads && api.names_leaders()) || api.cluster.is_level_with_followers()
 }
 
-/// What all partitions of a request are looked up in: one visible index, one term.
+/// The role and the visible log index that all partitions of a request are looked up with.
 struct Lookup {
     api: Api,
     standing: Standing,
@@ -159,8 +162,9 @@ impl Lookup {
         Self { api: api.clone(), standing: api.cluster.standing(), visible: api.reader.visible() }
     }
 
-    /// Once all is applied that a consumer may have read from a follower: else an end may be told that lies before its position,
-    /// which it takes for a log that was cut. What cannot be waited for is told as any other change of leader.
+    /// Creates a lookup once this leader has applied everything that a consumer may have read from a follower.
+    /// Otherwise it could return an end offset below the consumer's position, which the consumer would take for
+    /// truncation. If the wait times out, every partition gets NOT_LEADER_OR_FOLLOWER.
     async fn level(api: &Api) -> Self {
         let leads = matches!(api.cluster.standing(), Standing::Leads(_));
         let level = !leads || api.cluster.caught_up_with_followers().await;
@@ -168,9 +172,9 @@ impl Lookup {
         if level { found } else { Self { standing: Standing::Away(None), ..found } }
     }
 
-    /// The partition's replicated numbers, after the checks that all requests share.
+    /// Checks the role and the client's epoch. Returns the partition, its replicated state and the current epoch.
     fn partition(&self, topic: &str, index: i32, epoch: i32) -> Result<(TopicPartition, Partition, i32), E> {
-        // As Kafka's, only the leader answers: what a follower has applied may end before what a client has seen.
+        // As in Kafka, only the leader answers: a follower's log may end before the client's position.
         let epoch = self.standing.admit(epoch, false)?;
         let find = |machine: &Machine| {
             let topic = TopicRef::Name(topic).resolve(machine)?;
@@ -181,7 +185,7 @@ impl Lookup {
         Ok((at, partition, epoch))
     }
 
-    /// What was looked up, if no other node can have been elected until now: else there may be newer records.
+    /// Returns `found` if the leader's lease still holds. Otherwise another leader may have newer records.
     fn still_true<T>(&self, found: T) -> Result<T, E> {
         match self.standing {
             Standing::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
@@ -209,7 +213,7 @@ impl Lookup {
             LATEST => Ok((-1, bounds.high_watermark.0, current)),
             EARLIEST | EARLIEST_LOCAL => {
                 let start = bounds.log_start_offset;
-                // The first record of an empty log will be this leader's.
+                // An empty log will get its first record in the current epoch.
                 let empty = partition.leader_epochs.is_empty();
                 Ok((-1, start.0, if empty { current } else { epoch_of(&partition, start) }))
             }
@@ -221,7 +225,7 @@ impl Lookup {
     }
 }
 
-/// From which version on a timestamp means something special.
+/// Checks that a negative timestamp has a meaning in this version.
 fn check_timestamp(timestamp: i64, version: i16) -> Result<(), E> {
     let since = match timestamp {
         0.. | LATEST | EARLIEST => return Ok(()),
@@ -233,7 +237,7 @@ fn check_timestamp(timestamp: i64, version: i16) -> Result<(), E> {
     if version >= since { Ok(()) } else { Err(E::UnsupportedVersion) }
 }
 
-/// The epoch that wrote the record at `offset`, −1 where nothing is written yet.
+/// Returns the epoch in which the record at `offset` was written, or −1 if nothing was written yet.
 fn epoch_of(partition: &Partition, offset: Offset) -> i32 {
     let written = |&&(_, first): &&(Term, Offset)| first <= offset;
     let last = partition.leader_epochs.iter().rev().find(written);

@@ -1,9 +1,9 @@
-//! DescribeLogDirs (key 35, versions 1–4): what this node's partition logs take on its disk.
+//! DescribeLogDirs (key 35, versions 1–4): the disk usage of this node's partition logs.
 //!
-//! - One directory, that of the partition logs. A null list of topics asks for all. Every node tells of itself alone.
-//! - v3 an error for the whole (none here); v4 (KIP-827) size and usable space of the volume.
-//! - Nothing is moved between directories: no future replicas. What is written lags behind by what is only in memory, which is no
-//!   lag to a client.
+//! - There is one log directory, and each node reports only its own. A null topic list means all topics.
+//! - v3 adds a top-level error code, which is always 0. v4 adds the volume's total and usable bytes (KIP-827).
+//! - Replicas never move between directories, so there are no future replicas. The offset lag is 0, because clients can
+//!   read records that are not in the files yet.
 
 use std::collections::BTreeMap;
 

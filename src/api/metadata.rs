@@ -1,13 +1,14 @@
 //! Metadata (key 3, versions 0–13).
 //!
-//! - Brokers, leaders, replicas and epochs are those of [`View`]; the controller is the leader of the one log.
-//! - v1 null asks for all topics (v0: an empty list); v2 cluster id; v4 `allow_auto_topic_creation` (before, always); v7 leader epoch, which
-//!   is the Raft term; v8 (KIP-430) authorised operations, all of them while there are no ACLs; v10 (KIP-516) topic ids; v12 topics
-//!   asked for by id; v11 drops the cluster's operations (KIP-700).
-//! - A topic that may be created is created before the answer, so the answer is complete; Kafka says UNKNOWN_TOPIC_OR_PARTITION and
-//!   lets the client ask again. Kafka's own topics, which do not exist here, are never created by asking.
-//! - While nobody is known to lead, the answer waits a little for who will ([`Cluster::led`](super::view::Cluster::led)).
-//! - Not checked: `throttle_time_ms` is 0, there are no quotas; v13's top-level error is for a controller that restarts (KIP-1102).
+//! - Brokers, leaders, replicas and epochs come from [`View`]. The controller is the Raft leader.
+//! - From v1 a null topic list means all topics; in v0 an empty list does. v2 adds the cluster id. v4 adds
+//!   `allow_auto_topic_creation`, which earlier versions imply. v7 adds the leader epoch, which is the Raft term.
+//! - v8 adds authorized operations (KIP-430); all are allowed, since there are no ACLs. v11 drops those of the cluster
+//!   (KIP-700). v10 adds topic ids (KIP-516), and v12 can request topics by id.
+//! - An automatically created topic is created before the response, which then describes it. Kafka instead returns
+//!   UNKNOWN_TOPIC_OR_PARTITION and lets the client retry. Kafka's internal topics are never created automatically.
+//! - While no leader is known, the response waits briefly for one ([`Cluster::led`](super::view::Cluster::led)).
+//! - `throttle_time_ms` is always 0, since there are no quotas. The top-level error of v13 (KIP-1102) is never set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,11 +40,11 @@ pub(super) const TOPIC_OPERATIONS: i32 = 1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 <
 /// CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
 pub(super) const CLUSTER_OPERATIONS: i32 = 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 11 | 1 << 12;
 
-/// Topics that Kafka keeps its own state in.
+/// Kafka's internal topics, which Katomic does not use.
 const INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
 
-/// What is asked for.
+/// A requested topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Wanted {
     Name(TopicName),
@@ -84,7 +85,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let seen = Seen { view: api.cluster.view_of(&status), caught_up: status.caught_up };
         let response = |machine: &Machine| answer.response(machine, &seen, &api.settings, failed);
         if answer.wanted.is_none() {
-            // All topics take their time. A cut takes none, and apply does not wait while it is walked over.
+            // Describing all topics is slow. Work on a cheap copy of the state, so that apply is not blocked.
             return encode(&response(&api.log.read(Machine::cut)), version);
         }
         encode(&api.log.read(response), version)
@@ -107,7 +108,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// What the request asks for, None for all topics; None at the outer level if it is not allowed at its version.
+/// Returns the requested topics. The inner None means all topics, and the outer None an invalid request.
 fn wanted(request: &MetadataRequest, version: i16) -> Option<Option<Vec<Wanted>>> {
     let Some(topics) = request.topics.as_ref().filter(|topics| version > 0 || !topics.is_empty()) else {
         return Some(None);
@@ -116,7 +117,7 @@ fn wanted(request: &MetadataRequest, version: i16) -> Option<Option<Vec<Wanted>>
     if version < 12 && topics.iter().any(nameless) {
         return None;
     }
-    // As in Kafka: once one topic is asked for by id, the others must be too, and names are passed over.
+    // As in Kafka, if any topic is requested by id, those requested by name are ignored.
     let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());
     let mut seen = BTreeSet::new();
     let one = |topic: &MetadataRequestTopic| match (&topic.name, by_id) {
@@ -137,15 +138,15 @@ fn all_invalid(request: &MetadataRequest, version: i16) -> MetadataResponse {
     MetadataResponse::default().with_controller_id(BrokerId(-1)).with_topics(topics.collect())
 }
 
-/// Which creations failed, by name; None if the answer cannot be given.
+/// Returns the error code of each topic whose creation failed, by name. None closes the connection.
 fn failures(names: &[String], response: Response, version: i16, caller: &Caller) -> Option<BTreeMap<String, i16>> {
     let code = |refusal| match refusal {
-        // Whoever asked at the same time created it.
+        // A concurrent request created it.
         Refusal::TopicAlreadyExists => None,
         Refusal::InvalidTopic | Refusal::PolicyViolation => {
             Some(errors::code(refusal, ApiKey::Metadata, version, caller))
         }
-        // Not here, not now: clients ask again.
+        // Anything else is reported as retriable.
         _ => Some(told(E::LeaderNotAvailable, ApiKey::Metadata)),
     };
     match response {
@@ -161,13 +162,13 @@ fn failures(names: &[String], response: Response, version: i16, caller: &Caller)
     }
 }
 
-/// What an answer is made from.
+/// The cluster state that a response is built from.
 struct Seen {
     view: View,
     caught_up: bool,
 }
 
-/// A request, worked out.
+/// The options and topics of a request, from which its response is built.
 struct Answer {
     version: i16,
     topic_operations: bool,
@@ -176,7 +177,7 @@ struct Answer {
 }
 
 impl Answer {
-    /// Topics that are asked for by name, do not exist and may be created.
+    /// Returns the topics that are requested by name, do not exist and may be created.
     fn to_create(&self, machine: &Machine, settings: &ApiSettings) -> Vec<NewTopic> {
         let missing = self.wanted.iter().flatten().filter_map(|wanted| match wanted {
             Wanted::Name(name) if machine.topics().named(name).is_none() => Some(name),
@@ -230,7 +231,7 @@ impl Answer {
             return self.topic(topic, &seen.view);
         }
         let error = match wanted {
-            // It may have been created while this node was away.
+            // This node may have missed the topic's creation while it was down.
             _ if !seen.caught_up => E::LeaderNotAvailable,
             Wanted::Id(_) => E::UnknownTopicId,
             Wanted::Name(name) if check_name(name).is_err() => E::InvalidTopicException,
@@ -273,8 +274,8 @@ impl Answer {
     }
 }
 
-/// Another node's answer, with the brokers' addresses for clients of this connection: it knows those of the listener by which this
-/// node came. None if it is no such answer.
+/// Rewrites the broker addresses in a forwarded response for this connection's listener. The other node used the
+/// listener on which this node connected. Returns None if the response cannot be decoded.
 pub(super) fn addressed(mut answer: Bytes, version: i16, view: &View) -> Option<Encoded> {
     if view.brokers.iter().all(|member| member.listeners.is_empty()) {
         return Some(vec![answer.into()]);
@@ -288,7 +289,7 @@ pub(super) fn addressed(mut answer: Bytes, version: i16, view: &View) -> Option<
     Some(encode(&response, version))
 }
 
-/// A member as Metadata lists it.
+/// Converts a member to a broker entry of the response.
 pub(super) fn broker(member: &Member) -> MetadataResponseBroker {
     MetadataResponseBroker::default()
         .with_node_id(id(member.node_id))
@@ -324,12 +325,12 @@ pub(super) mod sample {
         }
     }
 
-    /// What clients see of that status.
+    /// Returns the clients' view of that status.
     pub fn view(status: &LogStatus) -> View {
         View::new(status, Term(4), &KnownTerm::default(), false)
     }
 
-    /// Members 1 to `members`; `leader` leads term 5.
+    /// Returns a status with members 1 to `members`, in which `leader` leads term 5.
     pub fn status(members: u64, leader: Option<u64>) -> LogStatus {
         let member = |node_id: u64| Member {
             node_id,
@@ -354,7 +355,7 @@ pub(super) mod sample {
     /// Name, partitions and settings of a topic.
     pub type Sample<'a> = (&'a str, i32, &'a [(&'a str, &'a str)]);
 
-    /// A state with topics; the n-th has id n, n, ….
+    /// Returns a state with these topics. Every byte of the n-th topic's id is n.
     pub fn machine(topics: &[Sample<'_>]) -> Machine {
         let mut machine = Machine::default();
         let new = topics.iter().enumerate().map(|(at, (name, partitions, configs))| NewTopic {

@@ -1,8 +1,9 @@
-//! What the API room counts. Handles are looked up once; a request only adds to them.
+//! The metrics of the Kafka APIs. Handles for the hot paths are looked up once.
 //!
-//! `redpanda_kafka_handler_latency_seconds{handler}` for every API, `redpanda_kafka_request_latency_seconds{request}`
-//! for produce and consume (a fetch's long poll excluded), bytes and records per topic,
-//! `katomic_api_errors_total{api,error}`, `katomic_fetch_holds_total{result}`.
+//! - `redpanda_kafka_handler_latency_seconds{handler}` for every API.
+//! - `redpanda_kafka_request_latency_seconds{redpanda_request}` for produce and consume, without a fetch's long poll.
+//! - Bytes and records per topic.
+//! - `katomic_api_errors_total{api,error}` and `katomic_fetch_holds_total{result}`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,7 +32,7 @@ static HOLDS: LazyLock<[Counter; 2]> =
     LazyLock::new(|| ["timed_out", "released"].map(|result| counter!("katomic_fetch_holds_total", "result" => result)));
 static TOPICS: LazyLock<RwLock<BTreeMap<TopicId, Arc<TopicMetrics>>>> = LazyLock::new(RwLock::default);
 
-/// An API's name as Redpanda writes it: `list_offsets`.
+/// Converts an API name to Redpanda's spelling, such as `list_offsets`.
 fn snake(name: &str) -> String {
     let mut snake = String::new();
     for letter in name.chars() {
@@ -43,8 +44,8 @@ fn snake(name: &str) -> String {
     snake
 }
 
-/// A request of this row of the table was answered, `took` after its last byte. A fetch counts itself
-/// ([`fetch_answered`]): only it knows how long it waited for data.
+/// Records the latency of a request of the API at index `row`, measured from its last byte. Fetch uses
+/// [`fetch_answered`] instead, because only its handler knows how long it waited for data.
 pub fn answered(row: usize, took: Duration) {
     match APIS[row].key {
         ApiKey::Produce => {
@@ -56,7 +57,7 @@ pub fn answered(row: usize, took: Duration) {
     }
 }
 
-/// A fetch was answered, after so long without its wait for data.
+/// Records the latency of a fetch, without its wait for data.
 pub fn fetch_answered(took: Duration) {
     CONSUME.record(took);
     if let Some(row) = APIS.iter().position(|row| row.key == ApiKey::Fetch) {
@@ -64,30 +65,30 @@ pub fn fetch_answered(took: Duration) {
     }
 }
 
-/// A fetch has waited for a commit of its client: until that or another request released it, or in vain.
+/// Counts a fetch that was held for its client's commit. `in_time` is false if the hold timed out.
 pub fn hold_ended(in_time: bool) {
     HOLDS[usize::from(in_time)].increment(1);
 }
 
-/// An error was told to a client.
+/// Counts an error that was returned to a client.
 pub fn count_error(api: ApiKey, error: ResponseError) {
     let name = APIS.iter().find(|row| row.key == api).map_or("other", |row| row.name);
     counter!("katomic_api_errors_total", "api" => name, "error" => format!("{error:?}")).increment(1);
     counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "kafka").increment(1);
 }
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
 impl Count {
-    /// Adds to it.
+    /// Adds `by` to the counter.
     pub fn increment(&self, by: u64) {
         self.0.fetch_add(by, Ordering::Relaxed);
     }
 }
 
-/// One topic's counts. Ours rather than the exporter's, which would keep the series of every topic that ever was.
+/// One topic's counters. They are kept here because the exporter would keep the series of deleted topics forever.
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
     name: String,
@@ -102,13 +103,13 @@ pub struct TopicMetrics {
 }
 
 impl TopicMetrics {
-    /// The topic's name.
+    /// Returns the topic's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 }
 
-/// The counts of a topic.
+/// Returns a topic's counters.
 pub fn of_topic(topic: &Topic) -> Arc<TopicMetrics> {
     of(topic.id, &topic.name)
 }
@@ -125,7 +126,7 @@ fn of(id: TopicId, name: &str) -> Arc<TopicMetrics> {
     Arc::clone(topics.entry(id).or_insert_with(fresh))
 }
 
-/// The counts of the topics that exist, as Prometheus reads them; those of others are forgotten.
+/// Renders the counters of existing topics in Prometheus text format, and drops those of deleted topics.
 pub fn topics_page(machine: &Machine) -> String {
     page_of(|id| machine.topics().get(id).is_some())
 }
@@ -136,7 +137,7 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
             TOPICS.read().iter().map(|(id, topic)| (*id, Arc::clone(topic))).collect();
         let gone: Vec<TopicId> = topics.keys().filter(|id| !exists(**id)).copied().collect();
         if !gone.is_empty() {
-            // Fetches and writes look here with the state locked.
+            // Keep this write lock short: Fetch and Produce take the same lock while they hold the state's lock.
             let mut counted = TOPICS.write();
             for id in gone {
                 counted.remove(&id);
@@ -146,7 +147,7 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
         topics.into_values().collect()
     };
     type Of = fn(&TopicMetrics) -> &Count;
-    /// Name, HELP, and per series its further label and where it is counted.
+    /// A metric's name and help text, and for each series its extra label and its counter.
     type Family<'a> = (&'a str, &'a str, &'a [(&'a str, Of)]);
     let families: [Family; 3] = [
         (
@@ -165,7 +166,7 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
         page += &format!("# HELP {family} {help}\n# TYPE {family} counter\n");
         for topic in &topics {
             for (label, count) in series {
-                // A topic's name needs no escape: letters, digits, dot, underscore, dash.
+                // A topic name needs no escaping: it has only letters, digits, dots, underscores and dashes.
                 let (name, count) = (&topic.name, count(topic).0.load(Ordering::Relaxed));
                 page += &format!("{family}{{redpanda_namespace=\"kafka\",redpanda_topic=\"{name}\"{label}}} {count}\n");
             }

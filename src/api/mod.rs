@@ -1,11 +1,11 @@
-//! The Kafka APIs: decode, authorise, call, encode. The only room that knows Kafka structs.
+//! The Kafka APIs: decodes each request, calls its handler and encodes the response.
 //!
-//! [`APIS`] is the ONE table: what we serve and in which versions. ApiVersions, metrics, the compat matrix and (later)
-//! ACLs derive from it. An API that is not in the table is not advertised, and a version outside its range is refused.
+//! [`APIS`] lists every API that is served, with its versions. The ApiVersions response and the per-API metrics derive
+//! from it. An API that is not listed is not advertised, and a version outside its range is refused.
 //!
-//! Order: [`Api::call`] runs the synchronous half of a handler (decode, hand to the leader) in the order in which
-//! a connection's requests arrive, so decisions keep the order of the requests; the rest is a future,
-//! and `net` sends the answers in the order of the requests.
+//! A handler has two halves. [`Api::call`] runs the synchronous half, which decodes the request and submits it to the
+//! leader. It runs in the order in which a connection's requests arrive, so the leader decides them in that order. The
+//! second half is a future, and `net` sends the responses in request order.
 
 pub mod acls;
 pub mod alter_configs;
@@ -73,19 +73,19 @@ use view::Cluster;
 pub struct Api {
     /// The replicated log: writes go through it, state is read from it.
     pub log: Log,
-    /// Reads.
+    /// Reads the partition logs.
     pub reader: Reader,
-    /// What the operator chose.
+    /// The settings of the handlers.
     pub settings: Arc<ApiSettings>,
-    /// Who leads, and what clients are told of it.
+    /// The leader and the members, as clients see them.
     pub cluster: Cluster,
-    /// Where this connection's requests are passed on to.
+    /// This connection's proxy state.
     pub link: Link,
-    /// What of this connection's batches was refused for the moment.
+    /// This connection's batches that were refused with a transient error.
     gaps: Gaps,
-    /// Whether this connection's consumer is behind.
+    /// Whether this connection's consumer has a backlog.
     backlog: Backlog,
-    /// Whether its fetches wait for its commits.
+    /// Holds this connection's fetches until its client's commit is answered.
     lockstep: Lockstep,
     /// Which topics and partitions the file system can hold.
     folders: Folders,
@@ -93,33 +93,33 @@ pub struct Api {
     validates_compressed: bool,
 }
 
-/// The settings of this room.
+/// The settings of the `api` module.
 #[derive(Clone, Debug)]
 pub struct ApiSettings {
     /// `cluster.id` as clients see it.
     pub cluster_id: String,
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
-    /// `num.partitions` of a topic created without a number.
+    /// `num.partitions`: the partition count of a topic that is created without one.
     pub default_partitions: i32,
-    /// Every broker setting that runs, by Kafka's name, for DescribeConfigs; a reload changes some.
+    /// The broker settings in effect, by Kafka's name, for DescribeConfigs. A reload changes some.
     pub running: Arc<RwLock<BTreeMap<String, String>>>,
-    /// The finalized level of the feature `transaction.version`: 2, or 0 where only TV1 is served.
+    /// The finalized level of `transaction.version`: 2, or 0 if only the protocol before KIP-890 is served.
     pub transaction_version: i16,
-    /// `replica.selector.class` is the rack-aware one: consumers with a rack are sent to a follower in it (KIP-392).
+    /// Whether `replica.selector.class` is rack-aware, so that consumers read from a follower in their rack (KIP-392).
     pub rack_aware_reads: bool,
-    /// `katomic.proxy`: requests for the leader are passed on to it, and clients see this node alone.
+    /// `katomic.proxy`: this node relays requests to the leader, and appears to clients as the only broker.
     pub proxy: bool,
-    /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
+    /// `katomic.fetch.lockstep`: holds the fetch of a client that reads no response until its commit returns.
     pub fetch_lockstep: bool,
-    /// `message.max.bytes` where a topic does not say.
+    /// `message.max.bytes`, for topics that do not set `max.message.bytes`.
     pub message_max_bytes: u32,
 }
 
-/// A handler: the synchronous half; whatever waits goes into [`Reply::Later`].
+/// The synchronous half of a handler. Anything that waits goes into [`Reply::Later`].
 pub type Handler = fn(Call<'_>) -> Result<Reply, Malformed>;
 
-/// One row of the table.
+/// One row of [`APIS`].
 pub struct ApiRow {
     /// Kafka's API key.
     pub key: ApiKey,
@@ -131,11 +131,11 @@ pub struct ApiRow {
     pub max: i16,
     /// Lowest version served; differs from `min` only for Produce (KAFKA-18659).
     pub served_from: i16,
-    /// The request's shape, walked over before it is decoded.
+    /// The request's schema, which is checked before decoding.
     pub shape: &'static Shape,
-    /// Whether the request may add to the log, so that it waits until the sequencer admits more.
+    /// Whether the request may append to the log, and so must wait until the sequencer admits more writes.
     pub admission: bool,
-    /// Who serves it.
+    /// The function that serves it.
     pub handler: Handler,
 }
 
@@ -150,7 +150,7 @@ const fn row(
 }
 
 impl ApiRow {
-    /// Whether an answer may be held back for as long as the client allows: for records, or for the members of a group.
+    /// Returns whether the response may wait as long as the client allows, for records or for a group's members.
     pub fn waits_on_purpose(&self) -> bool {
         matches!(self.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
     }
@@ -160,17 +160,17 @@ impl ApiRow {
         self
     }
 
-    /// It may add to the log.
+    /// Marks the API as one that may append to the log.
     const fn writes(mut self) -> Self {
         self.admission = true;
         self
     }
 }
 
-/// What we serve, by key.
+/// The APIs that are served, ordered by key.
 ///
-/// Never taken from the crate's `ApiKey::valid_versions()`: it promises OffsetCommit 10, OffsetFetch 10 and
-/// InitProducerId 6, which its decoders refuse.
+/// Do not derive the versions from `ApiKey::valid_versions()`. It includes OffsetCommit 10, OffsetFetch 10 and
+/// InitProducerId 6, which the `kafka-protocol` crate cannot decode.
 pub static APIS: &[ApiRow] = &[
     row(ApiKey::Produce, "Produce", (0, 13), &shapes::PRODUCE, produce::handle).served_from(3).writes(),
     row(ApiKey::Fetch, "Fetch", (4, 18), &shapes::FETCH, fetch::handle),
@@ -285,16 +285,16 @@ pub static APIS: &[ApiRow] = &[
     row(ApiKey::RemoveRaftVoter, "RemoveRaftVoter", (0, 0), &shapes::REMOVE_RAFT_VOTER, voters::remove),
 ];
 
-/// Why a frame is not a request that can be served; the connection is closed.
+/// Why a frame cannot be served. The connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// Shorter than key, version and correlation id.
     #[error("a frame of {0} bytes is too short for a request")]
     Short(usize),
-    /// Not in the table.
+    /// The API is not in [`APIS`].
     #[error("API key {0} is not served")]
     UnknownApi(i16),
-    /// Outside the table's range.
+    /// The version is outside the range in [`APIS`].
     #[error("{api} version {version} is not served")]
     UnsupportedVersion {
         /// Which API.
@@ -317,35 +317,35 @@ pub enum Fault {
     Body(#[from] Malformed),
 }
 
-/// A frame whose key and version are in the table.
+/// A request frame whose API and version are served.
 #[derive(Clone, Debug)]
 pub struct Frame {
     row: usize,
     version: i16,
     correlation_id: i32,
     bytes: Bytes,
-    /// Where its way is noted, if somebody wants to know.
+    /// The request's trace, if requests are traced.
     trail: Option<Arc<Trail>>,
 }
 
-/// A request that was taken on.
+/// A request that was passed to its handler.
 pub struct Called {
-    /// Which row of the table, for metrics.
+    /// The API's index in [`APIS`], for metrics.
     pub row: usize,
-    /// The response header: the request's correlation id,
+    /// The request's correlation id, for the response header.
     pub correlation_id: i32,
-    /// and in header version 1 an empty list of tagged fields.
+    /// The version of the response header. Version 1 ends with an empty list of tagged fields.
     pub header_version: i16,
-    /// The answer.
+    /// The response.
     pub reply: Reply,
 }
 
 impl Frame {
-    /// Finds the table's row of a frame.
+    /// Reads a frame's API key, version and correlation id.
     ///
     /// # Errors
-    /// If the frame is too short or its API or version is not served. ApiVersions of an unknown version passes: it is
-    /// answered in version 0 (KIP-511).
+    /// If the frame is too short, or its API or version is not served. An unknown version of ApiVersions is accepted,
+    /// because it is answered in version 0 (KIP-511).
     pub fn parse(bytes: Bytes) -> Result<Self, Fault> {
         let mut head = &bytes[..];
         if head.len() < 8 {
@@ -362,22 +362,22 @@ impl Frame {
         }
     }
 
-    /// Whether it must wait until the sequencer admits more.
+    /// Returns whether the request must wait until the sequencer admits more writes.
     pub fn waits_for_admission(&self) -> bool {
         APIS[self.row].admission
     }
 
-    /// The number by which the client knows the answer.
+    /// Returns the request's correlation id.
     pub fn correlation_id(&self) -> i32 {
         self.correlation_id
     }
 
-    /// Where its way is noted, if somebody wants to know.
+    /// Returns the request's trace, if requests are traced.
     pub fn trail(&self) -> Option<&Arc<Trail>> {
         self.trail.as_ref()
     }
 
-    /// What stands behind its header, if both have the shape of such a request: only then may it be decoded.
+    /// Returns the body if it and the header pass the schema check. Only then is it safe to decode.
     fn body(&self) -> Option<Bytes> {
         let (row, mut body) = (&APIS[self.row], self.bytes.clone());
         decode_header(row, self.version, &mut body).ok()?;
@@ -385,14 +385,14 @@ impl Frame {
         Some(body)
     }
 
-    /// Kafka's name of the API.
+    /// Returns Kafka's name for the API.
     pub fn api(&self) -> &'static str {
         APIS[self.row].name
     }
 }
 
 impl Api {
-    /// The APIs over a log and its reader.
+    /// Creates the APIs over a log and its reader.
     pub fn new(log: Log, reader: Reader, settings: ApiSettings) -> Self {
         let cluster = Cluster::new(log.clone(), settings.proxy);
         Self {
@@ -419,26 +419,26 @@ impl Api {
         Self { validates_compressed, ..self }
     }
 
-    /// Whether this client may be told of other nodes. One behind a proxy cannot reach them.
+    /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
     pub fn names_leaders(&self) -> bool {
         !self.settings.proxy && !self.link.is_relayed()
     }
 
-    /// The same for clients of the listener `name`, which are told the addresses that are advertised on it.
+    /// Returns a copy for clients of the listener `name`. Responses carry the addresses advertised for that listener.
     pub fn on_listener(&self, name: &str) -> Self {
         Self { cluster: self.cluster.on_listener(name), ..self.clone() }
     }
 
-    /// The same for another connection.
+    /// Returns a copy with fresh state for a new connection.
     pub fn for_connection(&self) -> Self {
         let lockstep = self.lockstep.for_connection();
         Self { link: Link::default(), gaps: Gaps::default(), backlog: Backlog::default(), lockstep, ..self.clone() }
     }
 
-    /// Runs the synchronous half of the request: decodes it and hands it to the leader.
+    /// Runs the synchronous half of the request: decodes it and submits it to the leader.
     ///
     /// # Errors
-    /// If the request cannot be decoded: the connection must be closed.
+    /// If the request cannot be decoded. The connection must then be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
         self.lockstep.another_request();
         if let Some(called) = proxy::pass_on(self, caller, &frame) {
@@ -476,7 +476,7 @@ impl Api {
     }
 }
 
-/// Takes the request header off a frame, once its walk has shown that decoding it stays within bounds.
+/// Checks the lengths in the request header, then decodes it and advances `frame` past it.
 fn decode_header(row: &ApiRow, version: i16, frame: &mut Bytes) -> Result<RequestHeader, Fault> {
     let fault = |reason: String| Fault::Header { api: row.name, version, reason };
     shape::check_header(row.key.request_header_version(version), frame).map_err(|error| fault(error.to_string()))?;

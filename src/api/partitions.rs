@@ -1,10 +1,10 @@
 //! CreatePartitions (key 37, versions 0–3).
 //!
-//! - The count is the whole number that the topic has then; it may only grow (INVALID_PARTITIONS). What only the log can
-//!   decide (two requests at once) is refused when the entry is applied.
-//! - Every member replicates everything: an assignment is checked and then taken as all of them, as at creation.
-//! - v2 is flexible, v3 may throttle (KIP-599): nothing is throttled.
-//! - Not checked: `timeout_ms`; the log's own deadline is shorter than any sensible one.
+//! - The count is the topic's new total, and must exceed the current one (INVALID_PARTITIONS). A conflict between
+//!   concurrent requests is refused when the entry is applied.
+//! - Every member replicates every partition, so a manual assignment is validated and then ignored, as in CreateTopics.
+//! - v2 is flexible. v3 allows throttling (KIP-599), but nothing is throttled.
+//! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::state::command::NewPartitions;
 use crate::state::topics::PARTITIONS_MAX;
 use crate::types::Refusal;
 
-/// Each topic of a request, in order: what it gets, or why not.
+/// Each topic of a request, in order, with its new partition count or its error.
 type Plan = Vec<(TopicName, Result<NewPartitions, Fault>)>;
 
 /// Answers CreatePartitions.
@@ -89,7 +89,7 @@ fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], f
     request.topics.iter().map(one).collect()
 }
 
-/// What a topic gets, and how many partitions are new.
+/// Validates one topic. Returns its change and the number of added partitions.
 fn plan_one(
     topic: &CreatePartitionsTopic,
     machine: &Machine,

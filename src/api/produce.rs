@@ -1,18 +1,23 @@
 //! Produce (key 0), versions 3–13, advertised from 0.
 //!
-//! - v3 transactional id, magic 2 only; v5 log start offset; v7 zstd; v8 (KIP-467) record errors and a message;
-//!   v9 flexible; v10 (KIP-951) leader hints; v12 (KIP-890) adds partitions to the transaction; v13 (KIP-516) topic ids.
-//! - v0–2 are answered UNSUPPORTED_VERSION: librdkafka ≤ 2.8 drops compression if they are not advertised (KAFKA-18659).
-//! - Each partition is judged alone, in the order of Kafka's `ProduceRequest.validateRecords` and `UnifiedLog`; the good
-//!   ones go to the leader as one request. acks=0 and 1 are carried out as −1; with 0 nothing is sent, and an error
-//!   closes the connection.
-//! - A node that does not serve judges nothing: by what it has applied a good batch may look bad.
-//! - A batch behind one that was refused for the moment is not called a gap (`gaps`).
-//! - Staged batches have no offset yet: −1, or −n for clients that add the record's index (transactions.md §1).
-//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With `katomic.produce.validation=uncompressed`
-//!   a compressed batch is decompressed only if it lacks a MaxTimestamp, or its topic is compacted, deduplicated or has another codec.
-//! - A batch is compressed again if the topic's `compression.type` names another codec.
-//! - The keys of deduplicated topics are taken from the records here, where requests do not wait for each other.
+//! - Versions add: v3 the transactional id and magic 2 only, v5 the log start offset, v7 zstd, v8 record errors and an
+//!   error message (KIP-467), v9 flexible encoding, v10 leader hints (KIP-951), v12 implicitly adding partitions to the
+//!   transaction (KIP-890), v13 topic ids (KIP-516).
+//! - v0–2 get UNSUPPORTED_VERSION. They are advertised because librdkafka up to 2.8 otherwise disables compression
+//!   (KAFKA-18659).
+//! - Each partition is validated separately, with the checks in the order of Kafka's `ProduceRequest.validateRecords`
+//!   and `UnifiedLog`. The valid batches go to the leader as one request.
+//! - acks=0 and acks=1 are executed like acks=−1. With acks=0 no response is sent, and an error closes the connection.
+//! - Only the serving leader validates. Against outdated state, a valid batch could look invalid.
+//! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`gaps`).
+//! - A batch that is staged in an open transaction has no offset until the commit. Its base offset is reported as −1,
+//!   or as minus the record count for clients that add each record's index to it. Kafka Streams and Kafka Connect get a
+//!   lower bound instead.
+//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With
+//!   `katomic.produce.validation=uncompressed`, a compressed batch is decompressed only if it lacks a MaxTimestamp, or
+//!   its topic is compacted, deduplicated or has another codec.
+//! - A batch is recompressed if the topic's `compression.type` names another codec.
+//! - The keys for deduplicated topics are extracted here, outside the leader's lock, so requests do that in parallel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,16 +56,16 @@ mod partition;
 mod records;
 mod repacked;
 
-/// First version with the leader beside an error (KIP-951).
+/// First version with leader hints (KIP-951).
 const LEADER_HINTS: i16 = 10;
 
 /// One partition of the request.
 struct Part {
     index: i32,
-    /// The batch's bytes and records, or why it is refused.
+    /// The batch's size and record count, or why it is refused.
     verdict: Result<(usize, i32), Rejected>,
     metrics: Option<Arc<TopicMetrics>>,
-    /// Its number, if an idempotent producer gave it one.
+    /// The batch's producer and sequence, if it has a producer id.
     numbered: Option<Numbered>,
 }
 
@@ -100,7 +105,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     note_topic(&call, &topics);
     let count = batches.len();
-    // What a transaction replicates before its end does not belong to one of its requests.
+    // A transaction's entries do not belong to a single request, so the request's timeout does not apply to them.
     let within = transactional_id.is_none().then(|| patience(timeout_ms));
     let produce = Request::Produce(Produce { version, transactional_id, batches, keys, refused });
     if acks == 0 {
@@ -127,7 +132,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Tells whoever follows the request which topic it is for, if that is one.
+/// Records the topic in the request's trace, if the request has exactly one topic.
 fn note_topic(call: &Call<'_>, topics: &[Parts]) {
     if let (Some(trail), [Parts { parts, .. }]) = (&call.trail, topics) {
         let metrics = parts.first().and_then(|part| part.metrics.as_ref());
@@ -135,18 +140,19 @@ fn note_topic(call: &Call<'_>, topics: &[Parts]) {
     }
 }
 
-/// How long the records may take to be written, as the request says.
+/// Returns the time allowed for the write: the request's timeout, raised to a minimum.
 fn patience(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::from(timeout_ms.unsigned_abs()).max(PRODUCE_TIMEOUT_MS_MIN))
 }
 
-/// This node does not serve: nothing is judged by a state that may be old, and clients ask the leader.
+/// Refuses every partition because this node is not the serving leader. Nothing is validated against its state, which
+/// may be outdated.
 fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
     if request.acks == 0 {
         return Reply::Silent(Box::pin(std::future::ready(request.topic_data.is_empty())));
     }
     let topic = |data: TopicProduceData| {
-        // One record of no bytes: what a refusal is not counted by.
+        // The verdict is a placeholder. Its size and record count are not used for a refused batch.
         let parts = data.partition_data.iter().map(|partition| Part {
             index: partition.index,
             verdict: Ok((0, 1)),
@@ -162,19 +168,19 @@ fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Repl
     Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || who_leads(call.api)))
 }
 
-/// A request of which every partition was judged.
+/// A request after the validation of every partition.
 struct Judged {
     topics: Vec<Parts>,
-    /// Those of the good ones, in order, for the leader.
+    /// The valid batches, in order, for the leader.
     batches: Vec<(TopicPartition, RecordBatch)>,
-    /// By number of a batch.
+    /// The deduplication keys, by index into `batches`.
     keys: BTreeMap<usize, SentKeys>,
     refused: Option<ProducerIdAndEpoch>,
 }
 
-/// Judges every partition.
+/// Validates every partition.
 fn judge(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Judged {
-    // Copied out: apply would have to copy a topic that is held here, while the batches are checked.
+    // Copy what is needed: holding a topic during validation would force apply to clone it.
     let known: Vec<Option<Known>> = call.api.log.read(|machine| {
         let find =
             |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(call.api, machine, topic));
@@ -204,7 +210,7 @@ fn judge_batches(
                 located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| asked.pair_of(records));
             let mut numbered = None;
             let verdict = located
-                // Before anything is unpacked: a small request could ask for that again and again.
+                // Check this before decompressing, or a small request could repeat that work many times.
                 .and_then(|at| match seen.insert(at.0) {
                     true => Ok(at),
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
@@ -228,7 +234,7 @@ fn judge_batches(
         }
         topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
     }
-    // Kafka authorises the transactional id of the whole request, and there is none to authorise.
+    // Kafka authorizes the request's transactional id for transactional batches, and fails if there is none.
     if transactional_id.is_none() && batches.iter().any(|(_, batch)| batch.is_transactional()) {
         batches.clear();
         keys.clear();
@@ -240,7 +246,7 @@ fn judge_batches(
     Judged { topics, batches, keys, refused }
 }
 
-/// A slice keeps the whole frame alive: where the batches are less than half of it, they are copied out.
+/// Copies the batches out of the frame if they fill less than half of it, because a slice keeps the whole frame alive.
 fn keep_no_more_than_needed(batches: &mut [(TopicPartition, RecordBatch)], frame_bytes: usize) {
     let kept: usize = batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
     if kept * 2 < frame_bytes {
@@ -259,7 +265,7 @@ const DISK_FULL: &str =
 
 type Results = Vec<Result<Acked, Refusal>>;
 
-/// Joins what was refused here with what the leader said, in the order of the request.
+/// Encodes the response, merging the validation errors with the leader's results in request order.
 fn respond(
     topics: Vec<Parts>,
     results: Results,
@@ -319,7 +325,7 @@ fn who_leads(api: &Api) -> Option<View> {
     api.names_leaders().then(|| api.cluster.view())
 }
 
-/// Beside NOT_LEADER_OR_FOLLOWER, who leads (KIP-951): the client need not ask for metadata first.
+/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the client a Metadata request (KIP-951).
 fn name_leader(response: &mut ProduceResponse, view: impl FnOnce() -> Option<View>) {
     let parts = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
     let mut elsewhere = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
@@ -368,21 +374,23 @@ fn acknowledge(response: PartitionProduceResponse, acked: Acked, caller: &Caller
     }
 }
 
-/// Whether this producer does with an offset that may be too low, and not without one: Kafka Streams (`RecordCollectorImpl`) would complain of
-/// every record and restore its stores from further back, MirrorMaker 2 (`MirrorSourceTask`) would translate no offsets of groups. For
-/// anybody else a number that is none of this record's would be worse than none.
+/// Returns whether this producer works better with a lower bound for the offset than with no offset.
+///
+/// Without offsets, Kafka Streams (`RecordCollectorImpl`) would warn about every record and restore its stores from
+/// further back, and MirrorMaker 2 (`MirrorSourceTask`) would translate no group offsets. For other producers a wrong
+/// offset is worse than none.
 fn needs_offsets(client_id: &str) -> bool {
     client_id.contains("-StreamThread-") || client_id.starts_with("connector-producer-")
 }
 
-/// The offset that means «none yet». These clients take −1 as such; all others add the record's index to it and would
-/// report plausible wrong offsets, so theirs starts at −n.
+/// Returns the base offset that means "not assigned yet". The listed clients understand −1. The others add each
+/// record's index to it and would report plausible but wrong offsets, so they get minus the record count.
 fn staged_base_offset(software: &str, record_count: i32) -> i64 {
     let takes_minus_one = matches!(software, JAVA | "kgo" | "kafka-python" | "kafkajs");
     if takes_minus_one { -1 } else { -i64::from(record_count.max(1)) }
 }
 
-/// Produce v0–2: every partition UNSUPPORTED_VERSION, in the body of that version; with acks=0 the connection is closed.
+/// Answers Produce v0–2 with UNSUPPORTED_VERSION for every partition. With acks=0 it closes the connection.
 ///
 /// # Errors
 /// If the request cannot be decoded.

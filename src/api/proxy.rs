@@ -1,10 +1,10 @@
-//! `katomic.proxy`: any node takes any request, and passes on to the leader what only that answers. For load balancers with one
-//! address, behind which clients cannot choose a node.
+//! Proxy mode (`katomic.proxy`): any node accepts any request and relays it to the leader. This is for load balancers
+//! with a single address, behind which clients cannot choose a node.
 //!
-//! - Each client connection has one [`Upstream`] of its own, so order and back-pressure are the client's. It is closed, and the
-//!   client's connection with it, when another node leads: clients connect anew, and start where they must.
-//! - ApiVersions, FindCoordinator, DescribeCluster and this node's own settings are answered here; answers to Metadata and
-//!   DescribeTopicPartitions are rewritten. All name this node alone.
+//! - Each client connection has its own [`Upstream`] connection, which preserves order and back-pressure. When the
+//!   leader changes, both connections are closed and the client reconnects.
+//! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
+//!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
 //! - The leader sees this node's address as the client's host.
 
 use std::sync::Arc;
@@ -24,31 +24,32 @@ use crate::leader::request::Caller;
 use crate::log::{LogStatus, Member};
 use crate::types::Term;
 
-/// Where requests of one client connection are passed on to.
+/// The proxy state of one client connection.
 #[derive(Clone, Default)]
 pub struct Link(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// It comes from another node: what is asked over it is not passed on.
+    /// The connection comes from another node, so its requests are not relayed again.
     relayed: bool,
-    /// This node has answered a Produce itself: a leader that gets the next one would miss those in front of it.
+    /// This node has answered a Produce itself. Relaying a later one would skip the earlier batches at the leader.
     produced_here: bool,
     upstream: Option<(u64, Term, Upstream)>,
 }
 
 impl Link {
-    /// The other end passes on requests of its own clients.
+    /// Marks the connection as coming from another node, which relays its clients' requests.
     pub fn set_relayed(&self) {
         self.0.lock().relayed = true;
     }
 
-    /// Whether it does.
+    /// Returns whether the connection comes from another node.
     pub fn is_relayed(&self) -> bool {
         self.0.lock().relayed
     }
 
-    /// The connection to this leader; None if this client's goes to another.
+    /// Returns the connection to the current leader, and opens it on first use. Returns None if there is no other
+    /// leader, if this client is tied to another leader or term, or if it has produced to this node.
     fn upstream(&self, status: &LogStatus, caller: &Caller) -> Option<Upstream> {
         let mut state = self.0.lock();
         let leader = leader(status).filter(|_| !state.produced_here)?;
@@ -63,7 +64,7 @@ impl Link {
         }
     }
 
-    /// Whether this node may answer a request of that kind itself.
+    /// Returns whether this node may answer the request itself, which it may until the connection has an upstream.
     fn may_answer(&self, key: ApiKey) -> bool {
         let mut state = self.0.lock();
         let may = state.upstream.is_none();
@@ -72,19 +73,19 @@ impl Link {
     }
 }
 
-/// The leader, if it is another node, and there.
+/// Returns the leader, if it is another node and not known to be down.
 pub fn leader(status: &LogStatus) -> Option<&Member> {
     let leader = status.leader_there().filter(|leader| *leader != status.node_id)?;
     status.members.iter().find(|member| member.node_id == leader)
 }
 
-/// Passes a request on to the leader, if that is this node's task; None if it is answered here.
+/// Relays a request to the leader in proxy mode. Returns None if this node answers it.
 pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
     if !api.settings.proxy || api.link.is_relayed() || is_answered_here(frame) {
         return None;
     }
     let called = |reply| {
-        // The response header is in what the leader answers.
+        // The rest of the response header comes with the leader's bytes.
         Some(Called { row: frame.row, correlation_id: frame.correlation_id, header_version: 0, reply })
     };
     let closed = || called(Reply::later(std::future::ready(None)));
@@ -94,14 +95,14 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
     }
     let status = api.cluster.status();
     if leader(&status).is_none() {
-        // Errors that make clients ask again are known here too.
+        // Without a leader, the local handler returns the error that makes the client retry.
         return here();
     }
     let Some(upstream) = api.link.upstream(&status, caller) else { return closed() };
     let Some(written) = upstream.send(frame.bytes.clone()) else { return closed() };
     let (cluster, leader, term) = (api.cluster.clone(), status.leader.unwrap_or_default(), status.term);
     if expects_no_answer(frame) {
-        // A host that vanished takes no more bytes, and does not say so.
+        // A write to a vanished host blocks without an error, so also watch for a leader change.
         return called(Reply::Silent(Box::pin(async move {
             tokio::select! {
                 biased;
@@ -134,7 +135,7 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
 fn is_answered_here(frame: &Frame) -> bool {
     match APIS[frame.row].key {
         ApiKey::ApiVersions | ApiKey::FindCoordinator | ApiKey::DescribeCluster | ApiKey::ListConfigResources => true,
-        // Each node knows its own settings, and clients know this one alone.
+        // Each node knows its own settings, and clients know only this node.
         ApiKey::DescribeConfigs => {
             let request =
                 frame.body().and_then(|mut body| DescribeConfigsRequest::decode(&mut body, frame.version).ok());
@@ -144,7 +145,7 @@ fn is_answered_here(frame: &Frame) -> bool {
     }
 }
 
-/// Whether it is a Produce with acks=0. What cannot be read is the leader's to refuse.
+/// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.
 fn expects_no_answer(frame: &Frame) -> bool {
     const FLEXIBLE: i16 = 9;
     if APIS[frame.row].key != ApiKey::Produce {
@@ -177,12 +178,13 @@ fn varint(bytes: &mut Bytes) -> Option<usize> {
     None
 }
 
-/// Whether answers to such a request name nodes.
+/// Returns whether responses of this API name nodes and so must be rewritten.
 pub fn names_nodes(key: ApiKey) -> bool {
     matches!(key, ApiKey::Metadata | ApiKey::DescribeTopicPartitions)
 }
 
-/// The body of the leader's answer to one of these, naming this node where it names others; None if it is none.
+/// Rewrites the leader's Metadata or DescribeTopicPartitions response body to name only this node. Returns None if the
+/// body cannot be decoded.
 pub fn named_alone(mut answer: Bytes, key: ApiKey, version: i16, view: &View) -> Option<Encoded> {
     let me = view.brokers.first().map_or(BrokerId(-1), |me| id(me.node_id));
     Some(if key == ApiKey::Metadata {

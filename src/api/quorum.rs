@@ -1,14 +1,15 @@
-//! DescribeQuorum (key 55, versions 0–2) and ElectLeaders (key 43, versions 0–2): Kafka's tools for the controllers' quorum and
-//! for leaders of partitions, which are one thing here.
+//! DescribeQuorum (key 55, versions 0–2) and ElectLeaders (key 43, versions 0–2). In Kafka one concerns the controller
+//! quorum and the other partition leaders. Here both concern the one Raft log.
 //!
-//! - DescribeQuorum tells of `__cluster_metadata`, partition 0, which stands for the one log: offsets are its indexes. v1
-//!   (KIP-836) when a voter was last heard and last level; v2 (KIP-853) directory ids, which are zero as in a static quorum, and
-//!   the nodes' addresses for each other. Clients ask any node: see [`forward`](super::forward).
-//! - A partition that DescribeQuorum names twice is told once, or a small request could ask for a huge answer.
-//! - ElectLeaders: the preferred leader is a partition's first replica, the voter with the least id, so an election moves the
-//!   leadership of everything to it. v1 the type: an unclean election is never held, and not needed where there is a leader.
-//! - A voter that acknowledges is level at the moment of its last acknowledgement if it has all that the leader had; when it
-//!   was otherwise level is not kept (−1).
+//! - DescribeQuorum reports the Raft log as partition 0 of `__cluster_metadata`, with log indexes as offsets. Clients
+//!   send it to any node; see [`forward`](super::forward).
+//! - v1 adds when each replica was last heard from and last caught up (KIP-836). For a replica that has all entries,
+//!   both are the time of its last acknowledgement. For a lagging one the caught-up time is not tracked, and is −1.
+//! - v2 adds the nodes' peer addresses and directory ids (KIP-853). The ids are zero, as in a static quorum.
+//! - A repeated partition is described once, so that a small request cannot cause a huge response.
+//! - In ElectLeaders the preferred leader is a partition's first replica, which is the voter with the lowest id. An
+//!   election therefore moves all leadership to that node. v1 adds the election type. An unclean election is never
+//!   held, and gets ELECTION_NOT_NEEDED.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,7 +33,7 @@ use crate::state::Machine;
 
 /// Kafka's name for the log of its controllers.
 const METADATA_LOG: &str = "__cluster_metadata";
-/// The name that Kafka's own configurations give the listener of controllers.
+/// The name that Kafka's sample configurations give the controller listener.
 pub(super) const LISTENER: &str = "CONTROLLER";
 /// Kafka's `ElectionType`.
 const PREFERRED: i8 = 0;
@@ -90,7 +91,7 @@ fn quorum(request: &DescribeQuorumRequest, status: &LogStatus, version: i16, now
 }
 
 fn described(out: PartitionData, status: &LogStatus, version: i16, now_ms: i64) -> PartitionData {
-    // The first index is 0, so the offset behind the last entry is one more than its index.
+    // Log indexes start at 0, so the end offset is the last index plus one.
     let behind = |index: crate::types::LogIndex| i64::try_from(index.0 + 1).unwrap_or(i64::MAX);
     let last = status.members.iter().filter_map(|member| member.matched).max().or(status.committed);
     let replica = |member: &Member| {
@@ -116,7 +117,7 @@ fn described(out: PartitionData, status: &LogStatus, version: i16, now_ms: i64) 
 
 // --- ElectLeaders ----------------------------------------------------------------------------------
 
-/// Partitions by topic, as asked for, each with whether it exists.
+/// The requested partitions by topic, each with whether it exists.
 type Asked = Vec<(TopicName, Vec<(i32, bool)>)>;
 
 /// Answers ElectLeaders, once the preferred leader leads.
@@ -143,7 +144,7 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
             Ok(Reply::later(async move {
                 let outcome = tokio::time::timeout(within, log.transfer_leadership(Some(preferred))).await;
                 let outcome = outcome.unwrap_or(Err(TransferError::NotElected));
-                // Somebody else may have been faster.
+                // Another node may have won the election.
                 let led =
                     outcome.and_then(|id| (id == preferred).then_some(id).ok_or(TransferError::NotInSync(preferred)));
                 let failed = failure(led);
@@ -151,7 +152,7 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
             }))
         }
         (PREFERRED | UNCLEAN, _) => {
-            // Who asks for all partitions is told of those that changed.
+            // A request for all partitions reports only those whose leader changed.
             let asked = if request.topic_partitions.is_none() { Vec::new() } else { asked };
             Ok(Reply::Now(elected(asked, 0, Some((needless(), None)), version)))
         }
@@ -167,7 +168,7 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
     }
 }
 
-/// The code for all partitions of an election that failed, and why.
+/// Returns the error code and message for all partitions if the election failed.
 fn failure(outcome: Result<u64, TransferError>) -> Option<(i16, Option<String>)> {
     let error = outcome.err()?;
     let code = match error {

@@ -1,11 +1,12 @@
-//! AlterPartitionReassignments (key 45, versions 0–1) and ListPartitionReassignments (46, 0), for `kafka-reassign-partitions.sh`.
+//! AlterPartitionReassignments (key 45, versions 0–1) and ListPartitionReassignments (46, 0), which
+//! `kafka-reassign-partitions.sh` uses.
 //!
-//! - Every voter has every partition, so nothing is ever on its way to another node: List tells of nothing, and Alter takes the
-//!   assignment that there is and no other (INVALID_REPLICA_ASSIGNMENT). Nodes get and lose partitions as they become and cease to be
-//!   voters (`voters`).
-//! - Cancelling a reassignment finds none (NO_REASSIGNMENT_IN_PROGRESS).
-//! - v1 (KIP-860) says whether the replication factor may change: told back, as Kafka does.
-//! - Not checked: `timeout_ms`, nothing is waited for.
+//! - Every voter stores every partition, so no reassignment is ever in progress. A node gains or loses all partitions
+//!   when it is added or removed as a voter (`voters`).
+//! - List returns nothing. Alter accepts only the current assignment, and returns INVALID_REPLICA_ASSIGNMENT otherwise.
+//! - Cancelling a reassignment gets NO_REASSIGNMENT_IN_PROGRESS.
+//! - v1 says whether the replication factor may change (KIP-860). The response echoes that, as in Kafka.
+//! - `timeout_ms` is ignored, since nothing waits.
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
@@ -73,9 +74,10 @@ fn answered(
         .with_responses(topics.collect())
 }
 
-/// Whether the partition is as it is asked to be; `known` is how many its topic has, None if there is no such topic.
+/// Checks that the requested assignment is the current one. `known` is the topic's partition count, if it exists.
 ///
-/// No message quotes the topic: a long name would be there once for each partition. Clients have it beside the message.
+/// The messages omit the topic name, which could be long and would be repeated for each partition. The response carries
+/// it anyway.
 fn check(partition: &ReassignablePartition, known: Option<usize>, voters: &[u64]) -> Result<(), Fault> {
     let refuse = |error, message: String| Err(fault(ApiKey::AlterPartitionReassignments, error, message));
     let number = partition.partition_index;

@@ -1,11 +1,11 @@
-//! The shape of a request: enough of Kafka's schema to walk over the bytes before anything is decoded.
+//! Checks the lengths in a request against its schema before anything is decoded.
 //!
-//! The generated decoders reserve room for as many elements as an array claims to have, so twenty bytes could ask for
-//! hundreds of gigabytes and end the process. Kafka's own generated code compares the claim with the bytes that are
-//! left; this walk does the same, and bounds what a well-formed request may blow up to: elements and tagged fields
-//! cost several times their bytes once they are structs.
+//! The generated decoders allocate as many elements as an array claims to have, so a request of twenty bytes could ask
+//! for hundreds of gigabytes and abort the process. Like Kafka's generated code, this check compares each claim with
+//! the bytes that remain. It also limits the number of elements and tagged fields, because once decoded they take
+//! several times their wire size.
 //!
-//! The walk judges lengths only. Nulls, UTF-8 and meaning are left to the decoder and the handlers.
+//! Only lengths are checked. Nulls, UTF-8 and values are left to the decoder and the handlers.
 
 use crate::config::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
 
@@ -48,7 +48,7 @@ pub struct Field {
     pub until: i16,
 }
 
-/// A request.
+/// The schema of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     /// First version with compact lengths and tagged fields (KIP-482).
@@ -57,36 +57,36 @@ pub struct Shape {
     pub fields: &'static [Field],
 }
 
-/// A field of all versions.
+/// Returns a field that every version has.
 pub const fn all(kind: Kind) -> Field {
     Field { kind, since: 0, until: i16::MAX }
 }
 
-/// A field from a version on.
+/// Returns a field that exists from `version` on.
 pub const fn since(version: i16, kind: Kind) -> Field {
     Field { kind, since: version, until: i16::MAX }
 }
 
-/// A field up to a version, inclusive.
+/// Returns a field that exists up to and including `version`.
 pub const fn until(version: i16, kind: Kind) -> Field {
     Field { kind, since: 0, until: version }
 }
 
-/// A field of a range of versions, inclusive.
+/// Returns a field that exists in an inclusive range of versions.
 pub const fn between(since: i16, until: i16, kind: Kind) -> Field {
     Field { kind, since, until }
 }
 
-/// Why the bytes are not such a request.
+/// Why a request does not match its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misshapen {
-    /// A length points behind the end.
+    /// A field extends past the end of the request.
     #[error("cut short")]
     Short,
     /// A length below −1.
     #[error("negative length {0}")]
     Negative(i64),
-    /// A string longer than Kafka's strings may be.
+    /// A string longer than Kafka allows.
     #[error("a string of {0} bytes")]
     String(u64),
     /// An array claims more elements than bytes are left.
@@ -100,12 +100,12 @@ pub enum Misshapen {
     Elements,
 }
 
-/// Walks over the request header in front of a body: what is behind it.
+/// Checks the request header at the start of `frame`, and returns the bytes after it.
 ///
-/// A header has key, version and correlation id, the client id, and from header version 2 on tagged fields.
+/// A header holds the API key, version, correlation id and client id, and from header version 2 on tagged fields.
 ///
 /// # Errors
-/// The first fault.
+/// The first violation found.
 pub fn check_header(header_version: i16, frame: &[u8]) -> Result<&[u8], Misshapen> {
     let mut walk = Walk {
         left: frame,
@@ -125,11 +125,11 @@ pub fn check_header(header_version: i16, frame: &[u8]) -> Result<&[u8], Misshape
 }
 
 impl Shape {
-    /// Walks over a whole request body. What is left behind it is ignored, as Kafka does: librdkafka 2.16 sends three stray
-    /// bytes with a Metadata request for all topics.
+    /// Checks a request body. Trailing bytes are ignored, as in Kafka: librdkafka 2.16 sends three of them with a
+    /// Metadata request for all topics.
     ///
     /// # Errors
-    /// The first fault.
+    /// The first violation found.
     pub fn check(&self, version: i16, body: &[u8]) -> Result<(), Misshapen> {
         let mut walk = Walk {
             left: body,
@@ -200,7 +200,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Elements of an array that starts here. Every element has at least one byte.
+    /// Reads an array's length and checks it against the remaining bytes. Every element has at least one byte.
     fn count(&mut self) -> Result<usize, Misshapen> {
         let claimed = if self.flexible { self.compact()? } else { self.i32()? }.unwrap_or(0);
         if claimed > self.left.len() as u64 {
@@ -243,7 +243,7 @@ impl Walk<'_> {
         nullable(length)
     }
 
-    /// A compact length is one more than the length; 0 is null.
+    /// Reads a compact length, which is encoded as the length plus one. Zero means null.
     fn compact(&mut self) -> Result<Option<u64>, Misshapen> {
         Ok(u64::from(self.varint()?).checked_sub(1))
     }

@@ -1,6 +1,7 @@
-//! The shapes of the requests we serve, from Kafka's message definitions (`clients/src/main/resources/common/message`).
+//! The schemas of the requests that are served, from Kafka's message definitions
+//! (`clients/src/main/resources/common/message`).
 //!
-//! A test builds requests of every version from these shapes and lets the generated decoders read them.
+//! A test builds requests of every version from these schemas and checks that the generated decoders read them.
 
 use super::shape::Kind::{Bytes, I8, I16, I32, I64, Nullable, Plain, Str, Structs, Uuid};
 use super::shape::{Field, Shape, all, between, since, until};
@@ -9,7 +10,7 @@ const fn shape(flexible_since: i16, fields: &'static [Field]) -> Shape {
     Shape { flexible_since, fields }
 }
 
-/// (topic name, partition numbers): several requests list partitions so.
+/// An array of topic names with their partition indexes, which several requests use.
 const TOPIC_PARTITIONS: Field = all(Structs(&[all(Str), all(Plain(&I32))]));
 
 /// Key 0.
@@ -216,7 +217,7 @@ pub static CREATE_ACLS: Shape = shape(2, &[all(Structs(ACL))]);
 /// Key 31.
 pub static DELETE_ACLS: Shape = shape(2, &[all(Structs(ACL))]);
 
-/// An ACL, or what finds some: resource and how its name is meant, principal, host, operation, permission.
+/// An ACL or ACL filter: resource type, name and pattern type, principal, host, operation, permission.
 const ACL: &[Field] = &[all(I8), all(Str), since(1, I8), all(Str), all(Str), all(I8), all(I8)];
 
 /// Key 32.

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use super::shape::{Field, Kind, Misshapen};
 use super::*;
 
-/// Bytes of a request of that shape: two elements in every array, every struct with a tagged field nobody knows.
+/// Builds a request from a schema, with two elements in every array and an unknown tagged field in every struct.
 fn sample(shape: &Shape, version: i16) -> BytesMut {
     let mut out = BytesMut::new();
     put_struct(&mut out, shape.fields, version, version >= shape.flexible_since);

@@ -1,12 +1,13 @@
 //! CreateTopics (key 19, versions 2–7) and DeleteTopics (key 20, versions 1–6).
 //!
-//! - Each topic is judged alone, in the order of the request. Names, counts, assignments and settings are checked here; what only the log
-//!   can decide (two requests for one name) is refused when the entry is applied.
-//! - Every member replicates everything: any replication factor up to the number of members is taken as all of them, a manual assignment is
-//!   checked and then taken likewise.
-//! - CreateTopics v4 (KIP-464) −1 for the default counts; v5 (KIP-525) answers with the topic's settings; v7 its id.
-//! - DeleteTopics v5 error messages; v6 (KIP-516) by id.
-//! - Not checked: `timeout_ms`; the log's own deadline is shorter than any sensible one.
+//! - Each topic's name, counts, assignment and settings are validated separately, in request order. A conflict between
+//!   concurrent requests, such as two for one name, is refused when the entry is applied.
+//! - Every member replicates every partition. Any replication factor up to the number of members is accepted and means
+//!   all members. A manual assignment is validated, and only sets the partition count.
+//! - CreateTopics v4 accepts −1 for the default counts (KIP-464). The response adds the topic's settings in v5
+//!   (KIP-525) and its id in v7.
+//! - DeleteTopics v5 adds error messages, and v6 deletion by id (KIP-516).
+//! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,34 +34,32 @@ use crate::state::topics::PARTITIONS_MAX;
 use crate::types::settings::{check_together, check_topic_config};
 use crate::types::{Refusal, TopicId};
 
-/// Kafka's words for NOT_CONTROLLER.
+/// Kafka's message for NOT_CONTROLLER.
 pub(super) const NOT_CONTROLLER: &str = "This is not the correct controller for this cluster.";
 
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// Its code.
     pub code: i16,
-    /// In words.
     pub message: String,
 }
 
-/// Bytes of an error's message.
+/// The longest error message, in bytes.
 const MESSAGE_BYTES_MAX: usize = 1_024;
 
 pub(super) fn fault(api: ApiKey, error: E, message: impl Into<String>) -> Fault {
     let mut message: String = message.into();
-    // It may quote a name, and a string of 32 KiB with words around it fits into no old version.
+    // A message may quote a name of 32 KiB, and would then exceed the protocol's limit for strings.
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-    // Each element of a request may have one, and all are held until the answer is sent.
+    // Every element of a request may have a message, and all stay in memory until the response is sent.
     message.shrink_to_fit();
     Fault { code: told(error, api), message }
 }
 
-/// Whether a topic may have that name (Kafka's `Topic.validate`).
+/// Checks a topic name like Kafka's `Topic.validate`.
 ///
 /// # Errors
-/// What is wrong, in Kafka's words.
+/// Kafka's message for the violated rule.
 pub fn check_name(name: &str) -> Result<(), String> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let wrong = match name {
@@ -77,9 +76,10 @@ pub fn check_name(name: &str) -> Result<(), String> {
     Err(format!("Topic name is invalid: {wrong}"))
 }
 
-/// A random id. Its text never starts with `-`, which command lines would take for an option (as Kafka's `Uuid.randomUuid`).
+/// Returns a random topic id. As with Kafka's `Uuid.randomUuid`, its text form never starts with `-`, which command
+/// lines would take for an option.
 pub fn fresh_topic_id() -> TopicId {
-    /// The first character of Kafka's text form (base64url) is the first six bits; this is `-`.
+    /// The value of `-` in base64url, Kafka's text form. The first character encodes the first six bits.
     const DASH: u8 = 62;
     loop {
         let bytes = *Uuid::new_v4().as_bytes();
@@ -131,7 +131,7 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Each topic of a request, in order: what is to be created, or why not.
+/// Each topic of a request, in order, with what to create or its error.
 type Plan = Vec<(TopicName, Result<NewTopic, Fault>)>;
 
 fn plan(
@@ -215,7 +215,7 @@ fn plan_one(
     Ok(NewTopic { id: fresh_topic_id(), name: topic.name.to_string(), partitions, configs })
 }
 
-/// How many partitions a topic without an assignment gets.
+/// Validates the counts of a topic without a manual assignment, and returns its partition count.
 fn counted_partitions(topic: &CreatableTopic, default_partitions: i32, members: usize) -> Result<i32, Fault> {
     let refuse = |error, message: String| Err(fault(ApiKey::CreateTopics, error, message));
     let partitions = if topic.num_partitions == -1 { default_partitions } else { topic.num_partitions };
@@ -240,7 +240,7 @@ fn counted_partitions(topic: &CreatableTopic, default_partitions: i32, members: 
     }
 }
 
-/// How many partitions a manual assignment makes, None without one.
+/// Validates a manual assignment and returns its partition count, or None if there is no assignment.
 fn assigned_partitions(topic: &CreatableTopic, members: &[u64]) -> Option<Result<i32, Fault>> {
     if topic.assignments.is_empty() {
         return None;
@@ -288,7 +288,7 @@ pub(super) fn check_replicas(brokers: &[BrokerId], members: &[u64]) -> Result<()
     Ok(())
 }
 
-/// The leader's results for those topics of the plan that were asked of it.
+/// Merges the leader's results into the plan. There is one result for each topic that passed validation.
 fn decided(plan: Plan, results: Vec<Result<TopicId, Refusal>>, refused: impl Fn(&NewTopic, Refusal) -> Fault) -> Plan {
     let mut results = results.into_iter();
     let decide = |(name, planned): (TopicName, Result<NewTopic, Fault>)| {
@@ -355,7 +355,7 @@ fn created_one(
     out
 }
 
-/// A response as one result per topic; None closes the connection.
+/// Converts the leader's response to one result per topic. None closes the connection.
 pub(super) fn per_topic(response: Response, asked: usize) -> Option<Vec<Result<TopicId, Refusal>>> {
     match response {
         Response::Topics(results) => Some(results),
@@ -373,7 +373,7 @@ enum Target {
     Id(TopicId),
 }
 
-/// Each topic of a request: its name where known, its id, or why it is not deleted.
+/// One topic of a request: its name if known, its id, and its result.
 struct Deletion {
     name: Option<TopicName>,
     id: TopicId,
@@ -404,7 +404,7 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
         let mut results = per_topic(response, deletions.len())?.into_iter();
         for one in deletions.iter_mut().filter(|one| one.result.is_ok()) {
             let refusal = results.next().unwrap_or(Err(Refusal::FateUnknown)).err();
-            // Deleted by someone else meanwhile: who asked by name knows no id.
+            // A concurrent request deleted it. Versions that delete by name do not know UNKNOWN_TOPIC_ID.
             let by_name = |refusal| {
                 if version < 6 && refusal == Refusal::UnknownTopicId {
                     Refusal::UnknownTopicOrPartition
@@ -659,7 +659,7 @@ mod tests {
         let both = named("a").with_topic_id(Uuid::from_bytes([1; 16]));
         let neither = DeleteTopicState::default().with_name(None);
         let targets = vec![named("a"), by_id(2), by_id(1), named("z"), by_id(9), both, neither];
-        // Named twice, so it stays: a client that has answers by name would hear of the refusal alone.
+        // Topic `a` is named twice, so it is not deleted: a client that maps results by name would see only the error.
         let request = DeleteTopicsRequest::default().with_topics(targets);
         let mut codes: Vec<i16> = deletions(&request, &machine, 6)
             .into_iter()

@@ -1,4 +1,4 @@
-//! What this room knows of a request that is followed: whose transaction, which topic, which error its client was told.
+//! Adds to a request's trace what only the handlers know: the transactional id, the records and the error returned.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -15,23 +15,23 @@ use crate::types::RecordBatch;
 use crate::types::codec::unpacked_whole;
 use crate::types::records::Walk;
 
-/// Where a record says which span of its producer it belongs to (W3C Trace Context).
+/// The record header that names the producer's span (W3C Trace Context).
 const TRACEPARENT: &str = "traceparent";
 
 thread_local! {
-    /// The first error told on this thread since [`errors_noted`] began; 0 is none.
+    /// The first error code returned on this thread since [`errors_noted`] began, or 0.
     static TOLD: Cell<i16> = const { Cell::new(0) };
 }
 
-/// An error was told to whoever is served on this thread.
+/// Records an error code for the request that this thread is serving.
 pub(super) fn told(code: i16) {
     if TOLD.get() == 0 {
         TOLD.set(code);
     }
 }
 
-/// Serves a request for a while, and notes on its trail which error its client is told. Handlers tell errors in many places, and all
-/// within such a step: no other request is served on the thread meanwhile.
+/// Runs one synchronous step of a request, and records in its trace the first error returned to the client. Handlers
+/// produce errors in many places. A thread-local collects them, since no other request runs on the thread meanwhile.
 pub fn errors_noted<T>(trail: Option<&Arc<Trail>>, serve: impl FnOnce() -> T) -> T {
     let Some(trail) = trail else { return serve() };
     TOLD.set(0);
@@ -43,14 +43,14 @@ pub fn errors_noted<T>(trail: Option<&Arc<Trail>>, serve: impl FnOnce() -> T) ->
     served
 }
 
-/// Begins to follow a request.
+/// Starts tracing a request.
 pub fn follow(tracer: &Tracer, frame: &mut Frame, received: Instant) {
     let trail = tracer.follow(received);
     trail.note(|about| about.api_version = frame.version);
     frame.trail = Some(trail);
 }
 
-/// Notes what a request to the leader says of itself.
+/// Records in the trace a request's transactional id and, for Produce, its record count and the producer's span.
 pub(super) fn asked(trail: &Trail, request: &Request) {
     let transactional_id = match request {
         Request::Produce(produce) => produce.transactional_id.as_ref(),
@@ -69,13 +69,13 @@ pub(super) fn asked(trail: &Trail, request: &Request) {
     }
 }
 
-/// The producer's span that the first record of a batch names.
+/// Returns the producer's span from the first record of a batch.
 fn cause(batch: &RecordBatch) -> Option<Cause> {
     let records = unpacked_whole(batch, TRACED_UNPACKED_BYTES_MAX).ok()??;
     Cause::parse(Walk(&records).record()?.header(TRACEPARENT)??)
 }
 
-/// A request was answered: it is traced if it was chosen, or was slow.
+/// Ends the trace of an answered request, and exports it if the request was sampled or slow.
 pub fn answered(
     (tracer, trail): (&Tracer, Arc<Trail>),
     called: &Called,

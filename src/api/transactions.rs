@@ -1,13 +1,14 @@
 //! InitProducerId (key 22, versions 0–5), AddPartitionsToTxn (24, 0–5), AddOffsetsToTxn (25, 0–4), EndTxn (26, 0–5) and
-//! TxnOffsetCommit (28, 0–5).
+//! TxnOffsetCommit (28, 0–5). This file converts requests and responses; the transaction logic is in `leader`.
 //!
-//! - InitProducerId v3 (KIP-360) the pair that the client holds; v4 (KIP-588) PRODUCER_FENCED; v6 (two-phase commit) is not served.
-//! - AddPartitionsToTxn v4 (KIP-890) several transactions, which brokers send one another; here each is carried out as a
-//!   request of its own. `verify_only` asks whether partitions were added, which only Kafka's brokers need: INVALID_REQUEST.
-//!   An unknown topic fails the transaction's whole request: 3 for it, OPERATION_NOT_ATTEMPTED for the others.
-//! - TxnOffsetCommit v3 (KIP-447) the group member; v5 (KIP-890) adds the group to the transaction.
-//! - EndTxn v5 (KIP-890) returns the pair to go on with.
-//! - What the answers mean is decided in `leader`; here names become ids, and refusals codes.
+//! - InitProducerId v3 adds the client's current producer id and epoch (KIP-360), and v4 PRODUCER_FENCED (KIP-588). v6
+//!   (two-phase commit) is not served.
+//! - AddPartitionsToTxn v4 carries several transactions (KIP-890), and each is executed as a separate request. Only
+//!   Kafka's brokers need `verify_only`, so it gets INVALID_REQUEST.
+//! - An unknown partition in AddPartitionsToTxn gets UNKNOWN_TOPIC_OR_PARTITION, and the transaction's other partitions
+//!   get OPERATION_NOT_ATTEMPTED.
+//! - TxnOffsetCommit v3 adds the group member (KIP-447). v5 implicitly adds the group to the transaction (KIP-890).
+//! - EndTxn v5 returns the producer id and epoch for the next transaction (KIP-890).
 
 use std::sync::Arc;
 
@@ -65,7 +66,8 @@ pub fn init(call: Call<'_>) -> Result<Reply, Malformed> {
         _ => return Ok(Reply::now(&refused(errors::told(E::InvalidRequest, ApiKey::InitProducerId)), version)),
     };
     let init = InitProducerId { version, transactional_id, timeout_ms: request.transaction_timeout_ms, given };
-    // An idempotent producer has no coordinator to look for; told of none, the Java client asks for one without a key.
+    // An idempotent producer has no coordinator. After an error such as NOT_COORDINATOR, the Java client would send
+    // FindCoordinator without a key.
     let has_coordinator = init.transactional_id.is_some();
     let caller = Arc::clone(call.caller);
     Ok(call.answer(Request::InitProducerId(init), move |response| {
@@ -93,11 +95,11 @@ struct Adding {
 }
 
 enum AddOutcome {
-    /// The leader was asked.
+    /// The result will come from the leader.
     Asked(oneshot::Receiver<Response>),
-    /// Some topics or partitions are unknown: true where known.
+    /// Some partitions are unknown. Holds true for each one that exists.
     Unknown(Vec<bool>),
-    /// It was not asked for another reason.
+    /// The request was refused without going to the leader.
     Refused(E),
 }
 
@@ -158,7 +160,7 @@ fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
     Adding { transactional_id: transaction.transactional_id, topics: transaction.topics, outcome }
 }
 
-/// The result of one transaction; None closes the connection.
+/// Waits for the result of one transaction. None closes the connection.
 async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddPartitionsToTxnResult> {
     const API: ApiKey = ApiKey::AddPartitionsToTxn;
     let count = adding.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -192,7 +194,7 @@ fn code_of(part: Result<(), Refusal>, api: ApiKey, version: i16, caller: &Caller
     part.map_or_else(|refusal| errors::code(refusal, api, version, caller), |()| 0)
 }
 
-/// Finds partitions by topic name, all at one moment.
+/// Resolves partitions by topic name, in one read of the state.
 fn locate<'n>(call: &Call<'_>, named: impl Iterator<Item = (&'n str, PartitionId)>) -> Vec<Option<TopicPartition>> {
     let find = |machine: &Machine, name: &str, index: PartitionId| {
         let topic = TopicRef::Name(name).resolve(machine)?;
@@ -243,7 +245,7 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
         lockstep.committed(tokio::time::Instant::now());
         let answer = EndTxnResponse::default();
         let answer = match response {
-            // Older versions cannot carry the pair.
+            // Older versions cannot carry the producer id and epoch.
             Response::Ended(pair) if version >= 5 => {
                 answer.with_producer_id(ProducerId(pair.producer_id)).with_producer_epoch(pair.epoch)
             }
@@ -269,7 +271,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|part| (&**topic.name, part.partition_index)));
-    // Kafka judges it before the transaction: nothing is opened.
+    // Kafka checks the group id first, so an invalid one opens no transaction.
     let nameless = request.group_id.is_empty().then_some(Refusal::InvalidGroupId);
     let refused = call.elsewhere().or(nameless);
     let found = locate(&call, named);
@@ -298,7 +300,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         },
         offsets,
     };
-    // The producer's `client.id` is seldom its consumer's.
+    // Find the consumer through its group membership: the producer usually has another `client.id`.
     if let Some(consumer) = call.api.log.client_of(&commit.member) {
         call.api.lockstep.committing(consumer, &commit.offsets);
     }
@@ -320,7 +322,7 @@ fn offsets_committed(
     count: usize,
     code: impl Fn(Refusal) -> i16,
 ) -> Option<TxnOffsetCommitResponse> {
-    // Whether a topic exists the leader alone knows, and says.
+    // After a transient refusal, do not report partitions as unknown. Only the serving leader can know that.
     let everywhere = match response {
         Response::Refused(refusal) if refusal.is_of_the_moment() => Some(refusal),
         _ => None,

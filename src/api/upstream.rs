@@ -1,9 +1,9 @@
-//! A connection of ours to another node's Kafka address, over which clients' frames are passed on.
+//! A connection to another node's Kafka address, over which a client's frames are relayed.
 //!
-//! - Frames go out in the order of [`Upstream::send`], answers are read in that order by whoever's turn it is, and only then: a client
-//!   that does not read pushes back on the node that answers.
-//! - The first frame tells the other node who the client is, and that it must not be passed on again: two nodes that take
-//!   each other for the leader would pass it to and fro for ever.
+//! - Frames are written in the order of the calls to [`Upstream::send`]. A response is read only when its caller awaits
+//!   it, so a client that stops reading pushes back on the other node.
+//! - The first frame identifies the client and marks the connection as relayed. Without the mark, two nodes that each
+//!   take the other for the leader would relay a request back and forth forever.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,10 +25,10 @@ use crate::config::limits::{
 use crate::leader::request::Caller;
 use crate::log::Member;
 
-/// The tagged field of a request header that says: this connection was passed on. No KIP uses tags of headers beyond 1.
+/// The request header tag that marks a connection as relayed. No KIP uses a header tag above 1.
 pub const RELAYED_TAG: i32 = 0x4b41;
 
-/// Answers up to here take no part of [`BUDGET`]: as many wait as clients have requests open.
+/// Responses up to this size are not charged to [`BUDGET`]. The clients' open requests bound their number.
 const SMALL_ANSWER_BYTES: usize = 64 << 10;
 static BUDGET: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(RELAYED_BYTES_MAX)));
 static FORWARDS: Semaphore = Semaphore::const_new(FORWARDED_REQUESTS_MAX);
@@ -36,11 +36,11 @@ static FORWARDS: Semaphore = Semaphore::const_new(FORWARDED_REQUESTS_MAX);
 /// A frame on its way out.
 struct Outgoing {
     frame: Bytes,
-    /// Told once its last byte is with the system.
+    /// Notified when the kernel has accepted the last byte.
     written: oneshot::Sender<()>,
 }
 
-/// The connection; it ends when this and all answers awaited of it are dropped.
+/// The connection. It closes when all clones and all pending response futures are dropped.
 #[derive(Clone)]
 pub struct Upstream {
     frames: mpsc::Sender<Outgoing>,
@@ -54,7 +54,7 @@ enum Answers {
 }
 
 impl Upstream {
-    /// Begins to connect to that node, on behalf of that client.
+    /// Starts connecting to the node `to` on behalf of `caller`.
     pub fn open(to: &Member, caller: &Caller) -> Self {
         let (frames, outgoing) = mpsc::channel(PIPELINE_REQUESTS_MAX);
         let (connected, connecting) = oneshot::channel();
@@ -67,20 +67,21 @@ impl Upstream {
         Self { frames, answers: Arc::new(Mutex::new(Answers::Connecting(connecting))) }
     }
 
-    /// Sends a frame, without its length; None if the connection is lost. The receiver hears when it was written.
+    /// Queues a frame, given without its length prefix. Returns a receiver that is notified when the frame is written,
+    /// or None if the connection is lost or its queue is full.
     pub fn send(&self, frame: Bytes) -> Option<oneshot::Receiver<()>> {
         let (written, told) = oneshot::channel();
         self.frames.try_send(Outgoing { frame, written }).ok()?;
         Some(told)
     }
 
-    /// The next answer, without length and correlation id. To be awaited in the order of the requests.
+    /// Reads the next response, without its length and correlation id. Await the calls in request order.
     ///
     /// # Errors
-    /// If the connection is lost, or the answer is another's: nothing more may be read.
+    /// If the connection is lost or the correlation id does not match. The connection is unusable afterwards.
     pub async fn answer(&self, correlation_id: i32) -> io::Result<Bytes> {
         let mut answers = self.answers.lock().await;
-        // Whoever is dropped while it reads leaves a stream that is cut anywhere.
+        // If this future is dropped in mid-read, the stream is left inside a frame. So it counts as lost until the end.
         let mut stream = match std::mem::replace(&mut *answers, Answers::Lost) {
             Answers::Connected(stream) => stream,
             Answers::Connecting(connecting) => {
@@ -99,10 +100,10 @@ impl Upstream {
     }
 }
 
-/// Puts one request to another node, on a connection of its own.
+/// Sends one request to another node over a new connection, and returns the response.
 ///
 /// # Errors
-/// If there is no answer in time; `NotConnected` if the request was certainly not sent.
+/// If no response arrives in time. `NotConnected` means that the request was not sent.
 pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id: i32) -> io::Result<Bytes> {
     let asked = async {
         let _turn = FORWARDS.acquire().await.map_err(io::Error::other)?;
@@ -113,7 +114,7 @@ pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id:
     tokio::time::timeout(Duration::from_millis(FORWARD_MS_MAX), asked).await?
 }
 
-/// Connects, and writes frames until nobody sends more.
+/// Connects, then writes frames until all senders are dropped.
 async fn write(
     (host, port): &(String, u16),
     greeting: Bytes,
@@ -125,7 +126,7 @@ async fn write(
     stream.set_nodelay(true)?;
     let (reader, mut writer) = stream.into_split();
     write_frame(&mut writer, &greeting).await?;
-    // Nobody waits for answers any more: then nobody sends frames either.
+    // If the receiver is gone, so are the senders of frames, and the loop below ends.
     let _ = connected.send(reader);
     while let Some(Outgoing { frame, written }) = outgoing.recv().await {
         write_frame(&mut writer, &frame).await?;
@@ -140,7 +141,7 @@ async fn write_frame(writer: &mut OwnedWriteHalf, frame: &Bytes) -> io::Result<(
     writer.write_all_buf(&mut whole).await
 }
 
-/// One frame, without its length; its share of the memory lives as long as its bytes.
+/// Reads one frame and returns it without its length. It holds its share of [`BUDGET`] until the bytes are dropped.
 async fn read(stream: &mut OwnedReadHalf) -> io::Result<Bytes> {
     struct Held {
         bytes: Vec<u8>,
@@ -154,7 +155,7 @@ async fn read(stream: &mut OwnedReadHalf) -> io::Result<Bytes> {
     let length = stream.read_i32().await?;
     let length = usize::try_from(length).ok().filter(|length| *length <= RELAYED_ANSWER_BYTES_MAX);
     let length = length.ok_or_else(|| io::Error::other("the answer's length is out of range"))?;
-    // Acknowledgements and heartbeats must not wait for consumers that are slow to take theirs.
+    // Acknowledgements and heartbeats must not wait behind slow consumers' large responses.
     let share = if length <= SMALL_ANSWER_BYTES {
         None
     } else {
@@ -166,7 +167,7 @@ async fn read(stream: &mut OwnedReadHalf) -> io::Result<Bytes> {
     Ok(Bytes::from_owner(Held { bytes, _share: share }))
 }
 
-/// An ApiVersions request in the client's name: the other node chooses some codes by the client's software.
+/// Builds an ApiVersions request in the client's name, because some error codes depend on the client's software.
 fn greeting(caller: &Caller) -> Bytes {
     let software = if caller.software.is_empty() { "unknown" } else { &*caller.software };
     let body = ApiVersionsRequest::default()
@@ -177,7 +178,7 @@ fn greeting(caller: &Caller) -> Bytes {
     })
 }
 
-/// A request's frame, without its length.
+/// Builds a request frame without its length prefix.
 fn frame(
     key: ApiKey,
     version: i16,

@@ -1,12 +1,14 @@
-//! What clients are told of the cluster: brokers, leader, epoch, replicas.
+//! The cluster as clients see it: brokers, leader, leader epoch and replicas.
 //!
-//! One log has one leader, so it leads every partition, coordinates every group and transaction, and is the controller;
-//! the leader epoch is its term. Every voter has every partition, so replicas are the voters, and ISR those in step.
+//! There is one Raft log, and its leader leads every partition, coordinates every group and transaction, and is the
+//! controller. The leader epoch is the Raft term. Every voter stores every partition, so the replicas are the voters
+//! and the ISR is the voters that are in sync.
 //!
-//! - A voter out of step is told as offline: clients need not tell late from gone, and stop reading from either.
-//! - A node that acts as a proxy (`katomic.proxy`) names itself alone, so that clients behind one address never look for another.
-//! - An epoch never goes back. While nobody is known to lead, it is that of the last leader that this node knew: the current term
-//!   may be that of an election nobody won, and clients would pass over the true leader's epoch as older.
+//! - A voter that is out of sync is reported as offline. Clients stop reading from it whether it is slow or down.
+//! - In proxy mode (`katomic.proxy`) a node names only itself, so that clients never try to reach another node.
+//! - The reported epoch never decreases. While no leader is known, it is the epoch of the last known leader. The
+//!   current term may belong to an election that no node won. If it were reported, clients would ignore the real
+//!   leader's epoch as outdated.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,30 +21,31 @@ use parking_lot::Mutex;
 use crate::log::{Log, LogStatus, Member};
 use crate::types::{LogIndex, Refusal, Term};
 
-/// How long every voter is named after the leader changed, also the dead one. librdkafka takes a broker that is named no more
-/// off all its partitions at once, and finds them a leader a second later, even if the same answer names one.
+/// How long all voters, even a dead one, stay in the broker list after a leader change. When a broker leaves the list,
+/// librdkafka detaches its partitions at once and takes a second to assign their leader, even if the same response
+/// names it.
 const NAMED_AFTER_CHANGE: Duration = Duration::from_secs(2);
 
-/// How long an answer that names the leader waits while nobody is known to lead: a little longer than an election takes after a kill.
-/// Whoever asks learns of the new leader at once, and the clients to whom "no leader" is final (kafka-go) never hear it in a failover.
+/// How long a response that names the leader waits for one to be known: slightly longer than an election after a crash.
+/// Clients learn of the new leader at once, and those that treat "no leader" as fatal (kafka-go) survive a failover.
 const LED_WITHIN: Duration = Duration::from_secs(3);
 
-/// How long a leader waits until it has applied what its followers may have: only one that lost its quorum needs as much.
+/// How long a leader waits to apply what its followers may have applied. It only runs out without a quorum.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
-/// The newest term of which this node knew the leader.
+/// The newest term whose leader this node has known.
 #[derive(Clone, Debug, Default)]
 pub struct KnownTerm {
     newest: Arc<AtomicU64>,
-    /// The last leader's term that was told, and when it was told first; no time for the first one of this process.
+    /// The last leader term reported to clients, and when it was first reported. The first term has no time.
     told: Arc<Mutex<Option<ToldTerm>>>,
 }
 
 type ToldTerm = (Term, Option<Instant>);
 
 impl KnownTerm {
-    /// The term to tell, given how the log stands and the term of the last applied entry; whether this is newer than what it
-    /// is given. Requests are answered side by side, and another may have seen the next leader meanwhile.
+    /// Returns the term to report, and whether `status` is outdated. `applied` is the term of the last applied entry.
+    /// Requests run concurrently, so another one may already have seen the next leader.
     fn told(&self, status: &LogStatus, applied: Term) -> (Term, bool) {
         let led = if status.leader.is_some() { status.term } else { applied };
         let known = led.max(applied);
@@ -50,7 +53,7 @@ impl KnownTerm {
         (newest, newest > led)
     }
 
-    /// Whether the leader changed lately, as far as clients of this node were told.
+    /// Returns whether the leader that this node reports changed within [`NAMED_AFTER_CHANGE`], or was lost.
     fn changed_lately(&self, status: &LogStatus) -> bool {
         let mut told = self.told.lock();
         match *told {
@@ -70,21 +73,21 @@ impl KnownTerm {
     }
 }
 
-/// How this node stands in its cluster, for every handler that asks.
+/// Gives handlers this node's role and its view of the cluster.
 #[derive(Clone)]
 pub struct Cluster {
     log: Log,
     known_term: KnownTerm,
     proxy: bool,
-    /// By which listener clients of this connection came.
+    /// The listener that accepted this connection.
     listener: Arc<str>,
-    /// What tests say of the log instead of it.
+    /// A status that tests substitute for the log's.
     #[cfg(test)]
     pub(super) pretended: Option<LogStatus>,
 }
 
 impl Cluster {
-    /// As this log says.
+    /// Creates the cluster view of a log.
     pub fn new(log: Log, proxy: bool) -> Self {
         Self {
             log,
@@ -96,12 +99,12 @@ impl Cluster {
         }
     }
 
-    /// The same, as clients of the listener `name` are told of it.
+    /// Returns a copy that reports the addresses advertised for the listener `name`.
     pub fn on_listener(&self, name: &str) -> Self {
         Self { listener: Arc::from(name), ..self.clone() }
     }
 
-    /// How the log stands.
+    /// Returns the log's status.
     pub fn status(&self) -> LogStatus {
         #[cfg(test)]
         if let Some(pretended) = &self.pretended {
@@ -110,11 +113,13 @@ impl Cluster {
         self.log.status()
     }
 
-    /// The term in which this node leads and serves.
+    /// Returns the term in which this node leads and serves.
+    ///
+    /// Call it before reading the state for a response that only the leader may give. On a follower, something that is
+    /// not applied yet would appear not to exist.
     ///
     /// # Errors
-    /// Loading while it leads and does not serve yet, else NotLeader. Whoever looks anything up for an answer that only
-    /// the leader may give asks this first: what a follower has not applied yet would look as if it did not exist.
+    /// `Loading` if this node leads but does not serve yet, otherwise `NotLeader`.
     pub fn serving(&self) -> Result<Term, Refusal> {
         #[cfg(test)]
         if let Some(pretended) = &self.pretended {
@@ -123,7 +128,7 @@ impl Cluster {
         self.log.serving().ok_or_else(|| not_serving(&self.log.status()))
     }
 
-    /// The epoch in which this node leads, only while no other can have been elected.
+    /// Returns this node's leader epoch while its lease holds, that is, while no other node can have been elected.
     pub fn leased(&self) -> Option<i32> {
         #[cfg(test)]
         if let Some(pretended) = &self.pretended {
@@ -132,13 +137,13 @@ impl Cluster {
         self.log.leased().map(Term::leader_epoch)
     }
 
-    /// Whether this node, which leads, can read all that consumers may have read from followers before this call: those may apply an
-    /// entry a little sooner. Waits for it, but not for ever: without a quorum it may never come.
+    /// Waits until this leader can read everything that consumers may have read from followers, which can apply an
+    /// entry slightly earlier. Returns false on timeout: without a quorum the leader may never get there.
     pub async fn caught_up_with_followers(&self) -> bool {
         self.log.readable(self.written(), CATCH_UP_MAX).await
     }
 
-    /// Whether there is nothing to wait for in [`Cluster::caught_up_with_followers`].
+    /// Returns whether [`Cluster::caught_up_with_followers`] would succeed without waiting.
     pub fn is_level_with_followers(&self) -> bool {
         self.log.is_readable(self.written())
     }
@@ -151,13 +156,13 @@ impl Cluster {
         self.log.written()
     }
 
-    /// As whom this node answers what is asked of a partition's leader.
+    /// Returns the role in which this node answers requests for a partition's leader.
     pub fn standing(&self) -> Standing {
-        // The usual case is decided without the members.
+        // The usual case needs no copy of the member list.
         self.serving().map_or_else(|_| Standing::of(&self.status()), |term| Standing::Leads(term.leader_epoch()))
     }
 
-    /// Whether nobody is known to lead, or this node does and does not serve yet: [`Cluster::led`] waits for it.
+    /// Returns whether no leader is known, or this node leads but does not serve yet. [`Cluster::led`] waits that out.
     pub fn awaits_leader(&self) -> bool {
         #[cfg(test)]
         if self.pretended.is_some() {
@@ -166,12 +171,12 @@ impl Cluster {
         !self.log.is_led()
     }
 
-    /// Waits until somebody is known to lead, but not for ever.
+    /// Waits for a limited time until a leader is known.
     pub async fn led(&self) {
         self.log.led(LED_WITHIN).await;
     }
 
-    /// Waits until this node no longer takes `leader` for the leader of `term`.
+    /// Waits until this node stops regarding `leader` as the leader of `term`.
     pub async fn led_otherwise(&self, leader: u64, term: Term) {
         #[cfg(test)]
         if self.pretended.is_some() {
@@ -180,12 +185,12 @@ impl Cluster {
         self.log.led_otherwise(leader, term).await;
     }
 
-    /// What clients are told of the cluster.
+    /// Returns the cluster as clients see it.
     pub fn view(&self) -> View {
         self.view_of(&self.status())
     }
 
-    /// The same, of a status that is there already.
+    /// Returns the cluster as clients see it, from a status that the caller already has.
     pub fn view_of(&self, status: &LogStatus) -> View {
         let applied = self.log.read(|machine| machine.applied().map(|(_, term)| term).unwrap_or_default());
         let mut view = View::new(status, applied, &self.known_term, self.proxy);
@@ -198,32 +203,32 @@ fn not_serving(status: &LogStatus) -> Refusal {
     if status.leader == Some(status.node_id) { Refusal::Loading } else { Refusal::NotLeader }
 }
 
-/// The cluster as one answer shows it.
+/// The cluster as one response shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// The brokers that are there, by id.
+    /// The brokers to list, ordered by id.
     pub brokers: Vec<Member>,
-    /// The leader of everything, −1 if nobody is known to lead.
+    /// The leader of all partitions, or −1 if none is known.
     pub leader: BrokerId,
-    /// Who takes administrative requests: the leader, and this node while none is known, since any node passes them on. Clients
-    /// that are told of no controller may not ask again for minutes (librdkafka); Kafka's brokers name one of them too.
+    /// The leader, or this node while no leader is known, since any node forwards administrative requests. Kafka's
+    /// brokers also name a broker here. Without a controller, librdkafka may not ask again for minutes.
     pub controller: BrokerId,
-    /// The leader's epoch, or that of the last leader known.
+    /// The epoch of the leader, or of the last known leader.
     pub leader_epoch: i32,
-    /// Who has every partition.
+    /// The replicas of every partition.
     pub replicas: Vec<BrokerId>,
-    /// Those of them that are in step.
+    /// The replicas that are in sync.
     pub in_sync: Vec<BrokerId>,
-    /// Those that are not.
+    /// The replicas that are out of sync.
     pub offline: Vec<BrokerId>,
 }
 
 impl View {
-    /// What clients of this node see.
+    /// Builds the view from the log's status and the term of the last applied entry.
     pub fn new(status: &LogStatus, applied: Term, known: &KnownTerm, proxy: bool) -> Self {
         let (term, outdated) = known.told(status, applied);
         let leader_epoch = term.leader_epoch();
-        // Never one epoch with two leaders: clients would stay with the wrong one.
+        // Never report an old leader with the new epoch: clients would stay with the wrong node.
         let leader = status.leader.filter(|_| !outdated);
         let leader = leader.filter(|leader| status.members.iter().any(|member| member.node_id == *leader));
         if proxy {
@@ -241,8 +246,8 @@ impl View {
                 offline: Vec::new(),
             };
         }
-        // A client that is sent to a dead coordinator once more may never ask again (kafka-python 3.0 hangs), and librdkafka
-        // would look again a second later only. None is known until the election.
+        // Report no leader between its death and the election. A client that is sent to a dead coordinator again may
+        // never retry (kafka-python 3.0 hangs), and librdkafka retries only after a second.
         let leader = leader.filter(|_| !status.leader_gone);
         let in_step = |member: &Member| member.in_sync || Some(member.node_id) == leader;
         let voters = |in_sync: Option<bool>| -> Vec<BrokerId> {
@@ -251,8 +256,8 @@ impl View {
             voters.filter(wanted).map(|member| id(member.node_id)).collect()
         };
         let (replicas, in_sync) = (voters(None), voters(Some(true)));
-        // A node that is gone is named no more, as Kafka does: sarama asks a coordinator that it knows for as long as it is
-        // named. But all are named by a leader too new to have heard from a quorum, or clients would know one node only.
+        // Like Kafka, omit a node that is down: sarama keeps using a coordinator for as long as it is listed. A new
+        // leader that has not heard from a quorum yet lists all nodes, or clients would know only one.
         let heard = in_sync.len() > replicas.len() / 2;
         let all = !heard || known.changed_lately(status);
         let named = |member: &&Member| all || !member.voter || in_step(member) || member.node_id == status.node_id;
@@ -267,25 +272,26 @@ impl View {
         }
     }
 
-    /// The leader with its addresses, if known.
+    /// Returns the leader with its addresses, if it is known.
     pub fn leader(&self) -> Option<&Member> {
         self.brokers.iter().find(|broker| id(broker.node_id) == self.leader)
     }
 }
 
-/// As whom this node answers what is asked of a partition's leader.
+/// The role in which this node answers requests for a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It leads in this epoch and serves.
+    /// The serving leader of this epoch.
     Leads(i32),
-    /// It follows the leader of this epoch closely enough to serve consumers that were sent to it.
+    /// An in-sync follower in this epoch. It may serve consumers that were redirected to it.
     Follows(i32),
-    /// It serves nobody: no leader is known, it lost touch with it, or it does not serve yet. The leader's epoch, if known.
+    /// Serves no client: no leader is known, this node is out of sync, or it leads but does not serve yet. Holds the
+    /// leader's epoch, if known.
     Away(Option<i32>),
 }
 
 impl Standing {
-    /// As the log stands.
+    /// Derives the role from the log's status.
     pub fn of(status: &LogStatus) -> Self {
         let epoch = status.term.leader_epoch();
         let me = status.members.iter().find(|member| member.node_id == status.node_id);
@@ -296,10 +302,11 @@ impl Standing {
         }
     }
 
-    /// The epoch in which this node may answer as the leader, or to a `follower`'s reader, given the one the client knows.
+    /// Checks the client's leader epoch (`known`) and returns this node's. `follower` allows a follower to answer.
     ///
     /// # Errors
-    /// As Kafka's `Partition.getLocalLog`: FENCED_LEADER_EPOCH and UNKNOWN_LEADER_EPOCH come before NOT_LEADER_OR_FOLLOWER.
+    /// FENCED_LEADER_EPOCH and UNKNOWN_LEADER_EPOCH take precedence over NOT_LEADER_OR_FOLLOWER, as in Kafka's
+    /// `Partition.getLocalLog`.
     pub fn admit(self, known: i32, follower: bool) -> Result<i32, E> {
         let ours = match self {
             Standing::Leads(epoch) | Standing::Follows(epoch) => epoch,
@@ -317,14 +324,15 @@ impl Standing {
     }
 }
 
-/// A node id as Kafka's broker id; ids beyond are refused at start.
+/// Converts a node id to a Kafka broker id. Ids that do not fit are refused at startup.
 pub fn id(node_id: u64) -> BrokerId {
     BrokerId(i32::try_from(node_id).unwrap_or(i32::MAX))
 }
 
-/// The follower that a consumer in `rack` should read from (KIP-392, Kafka's `RackAwareReplicaSelector`): None is the leader.
+/// Returns the follower that a consumer in `rack` should read from, or None for the leader (KIP-392).
 ///
-/// Kafka takes the most caught-up of the rack that has the offset; an index of our log says the same of all partitions.
+/// Kafka's `RackAwareReplicaSelector` picks the most caught-up replica in the rack for each partition. Here one Raft
+/// log index ranks the replicas for all partitions.
 pub fn preferred_replica(status: &LogStatus, rack: &str) -> Option<BrokerId> {
     let in_rack = |member: &&Member| member.rack.as_deref() == Some(rack);
     let leader = status.members.iter().find(|member| Some(member.node_id) == status.leader)?;

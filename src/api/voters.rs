@@ -1,10 +1,12 @@
-//! AddRaftVoter (key 80, version 0) and RemoveRaftVoter (key 81, version 0): members of the cluster, for `kafka-metadata-quorum`.
+//! AddRaftVoter (key 80, version 0) and RemoveRaftVoter (key 81, version 0): membership changes, which
+//! `kafka-metadata-quorum` uses.
 //!
-//! - Any node takes them, as Kafka's clients expect. AddRaftVoter answers once the node follows; it votes when it has caught up.
-//! - The listener tells where the node listens for peers; with several it is the one with the controllers' name.
-//! - Directory ids (KIP-853) tell two disks of one node apart. The membership has them, and takes a node's own when it is added: what
-//!   the request names is ignored. Removing takes the zero that DescribeQuorum shows.
-//! - Not served: v1, which may answer before the change is committed.
+//! - Any node accepts these requests, as Kafka's clients expect. AddRaftVoter returns once the node has joined as a
+//!   learner. It becomes a voter when it has caught up.
+//! - The request's listener is the new node's peer address. If there are several, the one named CONTROLLER is used.
+//! - Directory ids (KIP-853) distinguish two disks with the same node id. AddRaftVoter ignores the id in the request
+//!   and records the node's own. RemoveRaftVoter accepts only the zero id that DescribeQuorum shows.
+//! - AddRaftVoter v1, which may return before the change is committed, is not served.
 
 use std::time::Duration;
 
@@ -64,7 +66,7 @@ pub fn remove(call: Call<'_>) -> Result<Reply, Malformed> {
 async fn remove_voter(api: &Api, request: &RemoveRaftVoterRequest) -> Result<(), Fault> {
     check_cluster(api, request.cluster_id.as_deref())?;
     let voter = voter(request.voter_id)?;
-    // One that was added votes once it has caught up; until then it can be taken back.
+    // A learner that is still catching up can be removed too.
     let known = api.cluster.status().members.iter().any(|member| member.node_id == voter);
     if !known || !request.voter_directory_id.is_nil() {
         return Err((E::VoterNotFound, format!("Cannot remove voter {voter}: it is not in the set of voters.")));
@@ -85,7 +87,7 @@ fn voter(id: i32) -> Result<u64, Fault> {
     u64::try_from(id).map_err(|_| (E::InvalidRequest, format!("A voter cannot have the id {id}.")))
 }
 
-/// Where the node listens for its peers.
+/// Returns the new node's peer address.
 fn address(listeners: &[Listener]) -> Result<String, Fault> {
     let named = listeners.iter().find(|listener| listener.name.as_str() == LISTENER);
     let chosen = named.or(match listeners {
@@ -95,7 +97,7 @@ fn address(listeners: &[Listener]) -> Result<String, Fault> {
     let listener =
         chosen.ok_or_else(|| (E::InvalidRequest, format!("Which listener is for peers? None is named {LISTENER}.")))?;
     let host = listener.host.as_str();
-    // An IPv6 address has colons of its own.
+    // An IPv6 address contains colons, so it needs brackets.
     let bare_v6 = host.contains(':') && !host.starts_with('[');
     Ok(if bare_v6 { format!("[{host}]:{}", listener.port) } else { format!("{host}:{}", listener.port) })
 }
@@ -104,7 +106,7 @@ fn late() -> Fault {
     (E::RequestTimedOut, "The change is not committed yet; it may still be.".to_owned())
 }
 
-/// As Kafka's `AddVoterHandler` and `RemoveVoterHandler` say it.
+/// Maps a membership error to the code that Kafka's `AddVoterHandler` and `RemoveVoterHandler` use.
 fn fault(error: MembershipError) -> Fault {
     let code = match error {
         MembershipError::NoLeader => E::NotLeaderOrFollower,

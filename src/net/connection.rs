@@ -1,14 +1,14 @@
-//! One client: a future that reads, calls, waits for answers and writes, in this order of the data:
+//! One client connection: a future that reads requests, calls the service and writes the responses.
 //!
 //! ```text
-//! socket ▸ FrameReader ▸ (parked until admitted) ▸ Service::call ▸ queue of answers ▸ Outbox ▸ socket
+//! socket ▸ FrameReader ▸ (parked until admitted) ▸ Service::call ▸ pending requests ▸ WriteQueue ▸ socket
 //! ```
 //!
-//! Requests are handed on in the order of their arrival, and answers leave in that order: only the front of the queue is
-//! polled. What is behind it goes on by itself, since the leader works without being polled.
+//! Requests are called in arrival order, and responses leave in that order. Only the oldest pending request is polled.
+//! The others still make progress, because the leader works without being polled.
 //!
-//! A connection that must close (malformed request, unknown fate, end of input, shutdown) reads no more, sends what was
-//! asked before, and ends.
+//! A connection closes after a malformed request, a request that cannot be answered, the end of input, or a shutdown.
+//! It then stops reading, sends the responses to the earlier requests, and ends.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -63,19 +63,19 @@ enum End {
     Overloaded,
 }
 
-/// A request that was taken on and is not answered.
+/// A request that was called and is not answered yet.
 struct Waiting {
     called: Called,
     /// Its share of the byte budget.
     share: OwnedSemaphorePermit,
     received: Instant,
-    /// Bytes of the answer, where it was there at once.
+    /// The size of the response, if it was ready at once.
     ready_bytes: usize,
-    /// Where its way is noted, if requests are traced.
+    /// The request's trace, if requests are traced.
     trail: Option<Arc<Trail>>,
 }
 
-/// A request that waits until the log takes more.
+/// A request that waits until the log admits more writes.
 struct Parked {
     frame: Frame,
     share: OwnedSemaphorePermit,
@@ -83,12 +83,12 @@ struct Parked {
     admitted: Task,
 }
 
-/// What all connections have in common.
+/// The state that all connections share.
 #[derive(Clone)]
 pub struct Common {
-    /// Bytes that requests may still take.
+    /// The remaining byte budget for requests.
     pub requests: Arc<Semaphore>,
-    /// Bytes of answers in memory that clients have not taken.
+    /// The bytes of responses in memory that clients have not read yet.
     pub answers: Arc<AtomicUsize>,
     /// Turns true when the node stops.
     pub stop: watch::Receiver<bool>,
@@ -106,14 +106,14 @@ pub struct Connection<S> {
     parked: Option<Parked>,
     queue: VecDeque<Waiting>,
     queue_bytes: usize,
-    /// Bytes of answers in the queue that are there and wait for those in front of them.
+    /// The bytes of ready responses in `queue` that wait behind earlier ones.
     ready_bytes: usize,
     outbox: Outbox,
-    /// Set once: nothing is read any more.
+    /// Why the connection is closing. Once it is set, nothing more is read.
     ending: Option<End>,
-    /// The last byte in either direction.
+    /// When a byte last moved in either direction.
     last_active: Instant,
-    /// When the client last took something of its answers, or they began to wait for it.
+    /// When the client last read response bytes, or the write queue last became non-empty.
     last_taken: Instant,
     timer: Pin<Box<Sleep>>,
 }
@@ -150,7 +150,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Goes as far as it can; ready when there is nothing more to do for this client.
+    /// Makes all possible progress. Returns ready when the connection is finished.
     fn poll_all(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), io::Error>> {
         if self.ending.is_none() && self.stopped.as_mut().poll(cx).is_ready() {
             self.ending = Some(End::Stopping);
@@ -188,7 +188,7 @@ impl<S: Service> Connection<S> {
         self.poll_timer(cx)
     }
 
-    /// Moves finished answers from the front of the queue to the outbox, while it has room.
+    /// Moves finished responses from the front of `queue` to the write queue, while that accepts more.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         while self.outbox.takes_more()
@@ -235,7 +235,7 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// The correlation id is what clients log of their requests.
+    /// Logs a slow request with its correlation id, which clients' logs show too.
     fn log_slow(&self, called: &Called, took: Duration) {
         static SELDOM: Seldom = Seldom::new();
         let row = &crate::api::APIS[called.row];
@@ -246,7 +246,7 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Nothing behind a request that cannot be answered is answered either.
+    /// Drops all pending requests and closes the connection. Responses are ordered, so none can follow a missing one.
     fn drop_queue(&mut self, end: End) {
         self.queue.clear();
         self.queue_bytes = 0;
@@ -255,7 +255,7 @@ impl<S: Service> Connection<S> {
         self.ending = Some(end);
     }
 
-    /// Takes on what has arrived, and reads on where there is room.
+    /// Calls the requests that have arrived, and keeps reading while the connection is within its limits.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
         let mut progress = false;
         if let Some(parked) = &mut self.parked {
@@ -301,7 +301,7 @@ impl<S: Service> Connection<S> {
             && self.outbox.bytes() + self.ready_bytes < OUTBOX_BYTES_MAX
     }
 
-    /// Calls the service, or parks a write that the log does not admit yet; what follows it waits too.
+    /// Calls the service, or parks a write request until the log admits it. Later requests wait behind a parked one.
     fn take(&mut self, mut frame: Frame, share: OwnedSemaphorePermit, cx: &mut Context<'_>) -> Result<(), End> {
         let received = Instant::now();
         if let Some(tracer) = self.settings.tracer {
@@ -332,7 +332,7 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// Ends a connection on which nothing has moved for too long. The timer is set anew only when it has fired.
+    /// Closes a connection that has made no progress for too long. The timer is reset only after it has fired.
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), io::Error>> {
         while self.timer.as_mut().poll(cx).is_ready() {
             let still = self.last_active.elapsed();
@@ -357,8 +357,9 @@ impl<S: Service> Connection<S> {
         Poll::Pending
     }
 
-    /// How long the client may take nothing of its answers. A consumer without a group reads its socket only when it polls, so one that works
-    /// on its records for minutes is well. But what others wait for, memory or a share of the budget, is not held for it.
+    /// Returns how long the client may leave its responses unread. A consumer without a group reads its socket only
+    /// when it polls, so a pause of minutes is normal. The shorter timeout applies if the connection holds request
+    /// budget, or if response memory is short.
     fn may_not_read_for(&self) -> Duration {
         let holds_others_up = !self.queue.is_empty() || self.parked.is_some() || self.outbox.is_memory_short();
         if holds_others_up { self.settings.write_stall_timeout } else { self.settings.idle_timeout }
@@ -378,7 +379,7 @@ impl<S: Service> Connection<S> {
             End::Unanswerable { .. } => tracing::info!(%peer, client_id, reason = %end, "connection closed"),
             End::Frame(_) | End::Request(_) | End::Stalled(_) | End::NotReading(_) | End::Overloaded => {
                 METRICS.errors.increment(1);
-                // At a client's will and as often as it likes, so the log tells one of many.
+                // A client can cause this as often as it likes, so throttle the warning.
                 static SELDOM: Seldom = Seldom::new();
                 match SELDOM.turn() {
                     Some(left_out) => {
@@ -405,13 +406,13 @@ impl<S: Service> Future for Connection<S> {
     }
 }
 
-/// How often a connection looks whether it has been still for too long; it is closed at most so much late.
+/// Returns the interval between timeout checks, which is also the most by which a timeout can be late.
 fn tick(settings: &NetSettings) -> Duration {
     let least = settings.stall_timeout.min(settings.write_stall_timeout).min(settings.idle_timeout);
     least.min(Duration::from_millis(BUDGET_WAIT_MS_MAX))
 }
 
-/// The answer, once it is there: None closes the connection, an empty one is not sent.
+/// Polls for a response. None closes the connection, and an empty response is not sent.
 fn poll_reply(reply: &mut Reply, cx: &mut Context<'_>) -> Poll<Option<Encoded>> {
     match reply {
         Reply::Now(encoded) => Poll::Ready(Some(std::mem::take(encoded))),

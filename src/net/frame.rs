@@ -1,9 +1,10 @@
-//! Frames off a socket: a four-byte length, then as many bytes, in one buffer of exactly that size.
+//! Reads frames from a socket: a four-byte length, then that many bytes, into a buffer of exactly that size.
 //!
-//! A length is only a claim. It is checked before anything is allocated, and a large frame's buffer grows with the bytes
-//! that arrive, so that a lying length takes no memory: nothing before as much has arrived as is read ahead, then a first
-//! piece, then [`FRAME_GROWS_BY`] times what there is. What is taken counts against the
-//! budget that all connections share; where it is used up the reader waits, and the socket is not read.
+//! The length is not trusted. It is checked before any allocation, and a large frame's buffer grows only as bytes
+//! arrive. Nothing is allocated until the frame is complete or the read-ahead buffer is full. The frame's buffer then
+//! starts small and grows by a factor of [`FRAME_GROWS_BY`].
+//!
+//! Each allocation is charged to a budget that all connections share. While that is exhausted, the socket is not read.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -17,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::limits::{FRAME_EAGER_BYTES, FRAME_GROWS_BY, REQUEST_BYTES_MAX, SOCKET_READ_BYTES};
 
-/// Why a connection's bytes are no frames.
+/// Why the bytes on a connection are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameFault {
     /// Negative, or over [`REQUEST_BYTES_MAX`].
@@ -31,25 +32,25 @@ pub enum FrameFault {
     Http,
 }
 
-/// A whole frame, and its share of the budget, given back when the request has been answered.
+/// A complete frame with its share of the budget, which is released when the request has been answered.
 #[derive(Debug)]
 pub struct Received {
-    /// The bytes behind the length.
+    /// The frame without its length prefix.
     pub bytes: Bytes,
-    /// The share.
+    /// The frame's share of the budget.
     pub share: OwnedSemaphorePermit,
 }
 
-/// What reading came to.
+/// The result of one read from the socket.
 #[derive(Debug)]
 pub enum Event {
-    /// Some bytes arrived: how many.
+    /// This many bytes arrived.
     Bytes(usize),
-    /// The peer sends no more.
+    /// The peer closed its side of the connection.
     End,
 }
 
-/// A frame of which a part has arrived.
+/// A frame that has arrived in part.
 #[derive(Debug)]
 struct Partial {
     length: usize,
@@ -62,10 +63,10 @@ type Waiting = Pin<Box<dyn Future<Output = OwnedSemaphorePermit> + Send>>;
 /// Reads frames.
 pub struct FrameReader {
     budget: Arc<Semaphore>,
-    /// Bytes read ahead: lengths, and small frames whole.
+    /// The read-ahead buffer. It holds length prefixes and small frames.
     ahead: BytesMut,
     partial: Option<Partial>,
-    /// The budget was used up.
+    /// The pending acquisition, while the budget is exhausted.
     waiting: Option<Waiting>,
 }
 
@@ -74,21 +75,21 @@ impl FrameReader {
         Self { budget, ahead: BytesMut::new(), partial: None, waiting: None }
     }
 
-    /// Whether a frame has begun and is not whole.
+    /// Returns whether a frame has started but is not complete.
     pub fn is_inside_a_frame(&self) -> bool {
         self.partial.is_some() || !self.ahead.is_empty()
     }
 
-    /// Whether the budget is what keeps it from going on.
+    /// Returns whether the reader is blocked on the budget.
     pub fn waits_for_budget(&self) -> bool {
         self.waiting.is_some()
     }
 
-    /// The next whole frame of what has been read, None if more must be read first; Pending while the budget is used up.
+    /// Returns the next complete frame, or None if more must be read first. Pending while the budget is exhausted.
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, FrameFault>> {
         if self.partial.is_none() {
             let Some(length) = self.peek_length()? else { return Poll::Ready(Ok(None)) };
-            // Nothing is taken for four bytes: thousands of silent connections would hold the whole budget.
+            // Take no budget for a length alone: thousands of silent connections could exhaust it.
             if self.ahead.len() < (4 + length).min(SOCKET_READ_BYTES) {
                 return Poll::Ready(Ok(None));
             }
@@ -157,7 +158,7 @@ impl FrameReader {
         }
     }
 
-    /// Reads from the socket: into the partial frame where there is one, else ahead.
+    /// Reads from the socket into the partial frame if there is one, otherwise into the read-ahead buffer.
     pub fn poll_read(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
         let count = match &mut self.partial {
             Some(partial) => {
@@ -176,7 +177,7 @@ impl FrameReader {
     }
 }
 
-/// Names what else speaks first with four bytes that make no sensible length.
+/// Recognises TLS and HTTP by their first four bytes, which are not a valid frame length.
 fn other_protocol(head: [u8; 4]) -> Option<FrameFault> {
     match &head {
         [0x16, 0x03, ..] => Some(FrameFault::Tls),

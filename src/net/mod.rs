@@ -1,10 +1,11 @@
-//! Sockets: accepts clients, reads frames, keeps the order of requests and answers, and pushes back.
+//! The network layer: accepts clients, reads frames, keeps requests and responses in order, and applies back-pressure.
 //!
-//! One task per connection does everything (`connection`): a request is decoded and handed on as soon as its last byte
-//! is there, and an answer is written by the task that was woken for it, without a further hop.
+//! One task per connection does all the work (`connection`). It decodes and submits a request as soon as the last byte
+//! arrives, and writes the response itself, with no hand-off to another task.
 //!
-//! Bounds: connections, requests in work per connection (by number and by bytes), answers not yet written, and the
-//! bytes of all requests together (`queued.max.request.bytes`). At a bound the socket is simply not read, and TCP pushes back.
+//! There are limits on the number of connections, each connection's pending requests (count and bytes), unwritten
+//! responses, and the bytes of all requests together (`queued.max.request.bytes`). At a limit on requests or responses
+//! the socket is not read, and TCP pushes back.
 
 mod connection;
 mod frame;
@@ -31,25 +32,26 @@ use crate::types::ConnectionId;
 use connection::{Common, Connection};
 use seldom::Seldom;
 
-/// A cluster is formed within that, and a client loses less by waiting than by coming again.
+/// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-/// What the operator may choose about sockets.
+/// The settings of the network layer.
 #[derive(Clone, Copy, Debug)]
 pub struct NetSettings {
-    /// Connections at a time; one more is closed at once.
+    /// The most open connections. Any further one is closed at once.
     pub connections_max: usize,
-    /// `connections.max.idle.ms`: a connection without a request for so long is closed.
+    /// `connections.max.idle.ms`: a connection is closed after this long without a request.
     pub idle_timeout: Duration,
-    /// A frame that began and does not go on for so long closes the connection.
+    /// A connection is closed if an incomplete frame makes no progress for this long.
     pub stall_timeout: Duration,
-    /// A client that takes nothing of its answers for so long is closed, if it holds up others; else after `idle_timeout`.
+    /// A connection is closed if its client reads no response bytes for this long while it holds resources that others
+    /// need. Otherwise `idle_timeout` applies.
     pub write_stall_timeout: Duration,
-    /// `queued.max.request.bytes`: bytes of all requests of the listener that are in memory and not answered.
+    /// `queued.max.request.bytes`: the most bytes of unanswered requests in memory, over all listeners.
     pub requests_bytes_max: usize,
-    /// How long answers may take at shutdown.
+    /// How long pending responses may take at shutdown.
     pub close_timeout: Duration,
-    /// Who follows requests, if they are traced.
+    /// The tracer, if requests are traced.
     pub tracer: Option<&'static Tracer>,
 }
 
@@ -67,23 +69,23 @@ impl Default for NetSettings {
     }
 }
 
-/// Who carries out requests: [`Api`], or a stand-in in tests of this room.
+/// Executes requests. Implemented by [`Api`], and by a stub in this module's tests.
 pub trait Service: Clone + Send + Unpin + 'static {
-    /// The same for one connection, with whatever that has of its own.
+    /// Returns a copy with fresh state for a new connection.
     fn for_connection(&self) -> Self {
         self.clone()
     }
 
-    /// A connection was accepted.
+    /// Notifies the service that a connection was accepted.
     fn accepted(&self, _connection: ConnectionId) {}
 
-    /// Waits until more may be written.
+    /// Waits until the log admits more writes.
     fn admitted(&self) -> impl Future<Output = ()> + Send + 'static;
 
     /// Runs the synchronous half of a request.
     ///
     /// # Errors
-    /// If it cannot be served: the connection is closed.
+    /// If the request cannot be served. The connection is then closed.
     fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault>;
 }
 
@@ -109,23 +111,23 @@ impl Service for Api {
 /// Connections are numbered in the order in which they were accepted, over all listeners.
 static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(1);
 
-/// Connections open now, over all listeners.
+/// The number of open connections, over all listeners.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 
-/// Connections open now. A number to ask for, not a gauge fed from here: an idle gauge leaves the exposition.
+/// Returns the number of open connections. It is polled, because the exporter drops a gauge that stays unchanged.
 pub fn connections() -> usize {
     CONNECTIONS.load(Ordering::Relaxed)
 }
 
-/// `katomic.slow.request.ms`, of all listeners: an answer that takes longer is logged; zero logs none.
+/// `katomic.slow.request.ms`, for all listeners: slower requests are logged. Zero disables that.
 static SLOW_REQUEST_MS: AtomicU64 = AtomicU64::new(0);
 
-/// Logs answers that take longer than so many milliseconds from now on; zero logs none.
+/// Sets the time in milliseconds above which a request is logged as slow. Zero disables that.
 pub fn log_slower_than(ms: u64) {
     SLOW_REQUEST_MS.store(ms, Ordering::Relaxed);
 }
 
-/// Whether an answer that took so long is to be logged.
+/// Returns whether a request that took this long is logged as slow.
 fn is_slow(took: Duration) -> bool {
     let most = SLOW_REQUEST_MS.load(Ordering::Relaxed);
     most > 0 && took > Duration::from_millis(most)
@@ -161,7 +163,7 @@ static METRICS: LazyLock<NetMetrics> = LazyLock::new(|| NetMetrics {
     latency: histogram!("redpanda_rpc_request_latency_seconds", "redpanda_server" => "kafka"),
 });
 
-/// The next client of any listener, and the number of that one.
+/// Accepts the next client of any listener, and returns that listener's index with it.
 async fn accept(listeners: &[TcpListener]) -> (usize, io::Result<(TcpStream, SocketAddr)>) {
     std::future::poll_fn(|context| {
         let accepted = listeners.iter().enumerate().find_map(|(at, listener)| match listener.poll_accept(context) {
@@ -173,8 +175,8 @@ async fn accept(listeners: &[TcpListener]) -> (usize, io::Result<(TcpStream, Soc
     .await
 }
 
-/// Takes no client before `ready` has ended. Those who come within some seconds wait; later ones are turned away, and try another node:
-/// left without a word, a client waits as long as it can.
+/// Runs `ready` to its end without serving clients. For the first few seconds, clients wait in the listen backlog.
+/// After that their connections are closed, so that they try another node instead of waiting for their own timeout.
 pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) -> T {
     tokio::pin!(ready);
     if let Ok(ended) = tokio::time::timeout(HOLD_MAX, &mut ready).await {
@@ -192,8 +194,8 @@ pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) 
     }
 }
 
-/// Serves listeners, each with its own service, until `stop` turns true, then lets every connection finish its answers within the
-/// close timeout. The bounds are those of all listeners together.
+/// Serves each listener with its own service until `stop` turns true. Connections then have the close timeout to send
+/// their pending responses. The limits apply to all listeners together.
 pub async fn serve<S: Service>(
     listeners: Vec<(TcpListener, S)>,
     settings: NetSettings,
@@ -231,7 +233,7 @@ pub async fn serve<S: Service>(
                     });
                 }
                 Err(error) => {
-                    // Out of descriptors: nothing tells when there are some again.
+                    // Usually out of file descriptors. No event signals that one is free, so retry after a pause.
                     tracing::error!(%error, "cannot accept connections");
                     tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 }
@@ -249,13 +251,13 @@ pub async fn serve<S: Service>(
     }
 }
 
-/// Who a client is as long as nobody asks it to prove anything (Kafka's `KafkaPrincipal.ANONYMOUS`).
+/// The principal of an unauthenticated client (Kafka's `KafkaPrincipal.ANONYMOUS`).
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// Sets up an accepted socket, and says who is behind it.
+/// Sets the options of an accepted socket, and returns the client's initial identity.
 fn welcome(stream: &TcpStream, peer: SocketAddr) -> Arc<Caller> {
     let connection = ConnectionId(NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed));
-    // A request that waits is never idle, so only the kernel can tell that a peer has vanished without a word.
+    // A connection with a pending request is never idle, so only TCP keepalive can detect that its peer has vanished.
     let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_keepalive(true));
     if let Err(error) = set {
         tracing::debug!(%peer, %error, "a socket option cannot be set");

@@ -1,4 +1,4 @@
-//! Answers on their way to the socket: pieces in order, written several at a time, or sent from the file they are in.
+//! A connection's write queue. Pieces in memory go out in vectored writes, and file ranges directly from their file.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -15,16 +15,16 @@ use tokio::net::TcpStream;
 use crate::api::{Encoded, FileRange, ReadPiece};
 use crate::config::limits::{OUTBOX_BYTES_MAX, UNTAKEN_BYTES_MAX};
 
-/// Pieces in one vectored write: far below the kernel's 1024, and enough that a write is worth its system call.
+/// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
 
 #[derive(Debug, Default)]
 pub struct Outbox {
     pieces: VecDeque<ReadPiece>,
     bytes: usize,
-    /// Of each answer the bytes not written yet, and those that it keeps in memory until all of it is.
+    /// For each response, its unwritten bytes and the bytes that it holds in memory until it is fully written.
     answers: VecDeque<(usize, usize)>,
-    /// What the answers of all connections keep in memory.
+    /// The bytes that the responses of all connections hold in memory.
     all_held: Arc<AtomicUsize>,
 }
 
@@ -36,22 +36,22 @@ impl Drop for Outbox {
 }
 
 impl Outbox {
-    /// An empty one, whose part of `all_held` is kept.
+    /// Creates an empty queue that accounts for its memory in `all_held`.
     pub fn new(all_held: Arc<AtomicUsize>) -> Self {
         Self { pieces: VecDeque::new(), bytes: 0, answers: VecDeque::new(), all_held }
     }
 
-    /// Whether all connections together hold so much for clients that do not take it that it must become less.
+    /// Returns whether the unread responses of all connections together exceed their memory limit.
     pub fn is_memory_short(&self) -> bool {
         self.all_held.load(Ordering::Relaxed) > UNTAKEN_BYTES_MAX
     }
 
-    /// Whether one more answer may be added.
+    /// Returns whether another response may be added.
     pub fn takes_more(&self) -> bool {
         self.bytes == 0 || (self.bytes < OUTBOX_BYTES_MAX && !self.is_memory_short())
     }
 
-    /// Bytes not written yet.
+    /// Returns the number of unwritten bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -74,7 +74,7 @@ impl Outbox {
         self.bytes += 4 + size;
     }
 
-    /// Writes as much as the socket takes: how many bytes, or that it takes none now.
+    /// Writes as much as the socket accepts, and returns the number of bytes.
     pub fn poll_write(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(ReadPiece::File(range)) = self.pieces.front_mut() {
             let sent = std::task::ready!(poll_send(range, stream, cx))?;
@@ -108,8 +108,8 @@ impl Outbox {
         }
     }
 
-    /// So many bytes are on their way. What an answer holds, it holds to its end: its share of the memory for fetches, and buffers of which a
-    /// part is written.
+    /// Accounts for written bytes. A response's memory is released only when all of it is written, because until then
+    /// it holds its share of the fetch memory and its partly written buffers.
     fn left(&mut self, mut written: usize) {
         self.bytes -= written;
         while let Some((rest, held)) = self.answers.front_mut() {
@@ -131,12 +131,12 @@ impl Outbox {
     }
 }
 
-/// Sends from a file what the socket takes.
+/// Sends as much of a file range as the socket accepts.
 fn poll_send(range: &mut FileRange, stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
     loop {
         std::task::ready!(stream.poll_write_ready(cx))?;
         match stream.try_io(Interest::WRITABLE, || range.send(stream.as_fd())) {
-            // Readiness was taken back: the next look registers for it.
+            // Readiness was cleared, so the next poll registers the waker.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             done => return Poll::Ready(done),
@@ -187,7 +187,7 @@ mod tests {
             client = back;
             assert!(all[8..10] == *b"ab" && all[10..8_500_010] == content[1_000..8_501_000]);
             assert_eq!(&all[8_500_010..], b"\0\0\0\x06\0\0\0\x08cd");
-            // A file that is shorter than it was ends the connection instead of an answer that does not end.
+            // A truncated file must close the connection, or the response would never end.
             outbox.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
             let sent = std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap(), 8, "the header");

@@ -1,5 +1,6 @@
-//! A warning that clients can cause as often as they like is told once a second, with the number of those left out.
-//! Without this, a client that reconnects in a loop fills the disk with log.
+//! Limits a warning that clients can trigger at will to one per second, and counts the suppressed ones.
+//!
+//! Without this, a client that reconnects in a loop would fill the disk with log lines.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +10,10 @@ use crate::config::limits::WARNING_INTERVAL_MS;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// One kind of warning.
+/// The throttle for one kind of warning.
 #[derive(Debug)]
 pub struct Seldom {
-    /// Milliseconds since the start, plus one interval; 0 before the first.
+    /// When the next warning may be logged, in milliseconds since [`START`].
     next_ms: AtomicU64,
     left_out: AtomicU64,
 }
@@ -22,7 +23,7 @@ impl Seldom {
         Self { next_ms: AtomicU64::new(0), left_out: AtomicU64::new(0) }
     }
 
-    /// Whether to tell it now: how many were left out before, None to leave out this one too.
+    /// Returns the number of warnings suppressed since the last one, or None if this one is suppressed too.
     pub fn turn(&self) -> Option<u64> {
         self.turn_at(u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX))
     }

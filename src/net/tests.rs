@@ -1,4 +1,4 @@
-//! The room without Kafka: a stand-in service whose answers the test decides.
+//! Tests the network layer without Kafka, using a stub service whose responses the test controls.
 
 use std::collections::BTreeMap;
 

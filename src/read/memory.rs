@@ -1,18 +1,18 @@
-//! How much memory all answers together may hold, from before a fetch reads until its response has been written.
+//! Limits the memory of all fetch responses together, from before a fetch reads until its response is written.
 //!
-//! A fetch never waits here: where memory is short it reads less, and at least one batch, as under any other limit.
+//! A fetch never waits for memory. When memory is short it reads less, but always at least one batch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The bytes of all answers.
+/// The memory budget of all fetch responses.
 #[derive(Debug)]
 pub(super) struct Memory {
     max: usize,
     used: AtomicUsize,
 }
 
-/// The part of them that one answer has; given back when dropped.
+/// One response's share of the memory budget. Dropping it releases the share.
 #[derive(Debug)]
 pub struct Share {
     memory: Arc<Memory>,
@@ -24,7 +24,7 @@ impl Memory {
         Arc::new(Self { max, used: AtomicUsize::new(0) })
     }
 
-    /// As much of `wanted` as is left, maybe nothing.
+    /// Reserves as much of `wanted` as is left, possibly nothing.
     pub(super) fn take(self: &Arc<Self>, wanted: usize) -> Share {
         let mut bytes = 0;
         let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
@@ -41,12 +41,12 @@ impl Memory {
 }
 
 impl Share {
-    /// Its bytes.
+    /// Returns the size of the share.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What was read in the end: less than was taken, or one batch that is larger.
+    /// Resizes the share to the bytes that were read. That is less than was reserved, or more for one oversized batch.
     pub(super) fn settle(&mut self, bytes: usize) {
         let used = &self.memory.used;
         if bytes < self.bytes {

@@ -1,4 +1,6 @@
-//! Reads: a fetch becomes a plan under byte limits, waits for data where it may, and answers everything at one visible index.
+//! Serves fetches from the partition logs: applies the byte limits and waits for data.
+//!
+//! All partitions of a response are read at one visible index, the Raft log index up to which readers can see entries.
 
 mod memory;
 mod plan;
@@ -30,29 +32,29 @@ pub struct Fetch {
     pub partitions: Vec<FetchPartition>,
     /// Longest wait.
     pub wait_max: Duration,
-    /// Bytes below which the fetch waits.
+    /// The fetch waits until this many bytes are available.
     pub bytes_min: usize,
-    /// Bytes of the whole answer; the first batch is returned whatever its size.
+    /// The byte limit of the whole response. The first batch is returned whatever its size.
     pub bytes_max: usize,
-    /// The asker may have seen more than this node has applied: an offset behind the end is waited for like data.
+    /// The client may have read more than this node has applied, so an offset past the end waits instead of failing.
     pub may_be_ahead: bool,
 }
 
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPartition {
-    /// Which.
+    /// The partition to read.
     pub partition: TopicPartition,
-    /// From where.
+    /// The offset to read from.
     pub from: Offset,
-    /// Bytes of this partition at the most.
+    /// The byte limit for this partition.
     pub bytes_max: usize,
 }
 
-/// One partition's part of the answer.
+/// The result of a fetch for one partition.
 #[derive(Debug)]
 pub struct Fetched {
-    /// Which.
+    /// The partition that was read.
     pub partition: TopicPartition,
     /// Bounds at the visible index; None if the partition is unknown.
     pub bounds: Option<Bounds>,
@@ -60,12 +62,12 @@ pub struct Fetched {
     pub result: Result<ReadBatches, SegmentError>,
 }
 
-/// A fetch's answer.
+/// The result of a fetch.
 #[derive(Debug)]
 pub struct Answered {
-    /// In the order of the request.
+    /// The partitions, in request order.
     pub fetched: Vec<Fetched>,
-    /// Its part of the memory of all answers: to be kept for as long as the batches are.
+    /// The share of the response memory. Keep it for as long as the batches are held.
     pub share: Option<Share>,
     /// How long it waited for data to arrive.
     pub waited: Duration,
@@ -79,7 +81,7 @@ impl std::ops::Deref for Answered {
     }
 }
 
-/// Serves reads and wakes those who wait.
+/// Serves fetches, and wakes those that wait for data.
 #[derive(Clone, Debug)]
 pub struct Reader {
     segments: Segments,
@@ -89,7 +91,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Reads from these partition logs, and keeps at most so many fetch sessions.
+    /// Creates a reader over the partition logs that keeps at most `sessions_max` fetch sessions.
     pub fn new(segments: Segments, sessions_max: usize) -> Self {
         Self {
             segments,
@@ -99,19 +101,20 @@ impl Reader {
         }
     }
 
-    /// What clients go on to read from one fetch to the next.
+    /// Returns the fetch sessions.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    /// The partition logs themselves, for ListOffsets.
+    /// Returns the partition logs, for ListOffsets and DescribeLogDirs.
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// Answers a fetch now, or when `bytes_min` are there, or after `wait_max`, or at once where a partition has an error.
+    /// Runs a fetch. Returns when `bytes_min` bytes are available, a byte limit is hit, a partition has an error, or
+    /// `wait_max` has passed.
     ///
-    /// Everything in one answer is read at one visible index. A fetch that waits holds nothing but its registration.
+    /// All partitions are read at one visible index. A waiting fetch holds only its registration, and no records.
     pub async fn fetch(&self, fetch: Fetch) -> Answered {
         let deadline = Instant::now() + fetch.wait_max;
         let mut waited = Duration::ZERO;
@@ -121,7 +124,7 @@ impl Reader {
             return gathered.answered(waited);
         }
         let mut partitions: Vec<_> = fetch.partitions.iter().map(|of| of.partition).collect();
-        // A client may name one as often as it likes.
+        // A client may name a partition any number of times.
         partitions.sort_unstable();
         partitions.dedup();
         let Some(waiting) = self.waiters.register(partitions) else {
@@ -134,7 +137,7 @@ impl Reader {
             if gathered.satisfies(&fetch) || Instant::now() >= deadline {
                 return gathered.answered(waited);
             }
-            // What was found is read once more: kept meanwhile, it would take memory from others.
+            // Drop any records and read them again later. Holding them would take memory from other fetches.
             let nothing = (gathered.bytes == 0).then_some(gathered);
             let began = Instant::now();
             let woken = tokio::time::timeout_at(deadline, waiting.woken()).await;
@@ -145,7 +148,7 @@ impl Reader {
         }
     }
 
-    /// Bounds of these partitions, at one index, without their records: where an offset is within them.
+    /// Returns the bounds of these partitions at one visible index, and checks the offsets. Reads no records.
     pub fn look_up(&self, partitions: &[FetchPartition]) -> Vec<Fetched> {
         let visible = self.segments.visible();
         let look = |of: &FetchPartition| {
@@ -162,7 +165,7 @@ impl Reader {
         partitions.iter().map(look).collect()
     }
 
-    /// One look at everything, at one index: in memory if that is enough, else on a thread that may wait for the disk.
+    /// Reads all partitions once, at one visible index: from memory if possible, otherwise on a blocking thread.
     async fn look(&self, fetch: &Arc<Fetch>) -> Gathered {
         let pin = self.segments.pin();
         let share = self.memory.take(fetch.bytes_at_most());
@@ -188,23 +191,24 @@ impl Reader {
         });
         read.await.unwrap_or_else(|error| match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down: nobody waits for this answer.
+            // The runtime is shutting down, so the result is not used.
             Err(_) => Gathered { failed: true, ..Gathered::default() },
         })
     }
 
-    /// New batches became visible in these partitions (once per apply chunk, deduplicated); wakes who waits for them.
+    /// Wakes the fetches that wait on these partitions. Called once for each run of applied entries, with the distinct
+    /// partitions that got new batches.
     pub fn wake(&self, partitions: &[TopicPartition]) {
         self.waiters.wake(partitions);
     }
 
-    /// The index that a request should read at.
+    /// Returns the log index that a request should read at.
     pub fn visible(&self) -> Option<LogIndex> {
         self.segments.visible()
     }
 }
 
-/// Bounds and batches of one partition; None if `read` has no answer.
+/// Returns the bounds and batches of one partition, or None if `read` returns None.
 fn answer(
     segments: &Segments,
     ask: Ask,

@@ -1,58 +1,58 @@
-//! A fetch turned into reads under its byte limits. Pure: the reads themselves come in as a function.
+//! Applies a fetch's byte limits to its partitions. The caller supplies the read function, so this file does no I/O.
 //!
-//! As Kafka's `ReplicaManager.readFromLog`: partitions in the order of the request; each gets what is left of the whole
-//! answer's limit, at most its own; the first partition that has anything gives at least one batch whatever its size, so
-//! that a consumer can always get past a large batch.
+//! As in Kafka's `ReplicaManager.readFromLog`, partitions are read in request order. Each gets what remains of the
+//! response's limit, up to its own limit. The first partition with data returns at least one batch whatever its size,
+//! so that a consumer can always get past a large batch.
 
 use std::time::Duration;
 
 use super::{Answered, Fetch, FetchPartition, Fetched, Share};
 use crate::segments::{Bounds, ReadBatches, SegmentError};
 
-/// One read that the plan asks for.
+/// The parameters for reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ask {
-    /// What and from where.
+    /// The partition and offset.
     pub of: FetchPartition,
-    /// Bytes at the most.
+    /// The byte limit.
     pub bytes_max: usize,
-    /// One batch is due whatever its size.
+    /// Whether to return one batch even if it exceeds the limit.
     pub at_least_one: bool,
 }
 
-/// What a read gave: bounds where the partition exists, and batches or why not.
+/// The result of one read: the bounds if the partition exists, and the batches or an error.
 pub(super) type Answer = (Option<Bounds>, Result<ReadBatches, SegmentError>);
 
-/// All answers of one look.
+/// The results of one pass over a fetch's partitions.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     /// In the order of the request.
     pub fetched: Vec<Fetched>,
     /// Bytes of all batches.
     pub bytes: usize,
-    /// Those of them that are in memory.
+    /// The part of `bytes` that is held in memory.
     pub bytes_held: usize,
-    /// What they could be at the most: less than the fetch allows where memory was short.
+    /// The byte limit of this pass. It is below the fetch's own limit if memory was short.
     pub bytes_max: usize,
-    /// Their part of the memory of all answers.
+    /// The share of the response memory.
     pub share: Option<Share>,
-    /// A partition has more than the limits allow to give: who reads that does not wait for the others.
+    /// A partition had more data than the limits allow, so the fetch does not wait.
     pub cut: bool,
-    /// A partition has an error, which is answered at once.
+    /// A partition has an error, so the fetch does not wait.
     pub failed: bool,
 }
 
 impl Gathered {
-    /// Whether there is nothing to wait for.
+    /// Returns whether the fetch can be answered without waiting.
     pub(super) fn satisfies(&self, fetch: &Fetch) -> bool {
-        // A fetch that may not carry bytes_min would wait for nothing (Kafka: min(minBytes, maxBytes)).
+        // A `bytes_min` above the byte limit could never be reached (Kafka: min(minBytes, maxBytes)).
         self.failed
             || self.cut
             || fetch.partitions.is_empty()
             || self.bytes >= fetch.bytes_min.min(self.bytes_max.max(1).min(fetch.bytes_max))
     }
 
-    /// Keeps as much of the share as is held.
+    /// Attaches the share, resized to the bytes held in memory.
     pub(super) fn holding(mut self, mut share: Share) -> Self {
         share.settle(self.bytes_held);
         self.share = Some(share);
@@ -65,14 +65,15 @@ impl Gathered {
 }
 
 impl Fetch {
-    /// What its limits allow together.
+    /// Returns the most bytes that the fetch's limits allow together.
     pub(super) fn bytes_at_most(&self) -> usize {
         let all = self.partitions.iter().fold(0, |sum: usize, of| sum.saturating_add(of.bytes_max));
         all.min(self.bytes_max)
     }
 }
 
-/// Carries a fetch out, within `bytes_max` of all its limits' bytes. Ends early with None when a read has no answer here (it needs a file).
+/// Reads every partition of a fetch, within `bytes_max` in total. Returns None as soon as `read` does, which means that
+/// a partition needs a file.
 pub(super) fn gather(fetch: &Fetch, bytes_max: usize, mut read: impl FnMut(Ask) -> Option<Answer>) -> Option<Gathered> {
     let fetched = Vec::with_capacity(fetch.partitions.len());
     let mut gathered = Gathered { fetched, bytes_max, ..Gathered::default() };
@@ -110,7 +111,7 @@ mod tests {
         Fetch { partitions: partitions.collect(), wait_max: Duration::ZERO, bytes_min, bytes_max, may_be_ahead: false }
     }
 
-    /// Partitions that hold this many bytes each, in batches of 10.
+    /// Runs a fetch over partitions that hold `held` bytes each, in batches of 10.
     fn gather_from(held: &[usize], fetch: &Fetch) -> (Vec<usize>, Gathered) {
         let mut gave = Vec::new();
         let gathered = gather(fetch, fetch.bytes_max, |ask| {

@@ -1,16 +1,17 @@
-//! Fetch sessions (KIP-227; Kafka's `FetchSession` and `FetchSessionCacheShard`): what a client reads is kept from one fetch to
-//! the next, so that its requests name only what changed, and the answers only what is new.
+//! Fetch sessions (KIP-227; Kafka's `FetchSession` and `FetchSessionCacheShard`). A session remembers a client's
+//! partitions, so that its requests and responses carry only changes.
 //!
-//! - A full fetch begins a session with its answer. An incremental one names it, and its epoch, which every fetch raises. A
-//!   client that lost an answer is an epoch behind: it is refused, and begins anew. Where it reads from changes by its own word
-//!   only, so records of a lost answer come again.
-//! - A partition is told of if it has records, an error or another replica to read from, or if its bounds are not those told
-//!   last. After it gave records it goes behind the others, so that in small answers each has its turn.
-//! - A session is no connection's: clients come back on another one. It ends with a full fetch that names it, with its last
-//!   partition, with this node, or when another takes its place (`Cache::evict`).
-//! - Kafka keeps followers' sessions before those of consumers. Here replicas do not fetch, so all are of one class.
+//! - A full fetch creates a session when it is answered. An incremental fetch names the session and its epoch, which
+//!   each fetch increments.
+//! - A client that lost a response is one epoch behind. It is refused and starts a new session. Only the client moves
+//!   its fetch offsets, so the records of a lost response are sent again.
+//! - A response includes a partition if it has records, an error or a preferred replica, or if its bounds changed. A
+//!   partition that returned records moves to the back, so that small responses serve all partitions in turn.
+//! - A session is not tied to a connection. It ends when a full fetch names it, its last partition is removed, the node
+//!   stops, or it is evicted (`Cache::evict`).
+//! - Kafka prefers followers' sessions to consumers' sessions. Replicas do not fetch here, so all sessions are equal.
 //!
-//! Locks: a session's may be held while the cache's is taken, never the other way round.
+//! Lock order: a session's lock may be held while taking the cache's, never the reverse.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,35 +26,35 @@ use crate::types::{Offset, TopicId};
 
 /// The session id that stands for none.
 pub const NO_SESSION: i32 = 0;
-/// Epoch of a full fetch that wants a session.
+/// The epoch of a full fetch that creates a session.
 const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a full fetch that wants none.
+/// The epoch of a full fetch that creates no session.
 const FINAL_EPOCH: i32 = -1;
 
-/// A topic as a fetch names it. All of one session are named alike.
+/// A topic as a fetch names it. A session uses either names or ids for all its topics.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
-    /// By name: whichever topic has it.
+    /// By name, which refers to whichever topic has that name at each fetch.
     Name(Arc<str>),
     /// By id (KIP-516).
     Id(TopicId),
 }
 
-/// A partition as a fetch names it: its topic and number, which both may not exist.
+/// A partition as a fetch names it, by topic and index. It may not exist.
 pub type Named = (TopicKey, i32);
 
-/// What a client wants of a partition.
+/// A client's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// From where.
+    /// The offset to read from.
     pub from: Offset,
-    /// Bytes at the most.
+    /// The byte limit.
     pub bytes_max: u32,
-    /// The leader's epoch as the client knows it, −1 if it does not (KIP-320).
+    /// The leader epoch that the client knows, or −1 (KIP-320).
     pub leader_epoch: i32,
 }
 
-/// What a fetch says of its session.
+/// The session fields and partitions of a fetch request.
 #[derive(Clone, Debug)]
 pub struct Asked {
     /// The session's id; [`NO_SESSION`] before there is one.
@@ -62,53 +63,53 @@ pub struct Asked {
     pub epoch: i32,
     /// Whether topics are named by id.
     pub by_id: bool,
-    /// All partitions of a full fetch, those that changed of an incremental one.
+    /// All partitions for a full fetch, or the added and changed ones for an incremental fetch.
     pub partitions: Vec<(Named, Wanted)>,
-    /// What the session shall do without.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<Named>,
 }
 
-/// What an answer says of one partition.
+/// A summary of one partition in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Told {
-    /// End of what can be read, −1 beside an error.
+    /// The high watermark, or −1 with an error.
     pub high_watermark: i64,
-    /// First offset that can be read, −1 beside an error.
+    /// The log start offset, or −1 with an error.
     pub log_start_offset: i64,
-    /// It has records.
+    /// Whether the response has records.
     pub records: bool,
-    /// It has something else to say, an error or another replica, for as long as that is so.
+    /// Whether the response has an error or a preferred replica. Those are repeated for as long as they apply.
     pub insists: bool,
 }
 
-/// Why an incremental fetch is not served: its client begins a new session.
+/// Why an incremental fetch is refused. The client then starts a new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionError {
-    /// FETCH_SESSION_ID_NOT_FOUND: it never was, or is no more.
+    /// FETCH_SESSION_ID_NOT_FOUND: the session never existed or has ended.
     NotFound,
-    /// INVALID_FETCH_SESSION_EPOCH: a fetch of it was lost, or came twice.
+    /// INVALID_FETCH_SESSION_EPOCH: a fetch of the session was lost or repeated.
     Epoch,
-    /// FETCH_SESSION_TOPIC_ID_ERROR: it names topics the other way.
+    /// FETCH_SESSION_TOPIC_ID_ERROR: the fetch uses topic ids and the session names, or the reverse.
     TopicId,
 }
 
-/// What becomes of a fetch's session once it is answered (Kafka's `FetchContext`).
+/// What happens to a fetch's session when the fetch is answered (Kafka's `FetchContext`).
 #[derive(Debug)]
 pub enum FetchContext {
-    /// Nothing.
+    /// The fetch has no session.
     Sessionless,
-    /// One begins.
+    /// A session is created.
     Full {
         /// Whether it names topics by id.
         by_id: bool,
     },
-    /// It goes on.
+    /// An existing session continues.
     Incremental {
         /// Its id.
         id: i32,
         /// Its epoch until the next fetch.
         epoch: i32,
-        /// Its partitions are those asked for, in their order, while its epoch is this.
+        /// The session. While its epoch equals `epoch`, its partitions match those of this fetch, in order.
         session: Arc<Mutex<Session>>,
     },
 }
@@ -120,16 +121,16 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// None yet, and at most so many.
+    /// Creates an empty cache for at most `sessions_max` sessions.
     pub fn new(sessions_max: usize) -> Self {
         let cache = Cache { sessions_max, slots: LinkedHashMap::new(), by_size: BTreeSet::new(), partitions: 0 };
         Self { cache: Mutex::new(cache) }
     }
 
-    /// All that a fetch asks for, and what becomes of its session.
+    /// Applies a fetch to its session. Returns the context for [`Sessions::answer`] and all partitions to read.
     ///
     /// # Errors
-    /// If an incremental fetch does not go on from the session's last one.
+    /// If an incremental fetch does not continue its session.
     pub fn begin(&self, asked: Asked, now: Instant) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
         let Asked { id, epoch, by_id, partitions, forgotten } = asked;
         if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
@@ -145,7 +146,7 @@ impl Sessions {
             self.end(id);
             return Err(SessionError::NotFound);
         }
-        // First, so that a fetch that still waits finds its session changed, whatever becomes of it here.
+        // Advance the epoch first, so that an earlier fetch that is still waiting fails, whatever happens below.
         held.epoch = next_epoch(epoch);
         held.update(&partitions, &forgotten);
         if held.partitions.is_empty() {
@@ -161,11 +162,12 @@ impl Sessions {
         Ok((FetchContext::Incremental { id, epoch, session }, all))
     }
 
-    /// Goes on with the session as the fetch is answered: leaves in `answers`, which are one for each partition asked for, what the
-    /// client does not know yet. Returns the session's id, [`NO_SESSION`] if there is none.
+    /// Creates or updates the session when the fetch is answered. Returns the session id, or [`NO_SESSION`].
+    ///
+    /// `answers` has one element per partition that was read. For an incremental fetch, unchanged ones are removed.
     ///
     /// # Errors
-    /// If the session went on without this fetch.
+    /// If a later fetch has advanced the session meanwhile.
     pub fn answer<A>(
         &self,
         context: FetchContext,
@@ -191,7 +193,7 @@ impl Sessions {
         }
     }
 
-    /// How many sessions there are, and partitions in all of them.
+    /// Returns the number of sessions and the total number of their partitions.
     pub fn sizes(&self) -> (usize, usize) {
         let cache = self.cache.lock();
         (cache.slots.len(), cache.partitions)
@@ -201,12 +203,12 @@ impl Sessions {
         if id == NO_SESSION {
             return;
         }
-        // Freed once the lock is: it may be large.
+        // The session may be large, so free it after releasing the lock.
         let ended = self.cache.lock().remove(id);
         drop(ended);
     }
 
-    /// Begins a session, if there is room for it.
+    /// Creates a session if the cache has space for it, and returns its id.
     fn keep(
         &self,
         by_id: bool,
@@ -219,7 +221,7 @@ impl Sessions {
         }
         let empty = Session { epoch: next_epoch(INITIAL_EPOCH), by_id, partitions: LinkedHashMap::new() };
         let session = Arc::new(Mutex::new(empty));
-        // Held until it is whole: its id might be guessed.
+        // Hold the lock until the session is filled, because another client could guess its id.
         let mut held = session.lock();
         let id = self.cache.lock().add(Arc::clone(&session), asked.len(), now)?;
         let kept = |((named, wanted), told)| (named, Kept::new(wanted, told));
@@ -228,21 +230,21 @@ impl Sessions {
     }
 }
 
-/// One client's fetches of one node.
+/// One client's fetch session on this node.
 #[derive(Debug)]
 pub struct Session {
-    /// What its next fetch must say.
+    /// The epoch that the next fetch must carry.
     epoch: i32,
     by_id: bool,
-    /// Whose turn it is comes first.
+    /// The partitions in the order in which they are read.
     partitions: LinkedHashMap<Named, Kept>,
 }
 
-/// What is kept of a partition.
+/// What a session remembers of a partition.
 #[derive(Debug)]
 struct Kept {
     wanted: Wanted,
-    /// As they were told last; −1 before.
+    /// The bounds that were last sent to the client, or −1 before the first response.
     high_watermark: i64,
     log_start_offset: i64,
 }
@@ -258,7 +260,7 @@ impl Session {
         }
     }
 
-    /// What is new comes last; what changed stays where it is.
+    /// Appends new partitions, updates known ones in place, and removes the forgotten ones.
     fn update(&mut self, partitions: &[(Named, Wanted)], forgotten: &[Named]) {
         for (named, wanted) in partitions {
             match self.partitions.get_mut(named) {
@@ -271,7 +273,8 @@ impl Session {
         }
     }
 
-    /// Leaves of the answers, which are in the order of the partitions, what is new to the client.
+    /// Removes unchanged partitions from `answers`, which must be in the session's order. Moves the partitions that
+    /// returned records to the back.
     fn tell<A>(&mut self, answers: &mut Vec<A>, told: impl Fn(&A) -> Told) {
         let mut gave = Vec::new();
         let mut partitions = self.partitions.iter_mut();
@@ -298,7 +301,7 @@ impl Kept {
         Self { wanted, high_watermark: told.high_watermark, log_start_offset: told.log_start_offset }
     }
 
-    /// Whether the client has to be told this.
+    /// Stores the new bounds, and returns whether the response must include the partition.
     fn tell(&mut self, told: Told) -> bool {
         let known = (self.high_watermark, self.log_start_offset);
         (self.high_watermark, self.log_start_offset) = (told.high_watermark, told.log_start_offset);
@@ -306,16 +309,16 @@ impl Kept {
     }
 }
 
-/// Who has which session, and who has to leave for another one.
+/// The sessions by id, with the indexes for eviction.
 #[derive(Debug)]
 struct Cache {
     /// `max.incremental.fetch.session.cache.slots`
     sessions_max: usize,
-    /// By id; the one that was not used for longest comes first.
+    /// The sessions by id, least recently used first.
     slots: LinkedHashMap<i32, Slot>,
-    /// (partitions, id) of every session.
+    /// The partition count and id of every session.
     by_size: BTreeSet<(usize, i32)>,
-    /// Of all sessions together.
+    /// The partition count of all sessions together.
     partitions: usize,
 }
 
@@ -339,9 +342,10 @@ impl Cache {
         Some(slot)
     }
 
-    /// The session was used and has so many partitions now; false if they are too many for all, and it had to leave.
+    /// Marks a session as used and updates its partition count. If all sessions together then have too many partitions,
+    /// removes it and returns false.
     fn touch(&mut self, id: i32, partitions: usize, now: Instant) -> bool {
-        // Another may have taken its place since it was found: this fetch of it is the last one.
+        // The session may have been evicted since it was found. This fetch is then its last.
         let Some(slot) = self.slots.to_back(&id) else { return true };
         slot.used = now;
         if slot.partitions != partitions {
@@ -353,7 +357,7 @@ impl Cache {
         self.partitions <= FETCH_SESSION_PARTITIONS_MAX || self.remove(id).is_none()
     }
 
-    /// Gives the session an id, if there is room for it or can be made.
+    /// Adds a session and returns its id, evicting others if necessary. Returns None if there is no space.
     fn add(&mut self, session: Arc<Mutex<Session>>, partitions: usize, now: Instant) -> Option<i32> {
         if partitions > FETCH_SESSION_PARTITIONS_MAX {
             return None;
@@ -368,8 +372,8 @@ impl Cache {
         Some(id)
     }
 
-    /// Takes a session away for a new one with so many partitions, as Kafka chooses it: one that was not used for long, or else the
-    /// smallest, if it is smaller than the new one and not new itself.
+    /// Evicts one session for a new one with `partitions` partitions. As in Kafka, it picks a session that has long
+    /// been unused, or else the smallest one that is smaller than the new one and was not created recently.
     fn evict(&mut self, partitions: usize, now: Instant) -> Option<()> {
         const LONG: Duration = Duration::from_millis(FETCH_SESSION_EVICTION_MS_MIN);
         let is_long_ago = |then: Instant| now.duration_since(then) > LONG;
@@ -385,7 +389,7 @@ impl Cache {
     }
 }
 
-/// Whether there may be such topics: other names could be so long that they take more memory than is counted.
+/// Returns whether all topic names have a legal length. Longer names would take more memory than the limits assume.
 fn can_be_kept(partitions: &[(Named, Wanted)]) -> bool {
     partitions.iter().all(|((topic, _), _)| match topic {
         TopicKey::Name(name) => name.len() <= TOPIC_NAME_BYTES_MAX,
@@ -393,12 +397,12 @@ fn can_be_kept(partitions: &[(Named, Wanted)]) -> bool {
     })
 }
 
-/// Epochs of a session begin again at 1.
+/// Returns the next session epoch, which wraps to 1.
 fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-/// Not negative, as Kafka's.
+/// Returns a random non-negative id, as Kafka does.
 fn random_id() -> i32 {
     let [a, b, c, d, ..] = uuid::Uuid::new_v4().into_bytes();
     i32::from_be_bytes([a & 0x7f, b, c, d])

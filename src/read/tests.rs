@@ -1,4 +1,5 @@
-//! Fetches against real partition logs on a disk in memory. «At once» is told from «after its time» by waits far apart.
+//! Tests fetches against real partition logs on an in-memory disk. Very long and very short waits distinguish an
+//! immediate response from a timeout.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Fetches that wait for data, by partition.
+//! The fetches that wait for data, by partition.
 //!
-//! A fetch registers once for all its partitions, looks again (so that nothing between its first look and the
-//! registration is missed), and sleeps until it is woken or its time is over. Waking only marks the fetch: the apply
-//! thread that wakes never reads for it. Dropping the registration, also by a closed connection, removes it.
+//! A fetch registers once for all its partitions, then reads again so that it misses nothing that arrived before the
+//! registration. It then sleeps until it is woken or times out. Waking only notifies the fetch; the apply thread never
+//! reads for it. Dropping the registration removes it, for example when the connection closes.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -21,13 +21,13 @@ struct Lists {
     count: usize,
 }
 
-/// Who waits for what.
+/// The registry of waiting fetches.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     lists: Mutex<Lists>,
 }
 
-/// One fetch that waits.
+/// The registration of one waiting fetch.
 #[derive(Debug)]
 pub(super) struct Waiting {
     waiters: Arc<Waiters>,
@@ -36,7 +36,7 @@ pub(super) struct Waiting {
 }
 
 impl Waiters {
-    /// Registers a fetch; None when too many wait already.
+    /// Registers a fetch. Returns None if too many are waiting already.
     pub(super) fn register(self: &Arc<Self>, partitions: Vec<TopicPartition>) -> Option<Waiting> {
         let notify = Arc::new(Notify::new());
         let mut lists = self.lists.lock();
@@ -50,18 +50,18 @@ impl Waiters {
         Some(Waiting { waiters: self.clone(), partitions, notify })
     }
 
-    /// Wakes every fetch that waits for one of these.
+    /// Wakes every fetch that waits on one of these partitions.
     pub(super) fn wake(&self, partitions: &[TopicPartition]) {
         let lists = self.lists.lock();
         if lists.count == 0 {
             return;
         }
         let waiting = partitions.iter().filter_map(|partition| lists.by_partition.get(partition));
-        // A permit is stored for a fetch that is not asleep yet; more than one wake before it looks count as one.
+        // A fetch that is not asleep yet gets a stored permit. Several wakes before its next read count as one.
         waiting.flatten().for_each(|notify| notify.notify_one());
     }
 
-    /// Registrations, over all partitions.
+    /// Returns the number of registrations over all partitions.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {
         let lists = self.lists.lock();
@@ -71,7 +71,7 @@ impl Waiters {
 }
 
 impl Waiting {
-    /// Until woken; at once if that happened since the last look.
+    /// Waits until the fetch is woken. Returns at once if it was woken since the last call.
     pub(super) async fn woken(&self) {
         self.notify.notified().await;
     }
@@ -83,7 +83,7 @@ impl Drop for Waiting {
         lists.count -= self.partitions.len();
         for partition in &self.partitions {
             if let Entry::Occupied(mut list) = lists.by_partition.entry(*partition) {
-                // One of ours per mention: a partition named twice is in the list twice.
+                // Remove one entry per occurrence: a partition that was registered twice is in the list twice.
                 if let Some(at) = list.get().iter().position(|notify| Arc::ptr_eq(notify, &self.notify)) {
                     list.get_mut().swap_remove(at);
                 }

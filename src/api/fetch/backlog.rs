@@ -1,29 +1,30 @@
-//! A consumer that works off a backlog is not parked at the end of a log.
+//! Shortens the long polls of a consumer that is working through a backlog.
 //!
-//! Clients have one fetch under way per broker, and leave out of it the partitions that are paused or of which they hold enough. If the
-//! others are quiet, that fetch waits for all of `fetch.max.wait.ms`, and nothing of the backlog can be asked for meanwhile (KAFKA-10518).
-//! One node leads every partition here, so a single quiet one would hold up all of a consumer's. A seek, and librdkafka's word that the
-//! end of a partition is reached, wait behind such a fetch too.
+//! A client has one fetch in flight per broker, and omits partitions that are paused or sufficiently buffered. If the
+//! remaining partitions are idle, that fetch waits for the whole `fetch.max.wait.ms`, and the client cannot fetch more
+//! of its backlog meanwhile (KAFKA-10518). Here one node leads every partition, so a single idle partition would stall
+//! all of a consumer's partitions. Seeks and librdkafka's end-of-partition events also wait behind such a fetch.
 //!
-//! So a fetch waits no longer than it is since an answer last left records behind. Empty answers come at doubling distances, some ten of
-//! them until a wait of 500 ms is whole again, and a consumer loses at most as much time as it took itself.
+//! A fetch therefore waits no longer than the time since a response last hit a byte limit. The intervals between empty
+//! responses double, and reach 500 ms after about ten. A consumer loses at most as much time as it spent processing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// When an answer on this connection last had no room for all records.
+/// When a response on this connection last hit a byte limit and left records unread.
 #[derive(Clone, Debug, Default)]
 pub(in crate::api) struct Backlog(Arc<Mutex<Option<Instant>>>);
 
 impl Backlog {
-    /// An answer leaves records behind.
+    /// Records that a response left records unread.
     pub(super) fn seen(&self, now: Instant) {
         *self.0.lock() = Some(now);
     }
 
-    /// How long a fetch waits that allows `asked`. Who sets `fetch.min.bytes` wants few answers more than early ones.
+    /// Returns how long a fetch may wait, at most `requested`. A client that raises `fetch.min.bytes` prefers fewer
+    /// responses to earlier ones, so its wait is not shortened.
     pub(super) fn wait_max(&self, asked: Duration, bytes_min: usize, now: Instant) -> Duration {
         match *self.0.lock() {
             Some(seen) if bytes_min <= 1 => asked.min(now.saturating_duration_since(seen)),

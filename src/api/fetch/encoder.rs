@@ -1,5 +1,7 @@
-//! The bytes of a Fetch response. Record bytes pass through as the slices they are: the crate's encoder would copy
-//! them into one buffer. A test compares every version with the crate's.
+//! Encodes Fetch responses without copying the record bytes.
+//!
+//! The encoder of the `kafka-protocol` crate would copy them into one buffer. A test compares the two for every
+//! version.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::FetchResponse;
@@ -10,41 +12,41 @@ use crate::api::Encoded;
 use crate::read::sessions::TopicKey;
 use crate::read::{ReadBatches, ReadPiece};
 
-/// Pieces below this are copied next to what surrounds them: an entry in a vectored write costs about as much.
+/// Smaller pieces are copied into the surrounding buffer, which costs about as much as an entry in a vectored write.
 const PIECE_BYTES_MIN: usize = 512;
 
-/// First version with the leader beside an error (KIP-951); Kafka leaves it out before, though the fields are older.
+/// First version with leader hints (KIP-951). The fields are older, but Kafka leaves them out before this version.
 pub const LEADER_HINTS: i16 = 16;
 
-/// Throttle time, error, session id and an empty list of topics: what is in front of a flexible response's tagged fields.
+/// The bytes before the tagged fields of an empty flexible response: throttle time, error, session id and topic count.
 const EMPTY_RESPONSE_BYTES: usize = 4 + 2 + 4 + 1;
 
 /// One partition of the response.
 pub struct PartitionAnswer {
     /// Its topic: the name up to v12, the id from v13.
     pub topic: TopicKey,
-    /// Its number.
+    /// The partition index.
     pub index: i32,
     /// Kafka's error code, 0 for none.
     pub error: i16,
-    /// End of what can be read.
+    /// The offset after the last readable record.
     pub high_watermark: i64,
-    /// The same, since nothing in the log is open.
+    /// Equal to the high watermark, since the log holds no open transactions.
     pub last_stable_offset: i64,
     /// First offset that can be read.
     pub log_start_offset: i64,
-    /// The list of aborted transactions: empty, or (false) null.
+    /// True encodes the list of aborted transactions as empty, false as null.
     pub aborted: bool,
-    /// Where to read from instead (KIP-392), −1 for nowhere else.
+    /// The replica to read from instead (KIP-392), or −1.
     pub preferred_replica: i32,
-    /// Leader and epoch, beside an error that says it is another (KIP-951).
+    /// The current leader and its epoch, as a hint next to a leadership error (KIP-951).
     pub leader: Option<(i32, i32)>,
     /// The records.
     pub batches: ReadBatches,
 }
 
-/// Encodes a response. Partitions keep their order, so a topic is there as often as others are between its partitions (as Kafka's
-/// `FetchResponse.toMessage`). `endpoints` are the leaders that partitions name.
+/// Encodes a response. Partitions keep their order, so a topic appears again for each run of its partitions, as in
+/// Kafka's `FetchResponse.toMessage`. `endpoints` holds the addresses for the leader hints.
 pub fn encode(
     version: i16,
     error: i16,
@@ -135,7 +137,7 @@ impl Pieces {
         }
     }
 
-    /// The length of an array or of bytes.
+    /// Writes the length of an array or a byte string.
     fn count(&mut self, count: usize) {
         let count = u32::try_from(count).expect("a response is smaller than 2 GiB");
         if self.flexible { self.varint(count + 1) } else { self.head.put_u32(count) }
@@ -185,7 +187,7 @@ mod tests {
 
     use crate::types::TopicId;
 
-    /// Of two topics, the first of which is there twice.
+    /// Returns partitions of two topics. The first topic appears in two runs.
     fn partitions(version: i16) -> Vec<PartitionAnswer> {
         let topic = |name: &str, id| {
             if version >= 13 { TopicKey::Id(TopicId([id; 16])) } else { TopicKey::Name(name.into()) }

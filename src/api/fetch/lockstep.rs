@@ -1,12 +1,17 @@
-//! A worker that looks at no answer before its commit returns gets its next records with that commit (decision 9).
+//! Holds the fetch of a client that works in lockstep until its commit is answered.
 //!
-//! Java's consumer asks for the next records before `poll` returns the last ones. Answered at once, they lie in its socket while the application
-//! works and commits, and all that arrives meanwhile waits for one more round: a record takes two and a half rounds on average. Answered beside the
-//! commit, the same fetch has everything up to then, and a record takes one and a half.
+//! A client works in lockstep if it reads no fetch response until its commit returns. The Java consumer sends its next
+//! fetch before `poll` returns the previous records. If that fetch is answered at once, the response sits in the socket
+//! while the application processes and commits. Records that arrive meanwhile wait for another such round, and the
+//! average record takes two and a half rounds. If the fetch is answered together with the commit, it includes those
+//! records, and the average is one and a half rounds. See decision 9 in `docs/decisions/`.
 //!
-//! This file finds the connections of one client, and `rounds` says which of its fetches are held. Only speed depends on either.
-//! - Nobody waits for anybody else's commit: of two connections that fetch as one [`Client`] neither is held.
-//! - Answers leave a connection in order, so any request behind a held fetch ends the hold, and who commits there is not held at all.
+//! This file matches a client's fetch connection with its commit connection, and `rounds` decides which fetches to
+//! hold. Both affect only latency.
+//!
+//! - A fetch never waits for another consumer's commit. If two connections fetch as one [`Client`], neither is held.
+//! - Responses leave a connection in order, so any request behind a held fetch ends the hold. A client that commits on
+//!   its fetch connection is never held.
 
 mod rounds;
 #[cfg(test)]
@@ -25,18 +30,18 @@ use crate::read::Fetch;
 use crate::state::command::OffsetWrite;
 use rounds::Rounds;
 
-/// The clients that fetch from this node. Bounded by the connections, each of which is one of them at most.
+/// The clients that fetch from this node. Each connection adds at most one.
 type Clients = Mutex<HashMap<Client, Fetching>>;
 
 #[derive(Debug, Default)]
 struct Fetching {
     connections: usize,
     rounds: Rounds,
-    /// Dropped to end the hold of their fetch.
+    /// Dropping it releases the client's held fetch.
     hold: Option<oneshot::Sender<()>>,
 }
 
-/// What one connection has to do with workers in lockstep; clones are of the same connection.
+/// The lockstep state of one connection. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(in crate::api) struct Lockstep {
     clients: Arc<Clients>,
@@ -47,11 +52,11 @@ pub(in crate::api) struct Lockstep {
 #[derive(Debug, Default)]
 struct Own {
     fetches_as: Option<Place>,
-    /// Whose offsets it commits, from that request until the commit or the end of its transaction is answered.
+    /// The client whose offsets this connection is committing, until the OffsetCommit or EndTxn is answered.
     commits_for: Option<Client>,
 }
 
-/// A connection's place among the [`Clients`].
+/// A connection's registration in [`Clients`].
 #[derive(Debug)]
 struct Place {
     clients: Arc<Clients>,
@@ -85,19 +90,19 @@ pub(super) struct Hold {
 }
 
 impl Hold {
-    /// Waits until the client's next commit is answered or it asks for something else. False if the time for that ran out.
+    /// Waits until the client's commit is answered or it sends another request. Returns false on timeout.
     pub(super) async fn over(self) -> bool {
         tokio::time::timeout_at(self.until, self.released).await.is_ok()
     }
 }
 
 impl Lockstep {
-    /// The same for another connection.
+    /// Returns the state for a new connection. The table of clients is shared.
     pub(in crate::api) fn for_connection(&self) -> Self {
         Self { clients: Arc::clone(&self.clients), own: Arc::default() }
     }
 
-    /// A fetch comes: what it waits for, if it is held. That is never longer than it allows.
+    /// Registers a fetch, and returns its hold if it is to be held. A hold never exceeds the fetch's maximum wait.
     pub(super) fn asked(&self, caller: &Caller, fetch: &Fetch, now: Instant) -> Option<Hold> {
         let mut own = self.own.lock();
         own.fetches_as.take_if(|place| !place.client.is(caller));
@@ -112,22 +117,22 @@ impl Lockstep {
         })
     }
 
-    /// That fetch is held no more, in time or not.
+    /// Records that the hold ended. `in_time` is false if it timed out.
     pub(super) fn released(&self, in_time: bool) {
         self.with_own(|fetching| fetching.rounds.released(in_time));
     }
 
-    /// That fetch is answered with so many bytes of records.
+    /// Records that the fetch was answered with `bytes` bytes of records.
     pub(super) fn answered(&self, bytes: usize, now: Instant) {
         self.with_own(|fetching| fetching.rounds.answered(bytes, now.into()));
     }
 
-    /// Any request comes on this connection.
+    /// Releases a held fetch, because another request arrived on this connection.
     pub(in crate::api) fn another_request(&self) {
         self.with_own(|fetching| fetching.hold = None);
     }
 
-    /// These offsets of a client are to be committed, by themselves or in this connection's transaction.
+    /// Records that this connection is committing offsets for `client`, directly or in a transaction.
     pub(in crate::api) fn committing(&self, client: Client, offsets: &[OffsetWrite]) {
         let mut own = self.own.lock();
         if own.fetches_as.is_none() && own.commits_for.is_none() {
@@ -138,7 +143,8 @@ impl Lockstep {
         own.commits_for = Some(client);
     }
 
-    /// This connection's OffsetCommit or EndTxn is answered, whatever that says: the application goes on then.
+    /// Releases the client's fetch, because this connection's OffsetCommit or EndTxn was answered. The result does not
+    /// matter: the application continues either way.
     pub(in crate::api) fn committed(&self, now: Instant) {
         let Some(client) = self.own.lock().commits_for.take() else { return };
         self.with(&client, |fetching| {

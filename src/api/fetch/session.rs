@@ -1,4 +1,4 @@
-//! Sessions in Kafka's words: what a request says of its session, what an answer tells, and the codes of what cannot go on.
+//! Converts between Kafka's Fetch messages and the types and errors of `read::sessions`.
 
 use hashlink::LinkedHashMap;
 use kafka_protocol::error::ResponseError as E;
@@ -14,12 +14,12 @@ use crate::types::{Offset, TopicId};
 /// First version that names topics by id (KIP-516).
 const TOPIC_IDS: i16 = 13;
 
-/// What a request asks for. Before v7 it has no session, which its fields' defaults say.
+/// Extracts the session fields and partitions of a request. Before v7 the fields' defaults mean "no session".
 pub(super) fn asked(request: &FetchRequest, version: i16) -> Asked {
     let by_id = version >= TOPIC_IDS;
     let key =
         |name: &str, id: Uuid| if by_id { TopicKey::Id(TopicId(id.into_bytes())) } else { TopicKey::Name(name.into()) };
-    // A partition that is named again is one partition, at its first place and as it was named last (Kafka's `FetchRequest.fetchData`).
+    // A repeated partition keeps its first position and its last values (Kafka's `FetchRequest.fetchData`).
     let mut partitions: LinkedHashMap<Named, Wanted> = LinkedHashMap::new();
     for topic in &request.topics {
         let key = key(&topic.topic, topic.topic_id);
@@ -41,7 +41,7 @@ pub(super) fn asked(request: &FetchRequest, version: i16) -> Asked {
     Asked { id: request.session_id, epoch: request.session_epoch, by_id, partitions, forgotten }
 }
 
-/// What the session keeps of an answer.
+/// Returns what the session needs to know of one partition's response.
 pub(super) fn told(answer: &PartitionAnswer) -> Told {
     Told {
         high_watermark: answer.high_watermark,
@@ -51,7 +51,7 @@ pub(super) fn told(answer: &PartitionAnswer) -> Told {
     }
 }
 
-/// The answer to a fetch whose session does not go on.
+/// Encodes the response to a fetch whose session cannot continue.
 pub(super) fn refused(error: SessionError, version: i16) -> Encoded {
     let error = match error {
         SessionError::NotFound => E::FetchSessionIdNotFound,
@@ -61,7 +61,7 @@ pub(super) fn refused(error: SessionError, version: i16) -> Encoded {
     encoder::encode(version, errors::told(error, ApiKey::Fetch), NO_SESSION, &[], &[])
 }
 
-/// The topic that a fetch means.
+/// Converts a session's topic key for a lookup in the state.
 pub(super) fn topic_ref(key: &TopicKey) -> TopicRef<'_> {
     match key {
         TopicKey::Name(name) => TopicRef::Name(name),

@@ -1,4 +1,4 @@
-//! What each version is told, and where a refusal goes.
+//! Tests what each version of OffsetCommit and OffsetFetch returns, and where a refusal's code goes.
 
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
 use kafka_protocol::messages::offset_fetch_request::{

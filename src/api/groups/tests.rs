@@ -1,4 +1,4 @@
-//! What each version of an answer carries, and which groups are listed.
+//! Tests what each response version carries, and which groups are listed.
 
 use kafka_protocol::protocol::{Decodable, Encodable};
 

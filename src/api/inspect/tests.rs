@@ -1,4 +1,4 @@
-//! Where one node alone shows what the wire cannot: who answers for a partition while another node leads.
+//! Tests which node answers DescribeProducers while another node leads. A single-node wire test cannot show that.
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::protocol::StrBytes;

@@ -1,7 +1,7 @@
 //! Keeps compression work from stalling the other connections of a network thread: gzip compresses one MB in 40 ms.
 //!
-//! The request's own connection must wait, since requests reach the leader in their order. So the work stays on its thread, and
-//! the thread's other connections move to another one.
+//! The request's own connection must wait, since requests reach the leader in order. So the work stays on its thread,
+//! and the thread's other connections move to another one.
 
 use std::sync::LazyLock;
 
@@ -13,12 +13,12 @@ use super::records::Budget;
 /// Below this, moving connections costs about as much as the codec.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// One long request for each core at a time, which bounds the memory of decompression. Others wait in their order.
+/// Allows one long request per core at a time, which bounds the memory for decompression. Others wait in order.
 static TURNS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
-/// Runs `work`, which passes about `codec_bytes` through a decoder. Runs it a second time if a small request exceeds the
-/// inline budget, so it must have no side effects.
+/// Runs `work`, which passes about `codec_bytes` through a decoder. Runs it a second time if a small request exceeds
+/// the inline budget, so it must have no side effects.
 pub(super) fn if_long<T>(codec_bytes: usize, work: impl Fn(&mut Budget) -> T) -> T {
     if codec_bytes < INLINE_BYTES_MAX {
         let mut budget = Budget::inline();

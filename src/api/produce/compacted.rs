@@ -1,6 +1,6 @@
-//! Compacted topics take records with keys only (Kafka's `LogValidator.validateKey`): each record without one is told.
+//! Rejects records without a key in compacted topics, and reports each of them (Kafka's `LogValidator.validateKey`).
 //!
-//! A batch that unpacks to more than may be looked at is let through: compaction lets it alone too.
+//! A batch that exceeds the decompression limit is accepted unchecked. Compaction skips such a batch too.
 
 use kafka_protocol::error::ResponseError as E;
 
@@ -10,11 +10,11 @@ use crate::types::keys::KeysFault;
 use crate::types::records::each_key;
 use crate::types::{PartitionId, RecordBatch};
 
-/// How many of the errors the answer for the whole batch repeats, as Kafka's does.
+/// How many record errors the batch's error message quotes, as in Kafka.
 const SHOWN: usize = 3;
 
-/// Whether a batch may be stored in a partition of the compacted topic `name`. `left` is how many records its request may
-/// still be told one by one.
+/// Checks that every record of a batch for the compacted topic `name` has a key. `left` is the number of record errors
+/// that the response may still list.
 ///
 /// # Errors
 /// If a record has no key, or the records cannot be read.

@@ -1,11 +1,12 @@
-//! Gaps in a producer's sequence that this broker made itself are not held against it.
+//! Turns sequence errors that the broker caused itself into retriable errors.
 //!
-//! An idempotent producer has several batches on their way on one connection. Where one of them is refused for a reason of
-//! the moment (this node does not serve yet, the quorum is lost) and the next one comes when that moment is over, the next
-//! one does not follow what is stored: OUT_OF_ORDER_SEQUENCE_NUMBER. The client will send the refused one again, but
-//! librdkafka takes that error as its own: it gets a new epoch and sends everything in flight again under it
-//! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"), also what was stored with its answer unknown,
-//! and that is stored twice. So what comes behind a batch that was refused like that is refused like that too.
+//! An idempotent producer has several batches in flight on one connection. One of them may be refused for a transient
+//! reason, for example because the leader is loading or has lost its quorum. If the next batch arrives after that
+//! condition has passed, it would get OUT_OF_ORDER_SEQUENCE_NUMBER.
+//!
+//! librdkafka treats that error as its own fault. It bumps its epoch and resends everything in flight
+//! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"). A batch that was stored but not
+//! acknowledged is then stored twice. So the batches that follow a transient refusal get a retriable error instead.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,13 +20,13 @@ use super::super::errors;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal};
 
-/// Partitions of one connection with a batch refused for the moment. A producer beyond is told of a gap as Kafka tells it.
+/// The most partitions tracked per connection. Further partitions get OUT_OF_ORDER_SEQUENCE_NUMBER, as in Kafka.
 const REFUSED_MAX: usize = 1_000;
-/// How many batches can be on their way behind the refused one: `max.in.flight.requests.per.connection` of idempotent
-/// producers. More of them are a gap of the client's own, which must not be hidden for ever.
+/// How many batches can be in flight behind the refused one: the limit of `max.in.flight.requests.per.connection` for
+/// idempotent producers. Any more indicate a gap in the client, which must not be hidden forever.
 const BEHIND_MAX: u8 = 5;
 
-/// What tells a batch of an idempotent producer from its others.
+/// Identifies a batch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Numbered {
     producer: ProducerIdAndEpoch,
@@ -33,12 +34,12 @@ pub(super) struct Numbered {
 }
 
 impl Numbered {
-    /// None for a batch without a producer id.
+    /// Returns None for a batch without a producer id.
     pub fn of(batch: &RecordBatch) -> Option<Self> {
         batch.producer().map(|producer| Self { producer, sequence: batch.base_sequence() })
     }
 
-    /// The same of bytes that nobody has judged.
+    /// Reads the identity from the header of a batch that was not validated.
     pub fn of_bytes(records: Option<&bytes::Bytes>) -> Option<Self> {
         let records = records.filter(|records| records.len() >= HEADER_BYTES)?;
         Self::of(&RecordBatch::stored(records.clone()))
@@ -48,19 +49,20 @@ impl Numbered {
 #[derive(Clone, Copy, Debug)]
 struct Refused {
     batch: Numbered,
-    /// Batches behind it that may still be refused for its sake.
+    /// How many more sequence errors may be attributed to this refusal.
     behind: u8,
 }
 
-/// Of one connection: the batch of each partition that was refused for a reason of the moment.
+/// For one connection, the transiently refused batch of each partition.
 ///
-/// By a hash of topic and partition, which bounds an entry: where two meet, a gap is told up to [`BEHIND_MAX`] batches later.
+/// The key is a hash of topic and partition, which bounds an entry's size. A collision delays the report of a real gap
+/// by at most [`BEHIND_MAX`] batches.
 #[derive(Clone, Debug, Default)]
 pub(in super::super) struct Gaps(Arc<Mutex<BTreeMap<u64, Refused>>>);
 
 impl Gaps {
-    /// What is said of a batch instead, given what was decided. A refusal that is ready at once may come
-    /// here before the answer to a batch in front of it: that one ends no note but its own.
+    /// Returns the result to report for a batch, given the leader's result. An immediate refusal can get here before
+    /// the result of an earlier batch, so only the refused batch itself clears its entry.
     pub(super) fn told<T>(
         &self,
         topic: (&TopicName, Uuid),
@@ -70,7 +72,7 @@ impl Gaps {
     ) -> Result<T, Refusal> {
         let Some(batch) = batch else { return decided };
         let mut refused = self.0.lock();
-        // The usual case: nothing is refused, and nothing was.
+        // The usual case: no refusal, and none is tracked.
         if refused.is_empty() && decided.is_ok() {
             return decided;
         }
@@ -92,7 +94,7 @@ impl Gaps {
             }
             (decided, Some(noted)) if noted.batch == batch => {
                 if decided.as_ref().is_err_and(|refusal| refusal.is_of_the_moment()) {
-                    // Sent again and refused again: so may be what is sent again behind it.
+                    // The retry was refused too, so the batches that are resent behind it may see a gap again.
                     noted.behind = BEHIND_MAX;
                 } else {
                     refused.remove(&key);
@@ -132,7 +134,7 @@ mod tests {
             assert_eq!(at.told(0, 4, Err(refusal)), Err(refusal));
             assert_eq!(at.told(0, 5, Err(refusal)), Err(refusal));
             assert_eq!(at.told(0, 6, GAP), AGAIN);
-            // An answer to a batch in front of it changes nothing.
+            // The result of an earlier batch changes nothing.
             assert_eq!(at.told(0, 3, Ok(())), Ok(()));
             assert_eq!(at.told(0, 7, GAP), AGAIN);
             assert_eq!(at.told(0, 4, Ok(())), Ok(()));

@@ -1,4 +1,4 @@
-//! Judges the records of one partition by themselves, before the leader is asked.
+//! Validates the framing, size, CRC and header of one partition's batch before it goes to the leader.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError as E;
@@ -8,12 +8,12 @@ use crate::types::record_batch::{BatchFault, HEADER_BYTES};
 use crate::types::settings::TopicSettings;
 use crate::types::{ProducerIdAndEpoch, RecordBatch};
 
-/// Why a partition's records are refused before the leader is asked.
+/// Why a partition's batch failed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rejected {
     pub error: E,
     pub message: Option<String>,
-    /// The records at fault by their place in the batch, where that is known, and what is wrong with each.
+    /// The index and error message of each invalid record, if known.
     pub records: Vec<(i32, String)>,
 }
 
@@ -27,17 +27,17 @@ impl Rejected {
     }
 }
 
-/// What all partitions of a request are judged by.
+/// The request fields that the validation of every partition depends on.
 pub(super) struct Asked<'a> {
     pub version: i16,
     pub transactional_id: Option<&'a str>,
 }
 
 impl Asked<'_> {
-    /// One partition's records.
+    /// Validates one partition's batch, without reading its records.
     ///
     /// # Errors
-    /// Why they are refused.
+    /// Why the batch is refused.
     pub fn judge(&self, settings: &TopicSettings, records: Option<Bytes>) -> Result<RecordBatch, Rejected> {
         let bytes = records.unwrap_or_default();
         self.judge_framing(&bytes)?;
@@ -57,7 +57,7 @@ impl Asked<'_> {
         self.judge_header(batch)
     }
 
-    /// The pair in the header of a framed transactional batch, whatever else is wrong with it.
+    /// Returns the producer id and epoch of a transactional batch whose framing is valid, even if the rest is not.
     pub fn pair_of(&self, records: &Bytes) -> Option<ProducerIdAndEpoch> {
         self.transactional_id?;
         self.judge_framing(records).ok()?;
@@ -65,7 +65,7 @@ impl Asked<'_> {
         header.producer().filter(|_| header.is_transactional())
     }
 
-    /// What `ProduceRequest.validateRecords` finds while it looks for exactly one batch.
+    /// Makes the framing checks of Kafka's `ProduceRequest.validateRecords`.
     fn judge_framing(&self, bytes: &Bytes) -> Result<(), Rejected> {
         const ZSTD: i16 = 4;
         let mut head = &bytes[..];
@@ -74,7 +74,7 @@ impl Asked<'_> {
         }
         let (base_offset, length) = (head.get_i64(), head.get_i32());
         let magic = bytes[16] as i8;
-        // Kafka's `LegacyRecord.RECORD_OVERHEAD_V0`, and a magic nobody knows: not even framing.
+        // 14 is Kafka's `LegacyRecord.RECORD_OVERHEAD_V0`. A shorter length or an unknown magic is not a batch at all.
         if length < 14 || !(0..=2).contains(&magic) {
             return Err(Rejected::new(E::CorruptMessage, "the batch's length or magic is impossible"));
         }
@@ -91,7 +91,7 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// What `UnifiedLog` and `LogValidator` ask of a batch that a client sent.
+    /// Makes the checks that Kafka's `UnifiedLog` and `LogValidator` apply to the header of a client's batch.
     fn judge_header(&self, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
         let invalid = |message: &str| Err(Rejected::new(E::InvalidRecord, message));
         if batch.is_control() {

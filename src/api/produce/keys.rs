@@ -1,7 +1,7 @@
-//! The keys of a batch for a deduplicated topic, and the batch without what is a duplicate by now.
+//! Extracts the keys of a batch for a deduplicated topic, and prepares a copy without the known duplicates.
 //!
-//! Unpacking, hashing and packing anew happen here, outside the leader's turn. It decides by its own look, and packs
-//! again only where a duplicate has come in flight meanwhile.
+//! Decompression, hashing and recompression happen here, outside the leader's lock. The leader still makes its own
+//! check, and rebuilds the batch only if it finds other duplicates.
 
 use kafka_protocol::error::ResponseError as E;
 
@@ -12,7 +12,7 @@ use crate::types::keys::{KeysFault, without};
 use crate::types::settings::TopicSettings;
 use crate::types::{RecordBatch, SentKeys, TopicPartition};
 
-/// The keys of a batch, None if its topic is not deduplicated or no record of it has the header.
+/// Returns the keys of a batch, or None if the topic is not deduplicated or no record has the deduplication header.
 ///
 /// # Errors
 /// If the records cannot be read, or are too many.
@@ -28,14 +28,14 @@ pub(super) fn of(
         KeysFault::Malformed => Rejected::new(E::InvalidRecord, fault.to_string()),
         KeysFault::TooLarge => Rejected::new(E::MessageTooLarge, fault.to_string()),
     })?;
-    // What a transaction repeats is known at its end only.
+    // A transaction's duplicates are known only when it commits.
     let prepare =
         |keys: SentKeys| if transactional_id.is_none() { prepared(call, to, settings, batch, keys) } else { keys };
     Ok(found.map(prepare))
 }
 
-/// Packs the batch without what is applied by now. Where neither the first nor the last record is a duplicate this is no
-/// replay, and nothing is looked up but these two.
+/// Rebuilds the batch without the records whose keys are already stored. If neither the first nor the last key is
+/// stored, the batch is not a replay, and the other keys are not looked up.
 fn prepared(
     call: &Call<'_>,
     to: TopicPartition,

@@ -31,7 +31,7 @@ pub(super) struct Known {
     pub metrics: Arc<TopicMetrics>,
     /// Its name, if it is compacted.
     compacted: Option<String>,
-    /// The codec that it asks for.
+    /// The codec that `compression.type` requires, if any.
     packing: Option<Packing>,
     validates_compressed: bool,
 }
@@ -103,8 +103,8 @@ impl Known {
     }
 }
 
-/// Returns whether this is the retry of a batch that an earlier build stored with its wrong MaxTimestamp. The producer's state
-/// knows it by its CRC, so it must not change.
+/// Returns whether this is the retry of a batch that an earlier build stored with a wrong MaxTimestamp. The producer
+/// state recognises it by its CRC, so it must not change.
 fn is_stored_as_sent(api: &Api, to: TopicPartition, batch: &RecordBatch) -> bool {
     let is_known = |machine: &Machine| {
         let producer = machine.producers().at(batch.producer_id(), to);

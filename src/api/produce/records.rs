@@ -1,7 +1,7 @@
 //! Validates the records inside a produced batch, and sets its MaxTimestamp from them (Kafka's `LogValidator`).
 //!
-//! Malformed records get INVALID_RECORD. CORRUPT_MESSAGE is kept for a wrong CRC: clients retry it, and a batch with a right
-//! CRC would arrive the same again.
+//! Malformed records get INVALID_RECORD. CORRUPT_MESSAGE is reserved for a wrong CRC, because clients retry it, and a
+//! batch with a correct CRC would arrive unchanged again.
 
 use kafka_protocol::error::ResponseError as E;
 

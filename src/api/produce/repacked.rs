@@ -1,7 +1,7 @@
-//! `compression.type` of a topic other than `producer`: a batch of another codec is packed anew before the leader has it, as Kafka's
-//! `LogValidator` does. One of that codec stays as it is, whatever its level.
+//! Recompresses a batch if the topic's `compression.type` names another codec, like Kafka's `LogValidator`.
 //!
-//! The same bytes become the same bytes, so a batch that is sent again is still known by its checksum.
+//! A batch that already has that codec stays as it is, whatever its compression level. Recompression is deterministic,
+//! so a retried batch is still recognised by its CRC.
 
 use kafka_protocol::error::ResponseError as E;
 
@@ -10,10 +10,10 @@ use crate::config::limits::REPACKED_UNPACKED_BYTES_MAX;
 use crate::types::RecordBatch;
 use crate::types::codec::{Packing, packed, unpacked_whole};
 
-/// The batch as the topic wants it.
+/// Returns the batch in the codec that the topic requires.
 ///
 /// # Errors
-/// If the records cannot be unpacked, or are too many bytes before or after.
+/// If the records cannot be decompressed, or are too large when decompressed or recompressed.
 pub(super) fn as_asked(batch: RecordBatch, how: Packing, bytes_max: u32) -> Result<RecordBatch, Rejected> {
     if batch.codec() == how.codec {
         return Ok(batch);

@@ -1,4 +1,4 @@
-//! A node that passes requests on to a real leader behind a socket.
+//! Tests a node that relays requests to a real leader behind a socket.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
@@ -103,7 +103,7 @@ async fn a_proxy_carries_requests_to_the_leader_and_names_itself_alone() {
 async fn a_proxy_names_itself_alone_also_where_a_request_waited_for_a_leader() {
     let (_leader, mut follower) = cluster(proxy()).await;
     let _: m::CreateTopicsResponse = ask(&follower, ApiKey::CreateTopics, &creating("far"), 7).await;
-    // It has just come up, so it lets the leader tell of topics: somebody is elected while the request waits.
+    // This node has just started, so it forwards requests that describe topics. A leader is elected during the wait.
     follower.cluster.pretended.as_mut().expect("it pretends to follow").caught_up = false;
     let caller = Arc::new(Caller::this_node());
     let asked = |key: ApiKey, frame: Frame| {

@@ -1,6 +1,6 @@
-//! Requests that no client sends, to every API in every version: well-formed ones that say anything, and damaged ones.
+//! Sends hostile requests to every API in every version: well-formed ones with arbitrary values, and damaged ones.
 //!
-//! They come from the shapes in the table, so that a new API is tried as soon as it has a row.
+//! The requests are generated from the schemas in `APIS`, so a new API is covered as soon as it has a row there.
 
 use std::task::{Context, Waker};
 
@@ -325,8 +325,8 @@ async fn a_partition_whose_offset_is_asked_for_twice_is_an_invalid_request() {
     }
 }
 
-/// Sends so many records without keys to each partition of a compacted topic: the codes, and how many records are told
-/// one by one.
+/// Sends records without keys to each partition of a compacted topic. Returns the error codes and the number of record
+/// errors.
 async fn keyless(partitions: &[i32], records: usize) -> Vec<(i16, usize)> {
     use m::create_topics_request::{CreatableTopic, CreatableTopicConfig};
     use m::produce_request::{PartitionProduceData, TopicProduceData};

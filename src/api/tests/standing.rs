@@ -1,7 +1,7 @@
-//! What every API answers while this node follows, leads and does not serve yet, or knows of no leader.
+//! Tests what every API returns while this node is a follower, is a loading leader, or knows no leader.
 //!
-//! A real single node whose log is pretended to stand otherwise: whatever its handlers would find in its state, they may not
-//! tell. The table must name every API, so that a new one decides what it says.
+//! The tests run a real single node with a substituted log status. Its handlers must not reveal what they would find in
+//! its state. The table of cases must name every API, so that each new API defines its behaviour here.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Who gets a session, who has to leave for whom, and which fetch goes on. Time is an argument.
+//! Tests the creation, eviction and continuation of fetch sessions. The time is passed as an argument.
 
 use super::*;
 

@@ -1,8 +1,12 @@
-//! Whether a client works in lockstep, by the order of its fetches and commits. A round lasts from one fetch to the next.
+//! Detects from the order of a client's fetches and commits whether it works in lockstep.
 //!
-//! It shows that in a round in which it is sent records, commits exactly the offsets from which it asked for them, and asks for nothing more until
-//! it has the answer to that: the records lay unread meanwhile. Who fetches only after committing commits further than that, who does not wait for
-//! commits less far, and who fetches in the background asks again before that answer can have reached it.
+//! A round lasts from one fetch to the next. It is evidence of lockstep if the client is sent records, commits exactly
+//! the offsets from which it fetched, and does not fetch again until it has the commit's response. The records were
+//! then unread during the commit.
+//!
+//! Other clients fail this test. One that fetches only after committing commits higher offsets. One that does not wait
+//! for its commits commits lower ones. One that fetches in the background fetches again before the commit's response
+//! can have reached it.
 
 use std::time::{Duration, Instant};
 
@@ -10,40 +14,44 @@ use crate::read::FetchPartition;
 use crate::state::command::OffsetWrite;
 use crate::types::{Offset, TopicPartition};
 
-/// Rounds that show it, with none between that speaks against it, before a fetch is held. A client that does not wait has one by a race now and then.
+/// Rounds of evidence, with no counterexample between them, before a fetch is held. An asynchronous client occasionally
+/// produces one such round by chance.
 pub(super) const ROUNDS_SHOWN: u64 = 8;
-/// One round in so many is not held, since any client keeps step in those that are. The first comes early.
+/// One round in this many is not held, because any client looks like lockstep in a held round. The first comes early.
 const ROUNDS_PER_PROBE: u64 = 64;
 const FIRST_PROBE: u64 = 2 * ROUNDS_SHOWN;
-/// Holds that may run out, for slow rounds. After each further one a client has to show four times as many rounds.
+/// Holds that may time out without penalty, to allow for slow rounds. Each further one quadruples the evidence needed.
 const MISSES_FREE: u32 = 2;
 const MISSES_MAX: u32 = 12;
-/// So many holds that end in time make up for one that does not.
+/// This many holds that end in time cancel one that timed out.
 const HOLDS_PER_MISS: u32 = 16;
-/// By so much the time that a client takes to ask again varies by itself.
+/// The normal variation in the time that a client takes to fetch again.
 const JITTER: Duration = Duration::from_micros(250);
-/// After so many rounds that time is measured anew: a client may have become faster.
+/// The round-trip time is measured again after this many rounds, since the client's speed may have changed.
 const ROUNDS_PER_TRIP: u64 = 4096;
-/// The largest answer after which a fetch is held, a millisecond at 1 Gbit/s. More is better on its way while the application works.
+/// The largest response after which the next fetch is held: one millisecond at 1 Gbit/s. Larger responses are better
+/// transferred while the application works.
 pub(super) const ANSWER_BYTES_MAX: usize = 128 << 10;
-/// The most partitions of a fetch whose offsets are kept; a larger one shows nothing.
+/// The most partitions whose fetch offsets are remembered. A larger fetch is neither evidence nor held.
 pub(super) const PARTITIONS_MAX: usize = 1024;
 
-/// What a client has shown.
+/// The observed behaviour of one client.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    /// Nothing is kept of the fetches of a client that has never committed.
+    /// Whether the client has ever committed. Fetches are not tracked until it has.
     commits: bool,
     current: Option<Round>,
     ended: u64,
-    /// Rounds that showed lockstep or were held, since the last that spoke against it.
+    /// Rounds that were evidence of lockstep or were held, since the last counterexample.
     shown: u64,
-    /// Holds that ran out and are not made up for, and those that ended in time since the last was.
+    /// Holds that timed out and are not cancelled yet. `in_time` counts towards the next cancellation.
     misses: u32,
     in_time: u32,
-    /// From a fetch to the answer to its commit, in the longer of the recent rounds. Never with a hold that ran out, which it would feed.
+    /// A decaying maximum of the time from a fetch to its commit's response. Rounds whose hold timed out are excluded,
+    /// or the hold time would keep raising itself.
     usual: Duration,
-    /// The shortest time from records that the client waited for to its next fetch: the way there and back, through any proxy.
+    /// The shortest time from sending records that the client waited for to its next fetch. This is the network round
+    /// trip, including any proxy.
     trip: Option<Duration>,
 }
 
@@ -55,22 +63,22 @@ struct Round {
     held: bool,
     ran_out: bool,
     commit: Commit,
-    /// When records were sent; None unless there were some, and not too many.
+    /// When records were sent. None if there were none, or more than [`ANSWER_BYTES_MAX`].
     sent: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Commit {
     None,
-    /// One up to where the fetch begins is under way.
+    /// A commit of exactly the fetch offsets is in flight.
     Asked,
     Answered(Instant),
-    /// There was another.
+    /// The client committed other offsets.
     Astray,
 }
 
 impl Rounds {
-    /// A fetch ends the last round and begins the next. For how long at most it is held, if it is.
+    /// Ends the current round and starts the next. Returns the longest time to hold the fetch, or None not to hold it.
     pub(super) fn asked(&mut self, partitions: &[FetchPartition], now: Instant) -> Option<Duration> {
         let last = self.current.take().inspect(|last| self.learn(last, now));
         if !self.commits || partitions.len() > PARTITIONS_MAX {
@@ -105,7 +113,7 @@ impl Rounds {
         }
     }
 
-    /// The fetch is held no more: because its client wants something else, or because its time is over.
+    /// Records that the hold ended. `in_time` is false if it timed out.
     pub(super) fn released(&mut self, in_time: bool) {
         let Some(round) = &mut self.current else { return };
         round.ran_out = !in_time;
@@ -120,19 +128,19 @@ impl Rounds {
         }
     }
 
-    /// The fetch is answered with so many bytes of records.
+    /// Records that the fetch was answered with `bytes` bytes of records.
     pub(super) fn answered(&mut self, bytes: usize, now: Instant) {
         if let Some(round) = &mut self.current {
             round.sent = (1..=ANSWER_BYTES_MAX).contains(&bytes).then_some(now);
         }
     }
 
-    /// The client asks to commit these offsets.
+    /// Records that the client is committing these offsets.
     pub(super) fn committing(&mut self, offsets: &[OffsetWrite]) {
         self.commits = true;
         let Some(round) = &mut self.current else { return };
         let from = |write: &OffsetWrite| round.from.binary_search_by_key(&write.of, |(of, _)| *of).ok();
-        // A partition that is paused, or of which the client has records left, is not in the fetch.
+        // The fetch omits partitions that are paused or that still have buffered records.
         let mut level = offsets.iter().filter_map(|write| Some(round.from[from(write)?].1 == write.offset)).peekable();
         if level.peek().is_some() {
             round.commit = match round.commit {
@@ -143,7 +151,7 @@ impl Rounds {
         }
     }
 
-    /// A commit of the client is answered.
+    /// Records that the client's commit was answered.
     pub(super) fn committed(&mut self, now: Instant) {
         if let Some(round) = self.current.as_mut().filter(|round| round.commit == Commit::Asked) {
             round.commit = Commit::Answered(now);

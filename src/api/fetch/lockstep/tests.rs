@@ -1,4 +1,4 @@
-//! Each kind of client is a script of one round, played many times. Every answer has one record.
+//! Tests lockstep detection. Each kind of client is a script of one round, which is played many times.
 
 use super::rounds::{ANSWER_BYTES_MAX, PARTITIONS_MAX, ROUNDS_SHOWN};
 use super::*;
