@@ -40,7 +40,7 @@ const DYNAMIC: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// One resource of a request.
-struct Asked {
+struct ResourceParams {
     kind: i8,
     name: StrBytes,
     /// Whether settings that the request does not name are removed.
@@ -50,7 +50,7 @@ struct Asked {
 }
 
 /// Each resource of a request, in order, with its changes or its error.
-type Plan = Vec<(Asked, Result<Vec<ConfigChange>, Fault>)>;
+type Plan = Vec<(ResourceParams, Result<Vec<ConfigChange>, Fault>)>;
 
 /// Answers AlterConfigs.
 ///
@@ -63,17 +63,17 @@ pub fn replace(call: Call<'_>) -> Result<Reply, Malformed> {
             (config.name.to_string(), SET, config.value.map(|value| value.to_string()))
         };
         let operations = resource.configs.into_iter().map(set).collect();
-        Asked { kind: resource.resource_type, name: resource.resource_name, replaces: true, operations }
+        ResourceParams { kind: resource.resource_type, name: resource.resource_name, replaces: true, operations }
     });
-    let (asked, version) = (resources.collect(), call.version);
-    Ok(alter(call, ApiKey::AlterConfigs, asked, request.validate_only, move |results| {
-        let one = |(asked, fault): (Asked, Option<Fault>)| {
-            let (code, message) = told(fault);
+    let (requested, version) = (resources.collect(), call.version);
+    Ok(alter(call, ApiKey::AlterConfigs, requested, request.validate_only, move |results| {
+        let one = |(requested, fault): (ResourceParams, Option<Fault>)| {
+            let (code, message) = code_and_message(fault);
             alter_configs_response::AlterConfigsResourceResponse::default()
                 .with_error_code(code)
                 .with_error_message(message)
-                .with_resource_type(asked.kind)
-                .with_resource_name(asked.name)
+                .with_resource_type(requested.kind)
+                .with_resource_name(requested.name)
         };
         let responses = results.into_iter().map(one).collect();
         encode(&AlterConfigsResponse::default().with_responses(responses), version)
@@ -91,24 +91,24 @@ pub fn change(call: Call<'_>) -> Result<Reply, Malformed> {
             (config.name.to_string(), config.config_operation, config.value.map(|value| value.to_string()))
         };
         let operations = resource.configs.into_iter().map(one).collect();
-        Asked { kind: resource.resource_type, name: resource.resource_name, replaces: false, operations }
+        ResourceParams { kind: resource.resource_type, name: resource.resource_name, replaces: false, operations }
     });
-    let (asked, version) = (resources.collect(), call.version);
-    Ok(alter(call, ApiKey::IncrementalAlterConfigs, asked, request.validate_only, move |results| {
-        let one = |(asked, fault): (Asked, Option<Fault>)| {
-            let (code, message) = told(fault);
+    let (requested, version) = (resources.collect(), call.version);
+    Ok(alter(call, ApiKey::IncrementalAlterConfigs, requested, request.validate_only, move |results| {
+        let one = |(requested, fault): (ResourceParams, Option<Fault>)| {
+            let (code, message) = code_and_message(fault);
             incremental_alter_configs_response::AlterConfigsResourceResponse::default()
                 .with_error_code(code)
                 .with_error_message(message)
-                .with_resource_type(asked.kind)
-                .with_resource_name(asked.name)
+                .with_resource_type(requested.kind)
+                .with_resource_name(requested.name)
         };
         let responses = results.into_iter().map(one).collect();
         encode(&IncrementalAlterConfigsResponse::default().with_responses(responses), version)
     }))
 }
 
-fn told(fault: Option<Fault>) -> (i16, Option<StrBytes>) {
+fn code_and_message(fault: Option<Fault>) -> (i16, Option<StrBytes>) {
     fault.map_or((0, None), |fault| (fault.code, Some(StrBytes::from_string(fault.message))))
 }
 
@@ -116,56 +116,57 @@ fn told(fault: Option<Fault>) -> (i16, Option<StrBytes>) {
 fn alter(
     call: Call<'_>,
     api: ApiKey,
-    asked: Vec<Asked>,
+    requested: Vec<ResourceParams>,
     validate_only: bool,
-    shape: impl FnOnce(Vec<(Asked, Option<Fault>)>) -> Encoded + Send + 'static,
+    respond: impl FnOnce(Vec<(ResourceParams, Option<Fault>)>) -> Encoded + Send + 'static,
 ) -> Reply {
     if let Some(refusal) = call.elsewhere() {
         let code = errors::code(refusal, api, call.version, call.caller);
         let fault = Fault { code, message: NOT_CONTROLLER.into() };
-        return Reply::Now(shape(asked.into_iter().map(|asked| (asked, Some(fault.clone()))).collect()));
+        return Reply::Now(respond(requested.into_iter().map(|requested| (requested, Some(fault.clone()))).collect()));
     }
-    let plan = call.api.log.read(|machine| plan(asked, api, machine));
+    let plan = call.api.log.read(|machine| plan(requested, api, machine));
     let changes: Vec<ConfigChange> =
         plan.iter().flat_map(|(_, planned)| planned.as_ref().ok().into_iter().flatten().cloned()).collect();
-    let faults = |plan: Plan| plan.into_iter().map(|(asked, planned)| (asked, planned.err())).collect();
+    let faults = |plan: Plan| plan.into_iter().map(|(requested, planned)| (requested, planned.err())).collect();
     if validate_only || changes.is_empty() {
-        return Reply::Now(shape(faults(plan)));
+        return Reply::Now(respond(faults(plan)));
     }
     let (caller, version) = (Arc::clone(call.caller), call.version);
     call.answer(Request::AlterConfigs(changes), move |response| match response {
-        Response::Done => Some(shape(faults(plan))),
+        Response::Done => Some(respond(faults(plan))),
         Response::Refused(refusal) => {
             let code = errors::code(refusal, api, version, &caller);
             let refused = || Fault { code, message: refusal.to_string() };
-            let one =
-                |(asked, planned): (Asked, Result<_, Fault>)| (asked, Some(planned.err().unwrap_or_else(refused)));
-            Some(shape(plan.into_iter().map(one).collect()))
+            let one = |(requested, planned): (ResourceParams, Result<_, Fault>)| {
+                (requested, Some(planned.err().unwrap_or_else(refused)))
+            };
+            Some(respond(plan.into_iter().map(one).collect()))
         }
         _ => None,
     })
 }
 
-fn plan(asked: Vec<Asked>, api: ApiKey, machine: &Machine) -> Plan {
+fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine) -> Plan {
     let mut times: BTreeMap<(i8, StrBytes), usize> = BTreeMap::new();
-    for one in &asked {
+    for one in &requested {
         *times.entry((one.kind, one.name.clone())).or_default() += 1;
     }
-    let one = |asked: Asked| {
-        let planned = if times[&(asked.kind, asked.name.clone())] > 1 {
+    let one = |requested: ResourceParams| {
+        let planned = if times[&(requested.kind, requested.name.clone())] > 1 {
             Err((E::InvalidRequest, "Each resource must appear at most once.".to_owned()))
         } else {
-            changes(&asked, machine)
+            changes(&requested, machine)
         };
-        (asked, planned.map_err(|(error, message)| fault(api, error, message)))
+        (requested, planned.map_err(|(error, message)| fault(api, error, message)))
     };
-    asked.into_iter().map(one).collect()
+    requested.into_iter().map(one).collect()
 }
 
 /// Validates one resource and returns its changes.
-fn changes(asked: &Asked, machine: &Machine) -> Result<Vec<ConfigChange>, (E, String)> {
-    let name = asked.name.as_str();
-    let (resource, given) = match asked.kind {
+fn changes(requested: &ResourceParams, machine: &Machine) -> Result<Vec<ConfigChange>, (E, String)> {
+    let name = requested.name.as_str();
+    let (resource, given) = match requested.kind {
         TOPIC => {
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
             let unknown = || (E::UnknownTopicOrPartition, format!("The topic '{name}' does not exist."));
@@ -178,21 +179,21 @@ fn changes(asked: &Asked, machine: &Machine) -> Result<Vec<ConfigChange>, (E, St
         }
         // A single broker has no dynamic settings, so deleting one is a no-op. `kafka-reassign-partitions.sh` deletes
         // throttle settings this way.
-        BROKER if asked.operations.iter().all(|(_, operation, _)| *operation == DELETE) => return Ok(Vec::new()),
+        BROKER if requested.operations.iter().all(|(_, operation, _)| *operation == DELETE) => return Ok(Vec::new()),
         BROKER => {
             let message = "Settings of one broker cannot be changed while it runs; those of all brokers can.";
             return Err((E::InvalidRequest, message.to_owned()));
         }
         other => return Err((E::InvalidRequest, format!("Unsupported resource type: {other}"))),
     };
-    let wanted = wanted(asked, &given)?;
+    let wanted = wanted(requested, &given)?;
     if wanted.len() > TOPIC_CONFIGS_MAX {
         return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
     }
     for (name, value) in wanted.iter().filter(|(name, value)| given.get(*name) != Some(value)) {
-        check(asked.kind, name, value)?;
+        check(requested.kind, name, value)?;
     }
-    if asked.kind == TOPIC {
+    if requested.kind == TOPIC {
         let together = wanted.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         check_together(together).map_err(|message| (E::InvalidConfig, message))?;
     }
@@ -217,10 +218,13 @@ fn check(kind: i8, name: &str, value: &str) -> Result<(), (E, String)> {
 }
 
 /// Returns the resource's settings after the operations.
-fn wanted(asked: &Asked, given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, (E, String)> {
-    let mut wanted = if asked.replaces { BTreeMap::new() } else { given.clone() };
+fn wanted(
+    requested: &ResourceParams,
+    given: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, (E, String)> {
+    let mut wanted = if requested.replaces { BTreeMap::new() } else { given.clone() };
     let mut seen = BTreeSet::new();
-    for (name, operation, value) in &asked.operations {
+    for (name, operation, value) in &requested.operations {
         if !seen.insert(name) {
             return Err((E::InvalidRequest, "Error due to duplicate config keys".to_owned()));
         }
@@ -266,19 +270,19 @@ mod tests {
     use super::super::metadata::sample;
     use super::*;
 
-    fn asked(kind: i8, name: &str, replaces: bool, operations: &[(&str, i8, Option<&str>)]) -> Asked {
+    fn params(kind: i8, name: &str, replaces: bool, operations: &[(&str, i8, Option<&str>)]) -> ResourceParams {
         let own = |(name, operation, value): &(&str, i8, Option<&str>)| {
             ((*name).to_owned(), *operation, value.map(str::to_owned))
         };
         let operations = operations.iter().map(own).collect();
-        Asked { kind, name: StrBytes::from_string(name.to_owned()), replaces, operations }
+        ResourceParams { kind, name: StrBytes::from_string(name.to_owned()), replaces, operations }
     }
 
     /// Alters topic `a`, which has three settings. Returns each change as `name=value` or `name`, or the error code.
-    fn changed(asked: Asked) -> Result<Vec<String>, i16> {
+    fn changed(requested: ResourceParams) -> Result<Vec<String>, i16> {
         let given = [("retention.ms", "5"), ("cleanup.policy", "compact"), ("redpanda.x", "1")];
         let machine = sample::machine(&[("a", 1, &given)]);
-        let (_, planned) = plan(vec![asked], ApiKey::IncrementalAlterConfigs, &machine).remove(0);
+        let (_, planned) = plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine).remove(0);
         let one = |change: ConfigChange| match change.value {
             Some(value) => format!("{}={value}", change.name),
             None => change.name,
@@ -288,7 +292,7 @@ mod tests {
 
     #[test]
     fn operations_change_what_they_name_and_nothing_else() {
-        let operations = |operations: &[_]| changed(asked(TOPIC, "a", false, operations));
+        let operations = |operations: &[_]| changed(params(TOPIC, "a", false, operations));
         let ok = |changes: &[&str]| Ok(changes.iter().map(|change| (*change).to_owned()).collect());
         assert_eq!(operations(&[("retention.ms", SET, Some("6"))]), ok(&["retention.ms=6"]));
         assert_eq!(operations(&[("retention.ms", SET, Some("5"))]), ok(&[]), "as it is");
@@ -301,13 +305,13 @@ mod tests {
 
     #[test]
     fn what_replaces_takes_all_else_away() {
-        let replaced = changed(asked(TOPIC, "a", true, &[("retention.ms", SET, Some("6"))]));
+        let replaced = changed(params(TOPIC, "a", true, &[("retention.ms", SET, Some("6"))]));
         assert_eq!(replaced, Ok(vec!["cleanup.policy".into(), "redpanda.x".into(), "retention.ms=6".into()]));
     }
 
     #[test]
     fn one_wrong_setting_and_nothing_of_the_resource_changes() {
-        let refused = |operations: &[_]| changed(asked(TOPIC, "a", false, operations)).expect_err("it is refused");
+        let refused = |operations: &[_]| changed(params(TOPIC, "a", false, operations)).expect_err("it is refused");
         let good = ("segment.ms", SET, Some("7"));
         assert_eq!(refused(&[good, ("retention.ms", SET, Some("soon"))]), 40);
         assert_eq!(refused(&[good, ("no.such.setting", SET, Some("1"))]), 40);
@@ -326,7 +330,7 @@ mod tests {
     #[test]
     fn resources_that_cannot_be_changed_have_their_own_errors() {
         let refused = |kind, name, setting| {
-            changed(asked(kind, name, false, &[(setting, SET, Some("1"))])).expect_err("it is refused")
+            changed(params(kind, name, false, &[(setting, SET, Some("1"))])).expect_err("it is refused")
         };
         assert_eq!(refused(TOPIC, "nobody", "retention.ms"), 3);
         assert_eq!(refused(TOPIC, "not allowed", "retention.ms"), 17);
@@ -335,12 +339,12 @@ mod tests {
         assert_eq!(refused(BROKER, "", "no.such.setting"), 42);
         assert_eq!(refused(8, "1", "kafka"), 42);
         assert_eq!(
-            changed(asked(BROKER, "1", false, &[("leader.replication.throttled.rate", DELETE, None)])),
+            changed(params(BROKER, "1", false, &[("leader.replication.throttled.rate", DELETE, None)])),
             Ok(vec![])
         );
-        let brokers = changed(asked(BROKER, "", false, &[("log.retention.ms", SET, Some("1"))]));
+        let brokers = changed(params(BROKER, "", false, &[("log.retention.ms", SET, Some("1"))]));
         assert_eq!(brokers, Ok(vec!["log.retention.ms=1".into()]));
-        let twice = (0..2).map(|_| asked(TOPIC, "a", false, &[("retention.ms", SET, Some("1"))])).collect();
+        let twice = (0..2).map(|_| params(TOPIC, "a", false, &[("retention.ms", SET, Some("1"))])).collect();
         let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]));
         assert!(plan.iter().all(|(_, planned)| planned.as_ref().is_err_and(|fault| fault.code == 42)));
     }

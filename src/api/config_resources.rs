@@ -28,8 +28,8 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListConfigResourcesRequest = call.decode("ListConfigResources")?;
     let known: &[i8] =
         if call.version == 0 { &[CLIENT_METRICS] } else { &[TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP] };
-    let asked = if request.resource_types.is_empty() { known } else { &request.resource_types };
-    if asked.iter().any(|kind| !known.contains(kind)) {
+    let requested = if request.resource_types.is_empty() { known } else { &request.resource_types };
+    if requested.iter().any(|kind| !known.contains(kind)) {
         let error = told(E::UnsupportedVersion, ApiKey::ListConfigResources);
         return Ok(Reply::now(&ListConfigResourcesResponse::default().with_error_code(error), call.version));
     }
@@ -37,11 +37,11 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))
     };
     let mut resources = Vec::new();
-    if asked.contains(&BROKER) {
+    if requested.contains(&BROKER) {
         let brokers = call.api.cluster.view().brokers;
         resources.extend(brokers.iter().map(|broker| resource(BROKER, id(broker.node_id).0.to_string())));
     }
-    if asked.contains(&TOPIC) {
+    if requested.contains(&TOPIC) {
         let topics = call.api.log.read(|machine| machine.topics().clone());
         resources.extend(topics.iter().map(|topic| resource(TOPIC, topic.name.clone())));
     }

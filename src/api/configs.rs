@@ -64,9 +64,9 @@ pub fn topic_values<'a>(
         synonyms.extend(own.clone().map(|value| (setting.name.to_owned(), Some(value), DYNAMIC_TOPIC)));
         let mut value = own.map(|value| (value, DYNAMIC_TOPIC));
         for &(name, unit) in broker_names(setting) {
-            for (told, source) in of_brokers(name) {
-                value = value.or_else(|| Some((in_units(&told, unit), source)));
-                synonyms.push((name.to_owned(), Some(told), source));
+            for (reported, source) in of_brokers(name) {
+                value = value.or_else(|| Some((in_units(&reported, unit), source)));
+                synonyms.push((name.to_owned(), Some(reported), source));
             }
         }
         let follows = |name| setting.broker_name.is_some() || synonyms.iter().any(|(known, ..)| known == name);
@@ -185,13 +185,13 @@ fn describe(
             .with_resource_name(resource.resource_name.clone());
         match values(resource, topics, configs, status, settings) {
             Ok(values) => {
-                let asked = |value: &Value| match &resource.configuration_keys {
+                let is_requested = |value: &Value| match &resource.configuration_keys {
                     Some(keys) if !keys.is_empty() => keys.iter().any(|key| key.as_str() == value.name),
                     _ => true,
                 };
                 let read_only = resource.resource_type == BROKER && !resource.resource_name.is_empty();
-                let shape = |value| encode_value(value, read_only, request, version);
-                out.with_configs(values.into_iter().filter(asked).map(shape).collect())
+                let to_result = |value| encode_value(value, read_only, request, version);
+                out.with_configs(values.into_iter().filter(is_requested).map(to_result).collect())
             }
             Err((error, message)) => {
                 let Fault { code, message } = fault(ApiKey::DescribeConfigs, error, message);
@@ -343,7 +343,7 @@ mod tests {
     #[test]
     fn a_topics_retention_follows_the_brokers_where_it_says_nothing() {
         let given = BTreeMap::new();
-        let told = |brokers: &[(&str, &str, i8)]| {
+        let reported = |brokers: &[(&str, &str, i8)]| {
             let of = |name: &str| {
                 let named = brokers.iter().filter(|(known, ..)| *known == name);
                 named.map(|(_, value, source)| ((*value).to_owned(), *source)).collect()
@@ -351,13 +351,13 @@ mod tests {
             let value = topic_values(&given, of).find(|value| value.name == "retention.ms").expect("a known setting");
             (value.value.expect("it has a default"), value.source, value.synonyms.len())
         };
-        assert_eq!(told(&[]), ("604800000".into(), DEFAULT, 0));
+        assert_eq!(reported(&[]), ("604800000".into(), DEFAULT, 0));
         let hours = ("log.retention.hours", "2", STATIC_BROKER);
-        assert_eq!(told(&[hours]), ("7200000".into(), STATIC_BROKER, 1));
+        assert_eq!(reported(&[hours]), ("7200000".into(), STATIC_BROKER, 1));
         let minutes = ("log.retention.minutes", "-1", DYNAMIC_DEFAULT_BROKER);
-        assert_eq!(told(&[minutes, hours]), ("-1".into(), DYNAMIC_DEFAULT_BROKER, 2));
+        assert_eq!(reported(&[minutes, hours]), ("-1".into(), DYNAMIC_DEFAULT_BROKER, 2));
         let finest = ("log.retention.ms", "9", DYNAMIC_DEFAULT_BROKER);
-        assert_eq!(told(&[finest]), ("9".into(), DYNAMIC_DEFAULT_BROKER, 2), "the default of hours is behind it");
+        assert_eq!(reported(&[finest]), ("9".into(), DYNAMIC_DEFAULT_BROKER, 2), "the default of hours is behind it");
     }
 
     #[test]
@@ -382,9 +382,9 @@ mod tests {
         let modes = [Mode::Dev, Mode::Production].map(Settings::for_mode);
         for setting in BROKER_SETTINGS {
             let ours: Vec<_> = modes.iter().filter_map(|settings| settings.get(setting.name)).collect();
-            let told = setting.default.map(str::to_owned);
+            let reported = setting.default.map(str::to_owned);
             assert!(
-                ours.is_empty() || ours.iter().any(|value| Some(value) == told.as_ref()),
+                ours.is_empty() || ours.iter().any(|value| Some(value) == reported.as_ref()),
                 "{}: {ours:?}",
                 setting.name
             );
@@ -406,8 +406,8 @@ mod tests {
         let named = vec![resource(BROKER, "1"), one_key, resource(TOPIC, "a"), resource(8, "1"), resource(BROKER, "1")];
         let response = ask(named, 4);
         let results = response.results.iter();
-        let told: Vec<_> = results.map(|result| (result.resource_type, result.resource_name.as_str())).collect();
-        assert_eq!(told, [(BROKER, "1"), (TOPIC, "a"), (8, "1")]);
+        let reported: Vec<_> = results.map(|result| (result.resource_type, result.resource_name.as_str())).collect();
+        assert_eq!(reported, [(BROKER, "1"), (TOPIC, "a"), (8, "1")]);
         assert_eq!(response.results[1].configs.len(), 1);
     }
 

@@ -75,7 +75,7 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
     };
     Ok(call.answer(Request::ConsumerGroupHeartbeat(Box::new(beat)), move |response| {
         let answer = match response {
-            Response::Standing(standing) => told(standing),
+            Response::Standing(status) => heartbeat_response(status),
             Response::Refused(refusal) => answer.with_error_code(errors::code(refusal, API, version, &caller)),
             _ => return None,
         };
@@ -116,7 +116,7 @@ fn checked(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<Cons
     }
     let assignor = request.server_assignor.as_ref().map(assignor).transpose()?;
     let pattern = request.subscribed_topic_regex.as_ref().map(pattern).transpose()?;
-    Ok(in_our_words(request, assignor, pattern))
+    Ok(to_leader_request(request, assignor, pattern))
 }
 
 fn assignor(name: &StrBytes) -> Result<Assignor, (E, String)> {
@@ -135,7 +135,7 @@ fn pattern(text: &StrBytes) -> Result<TopicPattern, (E, String)> {
     })
 }
 
-fn in_our_words(
+fn to_leader_request(
     request: &ConsumerGroupHeartbeatRequest,
     assignor: Option<Assignor>,
     pattern: Option<TopicPattern>,
@@ -163,17 +163,17 @@ fn in_our_words(
     }
 }
 
-fn told(standing: ConsumerGroupStanding) -> ConsumerGroupHeartbeatResponse {
+fn heartbeat_response(status: ConsumerGroupStanding) -> ConsumerGroupHeartbeatResponse {
     let topic = |(id, partitions): (TopicId, Vec<i32>)| {
         TopicPartitions::default().with_topic_id(Uuid::from_bytes(id.0)).with_partitions(partitions)
     };
-    let assignment = standing.assignment.map(|partitions| {
+    let assignment = status.assignment.map(|partitions| {
         Assignment::default().with_topic_partitions(by_topic(&partitions).into_iter().map(topic).collect())
     });
     ConsumerGroupHeartbeatResponse::default()
-        .with_member_id(Some(wire(&standing.member_id)))
-        .with_member_epoch(standing.member_epoch)
-        .with_heartbeat_interval_ms(standing.heartbeat_interval_ms)
+        .with_member_id(Some(wire(&status.member_id)))
+        .with_member_epoch(status.member_epoch)
+        .with_heartbeat_interval_ms(status.heartbeat_interval_ms)
         .with_assignment(assignment)
 }
 

@@ -95,7 +95,7 @@ impl Call<'_> {
     /// Submits a request like [`Call::submit`]. `within`, if given, is the time limit for the entry that it proposes.
     pub fn submit_within(&self, request: Request, within: Option<Duration>) -> oneshot::Receiver<Response> {
         if let Some(trail) = &self.trail {
-            traced::asked(trail, &request);
+            traced::note_request(trail, &request);
         }
         let handling = Handling { within, trail: self.trail.clone() };
         match self.elsewhere() {
@@ -107,19 +107,23 @@ impl Call<'_> {
     /// Submits a request to the leader and encodes the result with `respond`. None closes the connection.
     ///
     /// A result that is ready at once, such as a refusal or a staged batch's ack, is encoded without a task switch.
-    pub fn answer(&self, request: Request, shape: impl FnOnce(Response) -> Option<Encoded> + Send + 'static) -> Reply {
-        Self::answer_of(self.submit(request), shape)
+    pub fn answer(
+        &self,
+        request: Request,
+        respond: impl FnOnce(Response) -> Option<Encoded> + Send + 'static,
+    ) -> Reply {
+        Self::answer_of(self.submit(request), respond)
     }
 
     /// Replies like [`Call::answer`] to a request that was already submitted.
     pub fn answer_of(
         mut receiver: oneshot::Receiver<Response>,
-        shape: impl FnOnce(Response) -> Option<Encoded> + Send + 'static,
+        respond: impl FnOnce(Response) -> Option<Encoded> + Send + 'static,
     ) -> Reply {
         match receiver.try_recv() {
-            Ok(response) => answered(shape(response)),
+            Ok(response) => answered(respond(response)),
             Err(oneshot::error::TryRecvError::Closed) => Reply::later(std::future::ready(None)),
-            Err(oneshot::error::TryRecvError::Empty) => Reply::later(async move { shape(receiver.await.ok()?) }),
+            Err(oneshot::error::TryRecvError::Empty) => Reply::later(async move { respond(receiver.await.ok()?) }),
         }
     }
 }

@@ -44,9 +44,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let too_many = errors::told(E::InvalidRequest, ApiKey::DeleteRecords);
         return Ok(Reply::now(&answered(request, |_| Err(too_many)), version));
     }
-    let (caller, asked) = (Arc::clone(call.caller), known.len());
+    let (caller, requested) = (Arc::clone(call.caller), known.len());
     Ok(call.answer(Request::DeleteRecords(known), move |response| {
-        let mut results = per_partition(response, asked)?.into_iter();
+        let mut results = per_partition(response, requested)?.into_iter();
         let code = |refusal| errors::code(refusal, ApiKey::DeleteRecords, version, &caller);
         let response = answered(request, |part| match trims.get(part) {
             Some(Some(_)) => results.next().unwrap_or(Err(Refusal::FateUnknown)).map_err(code),
@@ -72,10 +72,10 @@ fn trims(request: &DeleteRecordsRequest, machine: &Machine) -> Vec<Option<Trim>>
 }
 
 /// Converts the leader's response to one result per partition. None closes the connection.
-fn per_partition(response: Response, asked: usize) -> Option<Vec<Result<Offset, Refusal>>> {
+fn per_partition(response: Response, requested: usize) -> Option<Vec<Result<Offset, Refusal>>> {
     match response {
         Response::Trimmed(results) => Some(results),
-        Response::Refused(refusal) => Some(vec![Err(refusal); asked]),
+        Response::Refused(refusal) => Some(vec![Err(refusal); requested]),
         _ => None,
     }
 }

@@ -51,12 +51,12 @@ fn page(request: &DescribeTopicPartitionsRequest, machine: &Machine, view: &View
     if from.1 < 0 || !all && request.cursor.is_some() && !named.contains(from.0.as_str()) {
         return all_invalid(&named, all);
     }
-    let room = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBED_PARTITIONS_MAX);
-    let mut page = Page { view, room, topics: Vec::new(), next: None };
+    let remaining = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBED_PARTITIONS_MAX);
+    let mut page = Page { view, remaining, topics: Vec::new(), next: None };
     for name in named.range(from.0.as_str()..) {
         let first = if **name == *from.0 { usize::try_from(from.1).unwrap_or(0) } else { 0 };
         match machine.topics().named(name) {
-            _ if page.room == 0 => page.next = Some((name, 0)),
+            _ if page.remaining == 0 => page.next = Some((name, 0)),
             Some(topic) => page.add(topic, first),
             None => page.topics.push(unknown(name)),
         }
@@ -92,7 +92,7 @@ fn unknown(name: &str) -> TopicOut {
 struct Page<'a> {
     view: &'a View,
     /// How many more partitions fit.
-    room: usize,
+    remaining: usize,
     topics: Vec<TopicOut>,
     /// Where the next page begins.
     next: Option<(&'a str, i32)>,
@@ -101,7 +101,7 @@ struct Page<'a> {
 impl<'a> Page<'a> {
     fn add(&mut self, topic: &'a Topic, first: usize) {
         let count = topic.partitions.len();
-        let behind = count.min(first.saturating_add(self.room));
+        let behind = count.min(first.saturating_add(self.remaining));
         let number = |at: usize| i32::try_from(at).expect("partition numbers are i32");
         let partition = |at| {
             PartitionOut::default()
@@ -115,7 +115,7 @@ impl<'a> Page<'a> {
                 .with_offline_replicas(self.view.offline.clone())
         };
         let partitions: Vec<PartitionOut> = (first..behind).map(partition).collect();
-        self.room -= partitions.len();
+        self.remaining -= partitions.len();
         self.next = (behind < count).then(|| (topic.name.as_str(), number(behind)));
         self.topics.push(
             TopicOut::default()
@@ -138,9 +138,9 @@ mod tests {
     use crate::api::whole;
 
     /// The name, error code and partitions of each topic in the response, and the cursor.
-    type Told = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
+    type Described = (Vec<(String, i16, Vec<i32>)>, Option<(String, i32)>);
 
-    fn ask(topics: &[&str], limit: i32, from: Option<(&str, i32)>) -> Told {
+    fn ask(topics: &[&str], limit: i32, from: Option<(&str, i32)>) -> Described {
         let machine = sample::machine(&[("b", 3, &[]), ("a", 2, &[]), ("c", 25, &[])]);
         let named = topics.iter().map(|name| TopicRequest::default().with_name(topic_name(name)));
         let cursor = from.map(|(name, at)| From::default().with_topic_name(topic_name(name)).with_partition_index(at));

@@ -27,7 +27,7 @@ pub fn code(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> i16
 /// Returns the code of an error, after counting it and recording it for the request's trace.
 pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
-    traced::told(error.code());
+    traced::note_error(error.code());
     error.code()
 }
 
@@ -62,10 +62,17 @@ fn role(api: ApiKey) -> Role {
     }
 }
 
+/// Chooses the error for a refusal. Three choices follow from how clients behave:
+///
+/// - SyncGroup avoids COORDINATOR_LOAD_IN_PROGRESS while the leader is loading or overloaded, because the Java
+///   consumer throws on it. On REBALANCE_IN_PROGRESS it rejoins (`GroupCoordinator.handleSyncGroup`).
+/// - After `FateUnknown` the proposal may still commit, so the client must retry to learn the result. librdkafka
+///   reports NOT_LEADER_OR_FOLLOWER to the application as "not stored", and REQUEST_TIMED_OUT as "possibly stored"
+///   (`rd_kafka_err_action`).
+/// - After `Overloaded` and `OriginalLost` nothing was stored, and every client retries the chosen codes. Coordinators
+///   do not use CONCURRENT_TRANSACTIONS, because kafkajs does not retry it.
 fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E {
     match refusal {
-        // The Java consumer throws on COORDINATOR_LOAD_IN_PROGRESS here. On REBALANCE_IN_PROGRESS it rejoins
-        // (`GroupCoordinator.handleSyncGroup`).
         Refusal::Loading | Refusal::Overloaded if api == ApiKey::SyncGroup => E::RebalanceInProgress,
         Refusal::NotLeader => not_leader(api),
         Refusal::Loading => match role(api) {
@@ -73,15 +80,10 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
             Role::Coordinator => E::CoordinatorLoadInProgress,
             Role::Controller => E::NotController,
         },
-        // The proposal may still commit, so the client must retry to learn the result. librdkafka reports
-        // NOT_LEADER_OR_FOLLOWER to the application as "not stored", and REQUEST_TIMED_OUT as "possibly stored"
-        // (`rd_kafka_err_action`).
         Refusal::FateUnknown => match role(api) {
             Role::Leader | Role::Controller => E::RequestTimedOut,
             Role::Coordinator => E::NotCoordinator,
         },
-        // Nothing was stored, and every client retries these codes. Coordinators do not use CONCURRENT_TRANSACTIONS,
-        // because kafkajs does not retry it.
         Refusal::Overloaded | Refusal::OriginalLost => match role(api) {
             Role::Leader => E::NotEnoughReplicas,
             Role::Coordinator => E::CoordinatorLoadInProgress,
@@ -108,7 +110,7 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
         Refusal::InvalidGroupId => E::InvalidGroupId,
         Refusal::UnknownMemberId => E::UnknownMemberId,
         Refusal::IllegalGeneration => E::IllegalGeneration,
-        Refusal::GenerationForgotten | Refusal::StaleMemberEpoch => out_of_step(refusal, api, version),
+        Refusal::GenerationForgotten | Refusal::StaleMemberEpoch => stale_epoch(refusal, api, version),
         Refusal::FencedMemberEpoch => E::FencedMemberEpoch,
         Refusal::UnreleasedInstanceId => E::UnreleasedInstanceId,
         Refusal::RebalanceInProgress => E::RebalanceInProgress,
@@ -158,7 +160,7 @@ fn not_leader(api: ApiKey) -> E {
 
 /// Returns the error for a request with an outdated generation or member epoch. TxnOffsetCommit, and OffsetCommit
 /// before v9, get ILLEGAL_GENERATION, because their clients may know only the classic group protocol.
-fn out_of_step(refusal: Refusal, api: ApiKey, version: i16) -> E {
+fn stale_epoch(refusal: Refusal, api: ApiKey, version: i16) -> E {
     match api {
         ApiKey::TxnOffsetCommit => E::IllegalGeneration,
         ApiKey::OffsetCommit if version < COMMIT_MEMBER_EPOCH => E::IllegalGeneration,
@@ -237,8 +239,8 @@ mod tests {
     #[test]
     fn a_storage_error_goes_only_to_versions_that_define_it() {
         let of = |(api, version)| code(Refusal::StorageError, api, version, &caller("", ""));
-        let asked = [(ApiKey::Produce, 3), (ApiKey::Produce, 4), (ApiKey::Fetch, 5), (ApiKey::Fetch, 6)];
-        assert_eq!(asked.map(of), [6, 56, 6, 56]);
+        let requests = [(ApiKey::Produce, 3), (ApiKey::Produce, 4), (ApiKey::Fetch, 5), (ApiKey::Fetch, 6)];
+        assert_eq!(requests.map(of), [6, 56, 6, 56]);
     }
 
     #[test]

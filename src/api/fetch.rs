@@ -58,13 +58,13 @@ const ZSTD: i16 = 10;
 const RACKS: i16 = 11;
 
 /// The partitions of a fetch, in order, and its session.
-struct Asked {
+struct FetchParams {
     session: FetchContext,
-    partitions: Vec<AskedPartition>,
+    partitions: Vec<PartitionParams>,
 }
 
 /// One partition of a fetch.
-struct AskedPartition {
+struct PartitionParams {
     named: Named,
     wanted: Wanted,
     /// The topic's counters, if the topic exists.
@@ -81,7 +81,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let began = Instant::now();
     let request: FetchRequest = call.decode("Fetch")?;
     let version = call.version;
-    let begun = call.api.reader.sessions().begin(session::asked(&request, version), began.into());
+    let begun = call.api.reader.sessions().begin(session::params(&request, version), began.into());
     let (session, partitions) = match begun {
         Ok(begun) => begun,
         Err(error) => {
@@ -89,20 +89,20 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             return Ok(Reply::Now(session::refused(error, version)));
         }
     };
-    let standing = call.api.cluster.standing();
+    let role = call.api.cluster.standing();
     let rack = if version >= RACKS { request.rack_id.as_str() } else { "" };
     // Followers serve only consumers that can have been redirected: not through a proxy, and not without the setting.
     // Without it, the leader assumes that no consumer has read past its applied state (`list_offsets`).
     let reads_here = !rack.is_empty() && call.api.names_leaders() && call.api.settings.rack_aware_reads;
-    let mut form = Form {
+    let mut context = ResponseContext {
         version,
         read_committed: request.isolation_level == 1,
-        redirect: redirect(call.api, standing, reads_here, rack),
-        follows: matches!(standing, Standing::Follows(_)),
-        level: true,
+        redirect: redirect(call.api, role, reads_here, rack),
+        follows: matches!(role, Standing::Follows(_)),
+        caught_up: true,
         certain: false,
         epoch: -1,
-        view: (version >= LEADER_HINTS && !matches!(standing, Standing::Leads(_)) && call.api.names_leaders())
+        view: (version >= LEADER_HINTS && !matches!(role, Standing::Leads(_)) && call.api.names_leaders())
             .then(|| call.api.cluster.view()),
     };
     let mut fetch = Fetch {
@@ -114,31 +114,31 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         may_be_ahead: reads_here,
     };
     fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
-    let partitions = plan(&call, partitions, standing, reads_here, &mut fetch.partitions);
+    let partitions = plan(&call, partitions, role, reads_here, &mut fetch.partitions);
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
-    let asked = Asked { session, partitions };
+    let requested = FetchParams { session, partitions };
     if ended || fetch.partitions.is_empty() {
         fetch.wait_max = Duration::ZERO;
     }
-    if fetch.partitions.is_empty() || form.redirect.is_some() {
+    if fetch.partitions.is_empty() || context.redirect.is_some() {
         let looked_up = call.api.reader.look_up(&fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
             metrics::fetch_answered(began.elapsed());
-            form.read(call.api, standing, &asked);
-            return Ok(Reply::Now(respond(call.api.reader.sessions(), asked, looked_up, &form)));
+            context.read(call.api, role, &requested);
+            return Ok(Reply::Now(respond(call.api.reader.sessions(), requested, looked_up, &context)));
         }
-        form.redirect = None;
+        context.redirect = None;
     }
     let api = call.api.clone();
-    let again = (reads_here && !form.follows).then(|| fetch.partitions.clone());
-    let held = api.settings.fetch_lockstep.then(|| api.lockstep.asked(call.caller, &fetch, began.into())).flatten();
+    let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
+    let held = api.settings.fetch_lockstep.then(|| api.lockstep.on_fetch(call.caller, &fetch, began.into())).flatten();
     Ok(Reply::later(async move {
         let Answered { mut fetched, share, waited } = read(&api, fetch, held, began).await;
         if let Some(partitions) = again {
-            form.level = look_again(&api, &partitions, &mut fetched).await;
+            context.caught_up = recheck(&api, &partitions, &mut fetched).await;
         }
-        form.read(&api, standing, &asked);
-        let encoded = respond(api.reader.sessions(), asked, fetched, &form);
+        context.read(&api, role, &requested);
+        let encoded = respond(api.reader.sessions(), requested, fetched, &context);
         // Time spent waiting for new records does not count as latency. Time spent on a slow disk does.
         metrics::fetch_answered(began.elapsed().saturating_sub(waited));
         Some(hold(encoded, share))
@@ -167,8 +167,8 @@ async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -
 
 /// Returns false if this node read as the leader but has lost its lease, so that newer records may exist. A follower
 /// needs no lease, because it reports only offsets below its log start as out of range.
-fn certain(api: &Api, standing: Standing) -> bool {
-    match standing {
+fn certain(api: &Api, role: Standing) -> bool {
+    match role {
         Standing::Leads(epoch) => api.cluster.leased() == Some(epoch),
         Standing::Follows(_) | Standing::Away(_) => true,
     }
@@ -177,18 +177,18 @@ fn certain(api: &Api, standing: Standing) -> bool {
 /// Rechecks the partitions whose fetch offset is past the end, after waiting for this leader to catch up with its
 /// followers. A consumer may have read an entry there that is not applied here yet. Returns false if the wait timed
 /// out.
-async fn look_again(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetched]) -> bool {
+async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetched]) -> bool {
     let behind = |(found, of): (&Fetched, &FetchPartition)| is_behind(found, of.from);
     if !fetched.iter().zip(partitions).any(behind) {
         return true;
     }
-    let level = api.cluster.caught_up_with_followers().await;
+    let caught_up = api.cluster.caught_up_with_followers().await;
     for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(api.reader.look_up(partitions)) {
         if is_behind(found, of.from) {
             *found = now;
         }
     }
-    level
+    caught_up
 }
 
 /// Returns whether the fetch offset is above this node's high watermark.
@@ -197,7 +197,7 @@ fn is_behind(found: &Fetched, from: Offset) -> bool {
 }
 
 /// What all partitions of a response have in common.
-struct Form {
+struct ResponseContext {
     version: i16,
     read_committed: bool,
     /// The follower that the consumer should read from instead.
@@ -205,7 +205,7 @@ struct Form {
     /// This node answers as a follower.
     follows: bool,
     /// False if this leader timed out waiting to apply what its followers may have applied.
-    level: bool,
+    caught_up: bool,
     /// No other leader can have been elected. OFFSET_OUT_OF_RANGE needs this, since it may make the consumer reset.
     certain: bool,
     /// The leader epoch of the newest entry that may have been read.
@@ -214,12 +214,12 @@ struct Form {
     view: Option<View>,
 }
 
-impl Form {
+impl ResponseContext {
     /// Records the lease and the epoch. Call it after the read.
-    fn read(&mut self, api: &Api, standing: Standing, asked: &Asked) {
-        self.certain = certain(api, standing);
+    fn read(&mut self, api: &Api, role: Standing, requested: &FetchParams) {
+        self.certain = certain(api, role);
         self.epoch = api.log.read(|machine| machine.applied().map_or(-1, |(_, term)| term.leader_epoch()));
-        let fenced = asked.partitions.iter().any(|asked| self.fences(asked));
+        let fenced = requested.partitions.iter().any(|requested| self.fences(requested));
         if fenced && self.version >= LEADER_HINTS && api.names_leaders() {
             self.view = Some(api.cluster.view());
         }
@@ -228,18 +228,14 @@ impl Form {
     /// Returns whether the leader epoch advanced past the client's while the fetch waited. As in Kafka, a client gets
     /// no records of an epoch that it does not know: librdkafka would then check where the old epoch ended, and
     /// conclude that the log was truncated.
-    fn fences(&self, asked: &AskedPartition) -> bool {
-        (0..self.epoch).contains(&asked.wanted.leader_epoch)
+    fn fences(&self, requested: &PartitionParams) -> bool {
+        (0..self.epoch).contains(&requested.wanted.leader_epoch)
     }
 }
 
 /// Returns the follower to which the leader redirects a consumer in `rack`, if any.
-fn redirect(api: &Api, standing: Standing, reads_here: bool, rack: &str) -> Option<BrokerId> {
-    if reads_here && matches!(standing, Standing::Leads(_)) {
-        preferred_replica(&api.cluster.status(), rack)
-    } else {
-        None
-    }
+fn redirect(api: &Api, role: Standing, reads_here: bool, rack: &str) -> Option<BrokerId> {
+    if reads_here && matches!(role, Standing::Leads(_)) { preferred_replica(&api.cluster.status(), rack) } else { None }
 }
 
 /// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or
@@ -269,7 +265,7 @@ fn hold(mut encoded: Encoded, share: Option<Share>) -> Encoded {
 /// What a fetch needs of a topic. It is a copy, because a fetch may wait for minutes, and holding the topic would force
 /// apply to clone it.
 #[derive(Clone)]
-struct Known {
+struct TopicInfo {
     id: TopicId,
     partitions: usize,
     metrics: Arc<TopicMetrics>,
@@ -277,7 +273,7 @@ struct Known {
     unsupported_codec: bool,
 }
 
-impl Known {
+impl TopicInfo {
     fn of(topic: &Arc<Topic>, version: i16) -> Self {
         let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
         Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic), unsupported_codec }
@@ -287,36 +283,36 @@ impl Known {
 /// Checks each partition, and appends the readable ones to `reads` in order.
 fn plan(
     call: &Call<'_>,
-    asked: Vec<(Named, Wanted)>,
-    standing: Standing,
+    requested: Vec<(Named, Wanted)>,
+    role: Standing,
     reads_here: bool,
     reads: &mut Vec<FetchPartition>,
-) -> Vec<AskedPartition> {
+) -> Vec<PartitionParams> {
     let topics = call.api.log.read(|machine| {
-        let mut topics: Vec<Option<Known>> = Vec::with_capacity(asked.len());
-        for (at, ((key, _), _)) in asked.iter().enumerate() {
+        let mut topics: Vec<Option<TopicInfo>> = Vec::with_capacity(requested.len());
+        for (at, ((key, _), _)) in requested.iter().enumerate() {
             // Partitions of one topic are usually adjacent, so reuse the previous lookup.
-            let before = at.checked_sub(1).filter(|before| asked[*before].0.0 == *key);
+            let before = at.checked_sub(1).filter(|before| requested[*before].0.0 == *key);
             topics.push(match before {
                 Some(before) => topics[before].clone(),
-                None => session::topic_ref(key).resolve(machine).map(|topic| Known::of(topic, call.version)),
+                None => session::topic_ref(key).resolve(machine).map(|topic| TopicInfo::of(topic, call.version)),
             });
         }
         topics
     });
-    let decide = |((named, wanted), topic): ((Named, Wanted), Option<Known>)| {
-        let admitted = standing.admit(wanted.leader_epoch, reads_here);
+    let decide = |((named, wanted), topic): ((Named, Wanted), Option<TopicInfo>)| {
+        let admitted = role.admit(wanted.leader_epoch, reads_here);
         let located = admitted.and_then(|_| {
             // A follower may not have applied the topic's creation yet.
-            let follows = matches!(standing, Standing::Follows(_));
+            let follows = matches!(role, Standing::Follows(_));
             locate(topic.as_ref(), &named).map_err(|error| if follows { E::NotLeaderOrFollower } else { error })
         });
         if let Ok(partition) = located {
             reads.push(FetchPartition { partition, from: wanted.from, bytes_max: wanted.bytes_max as usize });
         }
-        AskedPartition { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err() }
+        PartitionParams { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err() }
     };
-    asked.into_iter().zip(topics).map(decide).collect()
+    requested.into_iter().zip(topics).map(decide).collect()
 }
 
 /// Returns whether an error makes the fetch return at once. As in Kafka, an unknown topic next to idle ones does not,
@@ -326,7 +322,7 @@ fn ends_the_wait(error: E) -> bool {
 }
 
 /// Resolves a partition. Call it only after the role check: a node that has not applied everything may lack the topic.
-fn locate(topic: Option<&Known>, (key, number): &Named) -> Result<TopicPartition, E> {
+fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicPartition, E> {
     let topic = topic.ok_or(match key {
         TopicKey::Name(_) => E::UnknownTopicOrPartition,
         TopicKey::Id(_) => E::UnknownTopicId,
@@ -340,25 +336,26 @@ fn locate(topic: Option<&Known>, (key, number): &Named) -> Result<TopicPartition
     }
 }
 
-fn respond(sessions: &Sessions, asked: Asked, fetched: Vec<Fetched>, form: &Form) -> Encoded {
-    let Asked { session, partitions } = asked;
+fn respond(sessions: &Sessions, requested: FetchParams, fetched: Vec<Fetched>, context: &ResponseContext) -> Encoded {
+    let FetchParams { session, partitions } = requested;
     let mut fetched = fetched.into_iter();
-    let answer_one = |asked: &AskedPartition| {
-        let read = match asked.refused {
+    let answer_one = |requested: &PartitionParams| {
+        let read = match requested.refused {
             Some(error) => Err(error),
-            None => read_part(&mut fetched, asked.wanted.from, form),
+            None => read_part(&mut fetched, requested.wanted.from, context),
         };
-        let read = if asked.refused.is_none() && form.fences(asked) { Err(E::FencedLeaderEpoch) } else { read };
-        answer(asked, read, form)
+        let read =
+            if requested.refused.is_none() && context.fences(requested) { Err(E::FencedLeaderEpoch) } else { read };
+        answer(requested, read, context)
     };
     let mut answers: Vec<PartitionAnswer> = partitions.iter().map(answer_one).collect();
-    let asked = partitions.into_iter().map(|asked| (asked.named, asked.wanted));
-    let session_id = match sessions.answer(session, asked, &mut answers, session::told, Instant::now().into()) {
+    let requested = partitions.into_iter().map(|requested| (requested.named, requested.wanted));
+    let session_id = match sessions.answer(session, requested, &mut answers, session::summary, Instant::now().into()) {
         Ok(id) => id,
-        Err(error) => return session::refused(error, form.version),
+        Err(error) => return session::refused(error, context.version),
     };
     let hinted = answers.iter().any(|partition| partition.leader.is_some());
-    let leader = form.view.as_ref().and_then(View::leader).filter(|_| hinted);
+    let leader = context.view.as_ref().and_then(View::leader).filter(|_| hinted);
     let endpoint = leader.map(|leader| {
         NodeEndpoint::default()
             .with_node_id(id(leader.node_id))
@@ -366,37 +363,43 @@ fn respond(sessions: &Sessions, asked: Asked, fetched: Vec<Fetched>, form: &Form
             .with_port(i32::from(leader.port))
             .with_rack(leader.rack.clone().map(StrBytes::from_string))
     });
-    encoder::encode(form.version, 0, session_id, &answers, endpoint.as_slice())
+    encoder::encode(context.version, 0, session_id, &answers, endpoint.as_slice())
 }
 
-fn out_of_range(form: &Form) -> E {
-    if form.certain { E::OffsetOutOfRange } else { E::NotLeaderOrFollower }
+fn out_of_range(context: &ResponseContext) -> E {
+    if context.certain { E::OffsetOutOfRange } else { E::NotLeaderOrFollower }
 }
 
-fn read_part(fetched: &mut impl Iterator<Item = Fetched>, from: Offset, form: &Form) -> Result<Fetched, E> {
+fn read_part(
+    fetched: &mut impl Iterator<Item = Fetched>,
+    from: Offset,
+    context: &ResponseContext,
+) -> Result<Fetched, E> {
     let fetched = fetched.next().expect("a fetch answers every partition in order");
     match &fetched.result {
         Ok(_) => match fetched.bounds {
             Some(_) if is_behind(&fetched, from) => {
-                Err(if form.follows || !form.level { E::OffsetNotAvailable } else { out_of_range(form) })
+                Err(if context.follows || !context.caught_up { E::OffsetNotAvailable } else { out_of_range(context) })
             }
             Some(_) => Ok(fetched),
             None => Err(E::UnknownTopicOrPartition),
         },
         Err(SegmentError::UnknownPartition) => Err(E::UnknownTopicOrPartition),
-        Err(SegmentError::OffsetOutOfRange) if is_behind(&fetched, from) && !form.level => Err(E::OffsetNotAvailable),
-        Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(form)),
+        Err(SegmentError::OffsetOutOfRange) if is_behind(&fetched, from) && !context.caught_up => {
+            Err(E::OffsetNotAvailable)
+        }
+        Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(context)),
         // The damage is logged once where it is found, not here: clients retry without a pause.
         Err(SegmentError::Damaged { .. }) => Err(E::KafkaStorageError),
         Err(error @ SegmentError::Io { .. }) => {
             tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
-            Err(errors::storage_error(ApiKey::Fetch, form.version))
+            Err(errors::storage_error(ApiKey::Fetch, context.version))
         }
     }
 }
 
 /// Builds one partition of the response. With an error all offsets are −1, as in Kafka.
-fn answer(asked: &AskedPartition, read: Result<Fetched, E>, form: &Form) -> PartitionAnswer {
+fn answer(requested: &PartitionParams, read: Result<Fetched, E>, context: &ResponseContext) -> PartitionAnswer {
     let (fetched, error) = match read {
         Ok(fetched) => (Some(fetched), None),
         Err(error) => (None, Some(error)),
@@ -404,13 +407,13 @@ fn answer(asked: &AskedPartition, read: Result<Fetched, E>, form: &Form) -> Part
     let bounds = fetched.as_ref().and_then(|fetched| fetched.bounds);
     let high_watermark = bounds.map_or(-1, |bounds| bounds.high_watermark.0);
     let batches = fetched.and_then(|fetched| fetched.result.ok()).unwrap_or_default();
-    if let Some(metrics) = asked.metrics.as_ref().filter(|_| batches.bytes > 0) {
+    if let Some(metrics) = requested.metrics.as_ref().filter(|_| batches.bytes > 0) {
         metrics.fetched_bytes.increment(batches.bytes as u64);
         metrics.fetched_records.increment(batches.records);
     }
-    let elsewhere = matches!(error, Some(E::NotLeaderOrFollower | E::FencedLeaderEpoch));
-    let view = form.view.as_ref().filter(|view| elsewhere && view.leader.0 >= 0);
-    let (topic, index) = asked.named.clone();
+    let not_leader = matches!(error, Some(E::NotLeaderOrFollower | E::FencedLeaderEpoch));
+    let view = context.view.as_ref().filter(|view| not_leader && view.leader.0 >= 0);
+    let (topic, index) = requested.named.clone();
     PartitionAnswer {
         topic,
         index,
@@ -418,8 +421,8 @@ fn answer(asked: &AskedPartition, read: Result<Fetched, E>, form: &Form) -> Part
         high_watermark,
         last_stable_offset: high_watermark,
         log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start_offset.0),
-        aborted: form.read_committed,
-        preferred_replica: form.redirect.filter(|_| error.is_none()).map_or(-1, |replica| replica.0),
+        aborted: context.read_committed,
+        preferred_replica: context.redirect.filter(|_| error.is_none()).map_or(-1, |replica| replica.0),
         leader: view.map(|view| (view.leader.0, view.leader_epoch)),
         batches,
     }

@@ -29,8 +29,8 @@ const DESCRIBED_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } 
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// Returns how long the request may wait for a leader, or None if this node should answer it itself.
-fn patience(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Duration> {
-    if asks_any_node(api, key, version, body) {
+fn leader_wait(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Duration> {
+    if needs_leader(api, key, version, body) {
         return Some(LEADER_WITHIN);
     }
     (describes_topics(key, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
@@ -50,7 +50,7 @@ fn describes_topics(key: ApiKey, version: i16, body: &Bytes) -> bool {
 }
 
 /// Returns whether clients send this request to any node although only the leader can answer it.
-fn asks_any_node(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
+fn needs_leader(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
     let mut body = body.clone();
     match key {
         ApiKey::CreateTopics
@@ -84,10 +84,10 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
         Ok(_) => false,
         Err(refusal) => !api.link.is_relayed() || refusal == Refusal::Loading,
     };
-    let patience = if waits { patience(api, row.key, version, body)? } else { return None };
+    let leader_wait = if waits { leader_wait(api, row.key, version, body)? } else { return None };
     let (api, mut caller, frame, body) = (api.clone(), caller.clone(), frame.clone(), body.clone());
     Some(Reply::later(async move {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + leader_wait;
         while let Some(leader) = awaited_leader(&api, until).await {
             match upstream::forward(&leader, &caller, frame.bytes.clone(), frame.correlation_id).await {
                 Ok(mut answer) => {
@@ -110,7 +110,9 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
                     tokio::time::sleep(LEADER_POLL).await;
                     continue;
                 }
-                Err(error) => tracing::debug!(api = row.name, leader = leader.node_id, %error, "not passed on"),
+                Err(error) => {
+                    tracing::debug!(api = row.name, leader = leader.node_id, %error, "cannot forward the request")
+                }
             }
             // The old leader may have executed the request. If this node leads by now, it would execute it a second
             // time, so close the connection and let the client retry.

@@ -153,11 +153,11 @@ pub fn sync(call: Call<'_>) -> Result<Reply, Malformed> {
 fn sync_response(response: Response, version: i16, code: impl Fn(Refusal) -> i16) -> Option<SyncGroupResponse> {
     match response {
         Response::Synced(Synced { protocol_type, protocol_name, assignment }) => {
-            let told = version >= SYNC_PROTOCOL;
+            let has_protocol = version >= SYNC_PROTOCOL;
             Some(
                 SyncGroupResponse::default()
-                    .with_protocol_type(told.then(|| wire(&protocol_type)))
-                    .with_protocol_name(told.then(|| wire(&protocol_name)))
+                    .with_protocol_type(has_protocol.then(|| wire(&protocol_type)))
+                    .with_protocol_name(has_protocol.then(|| wire(&protocol_name)))
                     .with_assignment(assignment),
             )
         }

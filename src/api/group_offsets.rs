@@ -62,7 +62,7 @@ pub(super) fn locate(machine: &Machine, name: &TopicName, index: PartitionId) ->
 pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetCommitRequest = call.decode("OffsetCommit")?;
     let (version, caller) = (call.version, Arc::clone(call.caller));
-    let elsewhere = call.elsewhere();
+    let not_leader = call.elsewhere();
     let found = call.api.log.read(|machine| locate_all(machine, &request.topics));
     let commit = OffsetCommit {
         member: MemberRef {
@@ -76,14 +76,14 @@ pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
     let lockstep = call.api.lockstep.clone();
     lockstep.committing(Client::of(&caller), &commit.offsets);
     let topics = request.topics;
-    let shape = move |response| {
+    let respond = move |response| {
         lockstep.committed(tokio::time::Instant::now());
         let code = |refusal| errors::code(refusal, ApiKey::OffsetCommit, version, &caller);
         Some(encode(&commit_response(response, topics, &found, code)?, version))
     };
-    Ok(match elsewhere {
-        Some(refusal) => answered(shape(Response::Refused(refusal))),
-        None => call.answer(Request::OffsetCommit(commit), shape),
+    Ok(match not_leader {
+        Some(refusal) => answered(respond(Response::Refused(refusal))),
+        None => call.answer(Request::OffsetCommit(commit), respond),
     })
 }
 
@@ -143,15 +143,15 @@ fn commit_response(
 }
 
 /// The topics and partitions requested for one group. None means all.
-type Asked = Option<Vec<(TopicName, Vec<PartitionId>)>>;
+type RequestedTopics = Option<Vec<(TopicName, Vec<PartitionId>)>>;
 
 /// The member id and epoch of a KIP-848 consumer, if the request carries them.
-type Asking = Option<(Arc<str>, i32)>;
+type MemberIdAndEpoch = Option<(Arc<str>, i32)>;
 
 /// One group of an OffsetFetch that is waiting for the leader.
 struct Fetching {
     group: GroupId,
-    asked: Asked,
+    requested: RequestedTopics,
     /// The requested partitions, in order. Those that do not exist are None.
     found: Vec<Option<TopicPartition>>,
     answer: oneshot::Receiver<Response>,
@@ -199,21 +199,23 @@ pub fn fetch(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetFetchRequest = call.decode("OffsetFetch")?;
     let (version, caller, log) = (call.version, Arc::clone(call.caller), call.api.log.clone());
     let require_stable = request.require_stable;
-    let groups = asked(request, version);
-    let fetching: Vec<Fetching> =
-        groups.into_iter().map(|(group, asked, member)| ask(&call, group, asked, (member, require_stable))).collect();
+    let groups = requested_groups(request, version);
+    let fetching: Vec<Fetching> = groups
+        .into_iter()
+        .map(|(group, requested, member)| submit_group(&call, group, requested, (member, require_stable)))
+        .collect();
     Ok(Reply::later(async move {
         let code = |refusal| errors::code(refusal, ApiKey::OffsetFetch, version, &caller);
         let mut groups = Vec::with_capacity(fetching.len());
-        for Fetching { group, asked, found, answer } in fetching {
-            groups.push(fetched(&log, group, asked, &found, answer.await.ok()?, code)?);
+        for Fetching { group, requested, found, answer } in fetching {
+            groups.push(fetched(&log, group, requested, &found, answer.await.ok()?, code)?);
         }
         Some(encode(&fetch_response(groups, version), version))
     }))
 }
 
 /// Returns the groups of a request of any version, without repeats.
-fn asked(request: OffsetFetchRequest, version: i16) -> Vec<(GroupId, Asked, Asking)> {
+fn requested_groups(request: OffsetFetchRequest, version: i16) -> Vec<(GroupId, RequestedTopics, MemberIdAndEpoch)> {
     if version < FETCH_GROUPS {
         let topics = request.topics.map(|topics| once(topics.into_iter().map(|one| (one.name, one.partition_indexes))));
         return vec![(request.group_id, topics, None)];
@@ -238,45 +240,51 @@ fn once(topics: impl Iterator<Item = (TopicName, Vec<PartitionId>)>) -> Vec<(Top
     topics.map(one).collect()
 }
 
-fn ask(call: &Call<'_>, group: GroupId, asked: Asked, (member, require_stable): (Asking, bool)) -> Fetching {
-    let elsewhere = call.elsewhere();
-    let locate_asked = |machine: &Machine| {
-        let named = asked.iter().flatten().flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, *index)));
+fn submit_group(
+    call: &Call<'_>,
+    group: GroupId,
+    requested: RequestedTopics,
+    (member, require_stable): (MemberIdAndEpoch, bool),
+) -> Fetching {
+    let not_leader = call.elsewhere();
+    let locate_requested = |machine: &Machine| {
+        let named =
+            requested.iter().flatten().flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, *index)));
         named.map(|(name, index)| locate(machine, name, index)).collect::<Vec<_>>()
     };
-    let found = call.api.log.read(locate_asked);
-    let partitions = asked.as_ref().map(|_| found.iter().copied().flatten().collect());
+    let found = call.api.log.read(locate_requested);
+    let partitions = requested.as_ref().map(|_| found.iter().copied().flatten().collect());
     let fetch = OffsetFetch { group: arc(&group), partitions, require_stable, member };
     // A follower may not have applied the topic yet. It would return "no offset", and the consumer would reset.
-    let answer = elsewhere.map_or_else(|| call.submit(Request::OffsetFetch(fetch)), refused_as);
-    Fetching { group, asked, found, answer }
+    let answer = not_leader.map_or_else(|| call.submit(Request::OffsetFetch(fetch)), refused_as);
+    Fetching { group, requested, found, answer }
 }
 
 /// Builds one group's result. None closes the connection.
 fn fetched(
     log: &Log,
     group: GroupId,
-    asked: Asked,
+    requested: RequestedTopics,
     found: &[Option<TopicPartition>],
     response: Response,
     code: impl Fn(Refusal) -> i16,
 ) -> Option<Fetched> {
     match response {
         Response::Offsets(offsets) => {
-            let topics = match asked {
-                Some(asked) => offsets_asked_for(asked, found, offsets, code),
+            let topics = match requested {
+                Some(requested) => requested_offsets(requested, found, offsets, code),
                 None => log.read(|machine| all_offsets(machine, offsets, code)),
             };
             Some(Fetched { group, code: 0, topics })
         }
-        Response::Refused(refusal) => Some(refused(group, asked, code(refusal))),
+        Response::Refused(refusal) => Some(refused(group, requested, code(refusal))),
         _ => None,
     }
 }
 
 /// Returns the results of the requested partitions, in request order.
-fn offsets_asked_for(
-    asked: Vec<(TopicName, Vec<PartitionId>)>,
+fn requested_offsets(
+    requested: Vec<(TopicName, Vec<PartitionId>)>,
     found: &[Option<TopicPartition>],
     offsets: Vec<(TopicPartition, Result<Option<FetchedOffset>, Refusal>)>,
     code: impl Fn(Refusal) -> i16,
@@ -289,7 +297,7 @@ fn offsets_asked_for(
             Part::of(index, result, &code)
         }
     };
-    asked.into_iter().map(|(name, indexes)| (name, indexes.into_iter().map(&mut part).collect())).collect()
+    requested.into_iter().map(|(name, indexes)| (name, indexes.into_iter().map(&mut part).collect())).collect()
 }
 
 /// Returns all offsets of a group by topic name. Offsets of a topic that was deleted meanwhile are skipped.
@@ -315,10 +323,10 @@ fn all_offsets(
 }
 
 /// Builds the result of a refused group. Each partition carries the code too, because v1 has no top-level code.
-fn refused(group: GroupId, asked: Asked, code: i16) -> Fetched {
+fn refused(group: GroupId, requested: RequestedTopics, code: i16) -> Fetched {
     let part = |index| Part::without_offset(index, code);
     let topic = |(name, indexes): (TopicName, Vec<PartitionId>)| (name, indexes.into_iter().map(part).collect());
-    Fetched { group, code, topics: asked.into_iter().flatten().map(topic).collect() }
+    Fetched { group, code, topics: requested.into_iter().flatten().map(topic).collect() }
 }
 
 fn fetch_response(groups: Vec<Fetched>, version: i16) -> OffsetFetchResponse {

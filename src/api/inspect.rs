@@ -69,8 +69,8 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListTransactionsRequest = call.decode("ListTransactions")?;
     let version = call.version;
     if call.elsewhere().is_some() {
-        let led_elsewhere = proxy::leader(&call.api.cluster.status()).is_some();
-        let answer = if led_elsewhere { listed(&request, None, version) } else { loading() };
+        let has_other_leader = proxy::leader(&call.api.cluster.status()).is_some();
+        let answer = if has_other_leader { listed(&request, None, version) } else { loading() };
         return Ok(Reply::now(&answer, version));
     }
     let receiver = call.submit(Request::ListTransactions);
@@ -98,9 +98,9 @@ fn listed(
     all: Option<&ListedTransactions>,
     version: i16,
 ) -> ListTransactionsResponse {
-    let asked = |name: &StrBytes| STATES.iter().find(|(known, _)| *known == name.as_str());
+    let find_state = |name: &StrBytes| STATES.iter().find(|(known, _)| *known == name.as_str());
     let mut seen = BTreeSet::new();
-    let unknown = request.state_filters.iter().filter(|name| asked(name).is_none() && seen.insert(name.as_str()));
+    let unknown = request.state_filters.iter().filter(|name| find_state(name).is_none() && seen.insert(name.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
     let pattern = request.transactional_id_pattern.as_ref().filter(|pattern| version >= 2 && !pattern.is_empty());
     let pattern = match pattern.map(|pattern| whole_match(pattern, PATTERN_BYTES_MAX)).transpose() {
@@ -110,21 +110,21 @@ fn listed(
             return ListTransactionsResponse::default().with_error_code(code);
         }
     };
-    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| asked(name)?.1).collect();
+    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| find_state(name)?.1).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
     let (now_ms, longer_ms) = (wall_clock_ms(), if version >= 1 { request.duration_filter } else { -1 });
-    let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, standing)| {
-        (producers.is_empty() || producers.contains(&standing.producer.producer_id))
-            && (request.state_filters.is_empty() || phases.contains(&standing.phase))
+    let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, status)| {
+        (producers.is_empty() || producers.contains(&status.producer.producer_id))
+            && (request.state_filters.is_empty() || phases.contains(&status.phase))
             // As in Kafka, an id that has had no transaction counts as started at −1.
-            && (longer_ms < 0 || now_ms.saturating_sub(standing.since_ms.unwrap_or(-1)) > longer_ms)
+            && (longer_ms < 0 || now_ms.saturating_sub(status.since_ms.unwrap_or(-1)) > longer_ms)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     });
-    let states = wanted.map(|(id, standing)| {
+    let states = wanted.map(|(id, status)| {
         ListedState::default()
             .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
-            .with_producer_id(ProducerId(standing.producer.producer_id))
-            .with_transaction_state(name(standing.phase))
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_transaction_state(name(status.phase))
     });
     response.with_transaction_states(states.collect())
 }
@@ -150,8 +150,8 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     let mut seen = BTreeSet::new();
     let mut ids = request.transactional_ids;
     ids.retain(|id| seen.insert(id.clone()));
-    let asked = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
-    Ok(call.answer(Request::DescribeTransactions(asked), move |response| {
+    let requested = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
+    Ok(call.answer(Request::DescribeTransactions(requested), move |response| {
         let states = match response {
             Response::DescribedTransactions(described) => {
                 log.read(|machine| described_states(&ids, described, machine))
@@ -183,15 +183,15 @@ fn described_states(
         let Some(one) = described.next().flatten() else {
             return refused(id, told(E::TransactionalIdNotFound, ApiKey::DescribeTransactions));
         };
-        let standing = one.standing;
-        let started = standing.since_ms.filter(|_| standing.phase == Phase::Ongoing);
+        let status = one.standing;
+        let started = status.since_ms.filter(|_| status.phase == Phase::Ongoing);
         DescribedState::default()
             .with_transactional_id(id.clone())
-            .with_transaction_state(name(standing.phase))
+            .with_transaction_state(name(status.phase))
             .with_transaction_timeout_ms(one.timeout_ms)
             .with_transaction_start_time_ms(started.unwrap_or(-1))
-            .with_producer_id(ProducerId(standing.producer.producer_id))
-            .with_producer_epoch(standing.producer.epoch)
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_producer_epoch(status.producer.epoch)
             .with_topics(topics(&one.partitions, machine))
     };
     ids.iter().map(&mut one).collect()
@@ -227,23 +227,23 @@ pub fn producers(call: Call<'_>) -> Result<Reply, Malformed> {
 }
 
 fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    let standing = api.cluster.standing();
-    let mut asked: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
+    let role = api.cluster.standing();
+    let mut requested: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
-        asked.entry(topic.name).or_default().extend(topic.partition_indexes);
+        requested.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
-    let (located, all) = api.log.read(|machine| (located(&asked, machine), machine.producers().clone()));
+    let (located, all) = api.log.read(|machine| (located(&requested, machine), machine.producers().clone()));
     let mut found = by_partition(&all, located.values().copied().collect());
-    let leads = match standing {
+    let leads = match role {
         Standing::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
         Standing::Follows(_) => false,
         // Another node may have been elected meanwhile, and there may be newer records.
         Standing::Leads(_) | Standing::Away(_) => {
             found.clear();
-            return answer(asked, |_, _| Err(E::NotLeaderOrFollower));
+            return answer(requested, |_, _| Err(E::NotLeaderOrFollower));
         }
     };
-    answer(asked, |name, number| {
+    answer(requested, |name, number| {
         if check_name(name).is_err() {
             return Err(E::InvalidTopicException);
         }
@@ -257,7 +257,7 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
 }
 
 fn located(
-    asked: &BTreeMap<TopicName, BTreeSet<i32>>,
+    requested: &BTreeMap<TopicName, BTreeSet<i32>>,
     machine: &Machine,
 ) -> BTreeMap<(TopicName, i32), TopicPartition> {
     let of_topic = |(name, numbers): (&TopicName, &BTreeSet<i32>)| {
@@ -267,7 +267,7 @@ fn located(
         let of = |partition| ((name.clone(), partition), TopicPartition { topic: topic.id, partition });
         Some(located.map(of).collect::<Vec<_>>())
     };
-    asked.iter().filter_map(of_topic).flatten().collect()
+    requested.iter().filter_map(of_topic).flatten().collect()
 }
 
 /// Collects the producers of the `wanted` partitions in a single pass over all producers.
@@ -292,13 +292,13 @@ fn producer_state(id: i64, state: &PartitionProducer) -> ProducerState {
 }
 
 fn answer(
-    asked: BTreeMap<TopicName, BTreeSet<i32>>,
-    mut tell: impl FnMut(&TopicName, i32) -> Result<Vec<ProducerState>, E>,
+    requested: BTreeMap<TopicName, BTreeSet<i32>>,
+    mut producers_of: impl FnMut(&TopicName, i32) -> Result<Vec<ProducerState>, E>,
 ) -> DescribeProducersResponse {
-    let topics = asked.into_iter().map(|(name, numbers)| {
+    let topics = requested.into_iter().map(|(name, numbers)| {
         let mut one = |number| {
             let out = PartitionResponse::default().with_partition_index(number).with_error_message(None);
-            match tell(&name, number) {
+            match producers_of(&name, number) {
                 Ok(producers) => out.with_active_producers(producers),
                 Err(error) => out.with_error_code(told(error, ApiKey::DescribeProducers)),
             }

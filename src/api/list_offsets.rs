@@ -57,18 +57,18 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         .iter()
         .flat_map(|topic| &topic.partitions)
         .any(|part| part.timestamp >= 0 || part.timestamp == MAX_TIMESTAMP);
-    if !reads_files && is_level(&api) {
+    if !reads_files && is_caught_up(&api) {
         return Ok(Reply::now(&list(&Lookup::new(&api), request, version), version));
     }
     Ok(Reply::later(async move {
         if !reads_files {
-            return Some(encode(&list(&Lookup::level(&api).await, request, version), version));
+            return Some(encode(&list(&Lookup::after_catch_up(&api).await, request, version), version));
         }
-        let turn = TIME_QUERIES.acquire().await.ok()?;
-        let lookup = Lookup::level(&api).await;
+        let permit = TIME_QUERIES.acquire().await.ok()?;
+        let lookup = Lookup::after_catch_up(&api).await;
         let listed = tokio::task::spawn_blocking(move || {
             // Hold the permit until the search ends, even if the client disconnects first.
-            let _turn = turn;
+            let _permit = permit;
             list(&lookup, request, version)
         });
         listed.await.ok().map(|response| encode(&response, version))
@@ -116,11 +116,11 @@ fn times_named(request: &ListOffsetsRequest) -> BTreeMap<TopicName, BTreeMap<Par
 pub fn handle_leader_epoch(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetForLeaderEpochRequest = call.decode("OffsetForLeaderEpoch")?;
     let (api, version) = (call.api.clone(), call.version);
-    if is_level(&api) {
+    if is_caught_up(&api) {
         return Ok(Reply::now(&ends_of_epochs(&Lookup::new(&api), request), version));
     }
     Ok(Reply::later(async move {
-        let lookup = Lookup::level(&api).await;
+        let lookup = Lookup::after_catch_up(&api).await;
         Some(encode(&ends_of_epochs(&lookup, request), version))
     }))
 }
@@ -146,36 +146,36 @@ fn ends_of_epochs(lookup: &Lookup, request: OffsetForLeaderEpochRequest) -> Offs
 
 /// Returns whether this node has applied everything that a consumer can have read from a follower. This is always true
 /// if it does not redirect consumers to followers.
-fn is_level(api: &Api) -> bool {
+fn is_caught_up(api: &Api) -> bool {
     !(api.settings.rack_aware_reads && api.names_leaders()) || api.cluster.is_level_with_followers()
 }
 
 /// The role and the visible log index that all partitions of a request are looked up with.
 struct Lookup {
     api: Api,
-    standing: Standing,
+    role: Standing,
     visible: Option<LogIndex>,
 }
 
 impl Lookup {
     fn new(api: &Api) -> Self {
-        Self { api: api.clone(), standing: api.cluster.standing(), visible: api.reader.visible() }
+        Self { api: api.clone(), role: api.cluster.standing(), visible: api.reader.visible() }
     }
 
     /// Creates a lookup once this leader has applied everything that a consumer may have read from a follower.
     /// Otherwise it could return an end offset below the consumer's position, which the consumer would take for
     /// truncation. If the wait times out, every partition gets NOT_LEADER_OR_FOLLOWER.
-    async fn level(api: &Api) -> Self {
+    async fn after_catch_up(api: &Api) -> Self {
         let leads = matches!(api.cluster.standing(), Standing::Leads(_));
-        let level = !leads || api.cluster.caught_up_with_followers().await;
+        let caught_up = !leads || api.cluster.caught_up_with_followers().await;
         let found = Self::new(api);
-        if level { found } else { Self { standing: Standing::Away(None), ..found } }
+        if caught_up { found } else { Self { role: Standing::Away(None), ..found } }
     }
 
     /// Checks the role and the client's epoch. Returns the partition, its replicated state and the current epoch.
     fn partition(&self, topic: &str, index: i32, epoch: i32) -> Result<(TopicPartition, Partition, i32), E> {
         // As in Kafka, only the leader answers: a follower's log may end before the client's position.
-        let epoch = self.standing.admit(epoch, false)?;
+        let epoch = self.role.admit(epoch, false)?;
         let find = |machine: &Machine| {
             let topic = TopicRef::Name(topic).resolve(machine)?;
             let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
@@ -187,7 +187,7 @@ impl Lookup {
 
     /// Returns `found` if the leader's lease still holds. Otherwise another leader may have newer records.
     fn still_true<T>(&self, found: T) -> Result<T, E> {
-        match self.standing {
+        match self.role {
             Standing::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
             _ => Err(E::NotLeaderOrFollower),
         }

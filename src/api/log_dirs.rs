@@ -33,8 +33,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         .with_log_dir(StrBytes::from_string(segments.dir().display().to_string()))
         .with_topics(topics);
     if call.version >= 4 {
-        let told = |bytes: std::io::Result<u64>| bytes.ok().and_then(|bytes| i64::try_from(bytes).ok());
-        let (total, usable) = (told(segments.total_bytes()), told(segments.free_bytes()));
+        let to_i64 = |bytes: std::io::Result<u64>| bytes.ok().and_then(|bytes| i64::try_from(bytes).ok());
+        let (total, usable) = (to_i64(segments.total_bytes()), to_i64(segments.free_bytes()));
         result = result.with_total_bytes(total.unwrap_or(UNKNOWN_BYTES));
         result = result.with_usable_bytes(usable.unwrap_or(UNKNOWN_BYTES));
     }
@@ -47,7 +47,7 @@ fn topics(
     machine: &Machine,
     sizes: &[(TopicPartition, u64)],
 ) -> Vec<DescribeLogDirsTopic> {
-    let asked = request.topics.as_ref().map(|topics| {
+    let requested = request.topics.as_ref().map(|topics| {
         let one = |of: (&TopicName, &i32)| {
             let topic = machine.topics().named(of.0)?.id;
             Some(TopicPartition { topic, partition: *of.1 })
@@ -56,7 +56,8 @@ fn topics(
         named.filter_map(one).collect::<std::collections::BTreeSet<_>>()
     });
     let mut by_topic: BTreeMap<TopicId, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (of, bytes) in sizes.iter().filter(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of))) {
+    for (of, bytes) in sizes.iter().filter(|(of, _)| requested.as_ref().is_none_or(|requested| requested.contains(of)))
+    {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(of.partition)
             .with_partition_size(i64::try_from(*bytes).unwrap_or(i64::MAX));

@@ -82,7 +82,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let asks_for_leaders = answer.wanted.as_ref().is_none_or(|wanted| !wanted.is_empty());
     let respond = move |api: &super::Api, failed: &BTreeMap<String, i16>| {
         let status = api.cluster.status();
-        let seen = Seen { view: api.cluster.view_of(&status), caught_up: status.caught_up };
+        let seen = ClusterState { view: api.cluster.view_of(&status), caught_up: status.caught_up };
         let response = |machine: &Machine| answer.response(machine, &seen, &api.settings, failed);
         if answer.wanted.is_none() {
             // Describing all topics is slow. Work on a cheap copy of the state, so that apply is not blocked.
@@ -163,7 +163,7 @@ fn failures(names: &[String], response: Response, version: i16, caller: &Caller)
 }
 
 /// The cluster state that a response is built from.
-struct Seen {
+struct ClusterState {
     view: View,
     caught_up: bool,
 }
@@ -197,7 +197,7 @@ impl Answer {
     fn response(
         &self,
         machine: &Machine,
-        seen: &Seen,
+        seen: &ClusterState,
         settings: &ApiSettings,
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponse {
@@ -220,7 +220,7 @@ impl Answer {
         &self,
         wanted: &Wanted,
         machine: &Machine,
-        seen: &Seen,
+        seen: &ClusterState,
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponseTopic {
         let found = match wanted {
@@ -397,7 +397,7 @@ mod tests {
 
     fn respond(request: &MetadataRequest, version: i16, status: &LogStatus) -> MetadataResponse {
         let machine = sample::machine(&[("a", 2, &[]), ("b", 1, &[])]);
-        let seen = Seen { view: sample::view(status), caught_up: status.caught_up };
+        let seen = ClusterState { view: sample::view(status), caught_up: status.caught_up };
         answer(request, version).response(&machine, &seen, &sample::settings(), &BTreeMap::new())
     }
 

@@ -42,9 +42,9 @@ use super::{Api, Call, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
-use gaps::{Gaps, Numbered};
-use judge::{Asked, Rejected};
-use partition::{Known, locate};
+use gaps::{BatchId, Gaps};
+use judge::{ProduceParams, Rejected};
+use partition::{TopicInfo, locate};
 use records::Budget;
 
 mod aside;
@@ -66,7 +66,7 @@ struct Part {
     verdict: Result<(usize, i32), Rejected>,
     metrics: Option<Arc<TopicMetrics>>,
     /// The batch's producer and sequence, if it has a producer id.
-    numbered: Option<Numbered>,
+    batch_id: Option<BatchId>,
 }
 
 /// One topic of the request.
@@ -85,28 +85,30 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let (acks, version, timeout_ms) = (request.acks, call.version, request.timeout_ms);
     let transactional_id: Option<Arc<str>> = request.transactional_id.as_ref().map(|id| Arc::from(id.0.as_str()));
     if let Err(refusal) = call.api.cluster.serving() {
-        return Ok(elsewhere(&call, request, refusal));
+        return Ok(refuse_all(&call, request, refusal));
     }
-    let Judged { mut topics, batches, keys, refused } = judge(&call, &request, transactional_id.as_deref());
+    let Validated { mut topics, batches, keys, refused } = validate(&call, &request, transactional_id.as_deref());
     drop(request);
     if !matches!(acks, -1..=1) {
         for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
             part.verdict = Err(Rejected::plain(E::InvalidRequiredAcks));
         }
         return Ok(Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || {
-            who_leads(call.api)
+            leader_view(call.api)
         })));
     }
     if batches.is_empty() && refused.is_none() {
         return Ok(match acks {
             0 => Reply::Silent(Box::pin(std::future::ready(topics.is_empty()))),
-            _ => Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || who_leads(call.api))),
+            _ => {
+                Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || leader_view(call.api)))
+            }
         });
     }
     note_topic(&call, &topics);
     let count = batches.len();
     // A transaction's entries do not belong to a single request, so the request's timeout does not apply to them.
-    let within = transactional_id.is_none().then(|| patience(timeout_ms));
+    let within = transactional_id.is_none().then(|| write_timeout(timeout_ms));
     let produce = Request::Produce(Produce { version, transactional_id, batches, keys, refused });
     if acks == 0 {
         let receiver = call.submit(produce);
@@ -141,13 +143,13 @@ fn note_topic(call: &Call<'_>, topics: &[Parts]) {
 }
 
 /// Returns the time allowed for the write: the request's timeout, raised to a minimum.
-fn patience(timeout_ms: i32) -> Duration {
+fn write_timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::from(timeout_ms.unsigned_abs()).max(PRODUCE_TIMEOUT_MS_MIN))
 }
 
 /// Refuses every partition because this node is not the serving leader. Nothing is validated against its state, which
 /// may be outdated.
-fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
+fn refuse_all(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
     if request.acks == 0 {
         return Reply::Silent(Box::pin(std::future::ready(request.topic_data.is_empty())));
     }
@@ -157,7 +159,7 @@ fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Repl
             index: partition.index,
             verdict: Ok((0, 1)),
             metrics: None,
-            numbered: Numbered::of_bytes(partition.records.as_ref()),
+            batch_id: BatchId::of_bytes(partition.records.as_ref()),
         });
         let parts = parts.collect();
         Parts { name: data.name, id: data.topic_id, parts }
@@ -165,11 +167,11 @@ fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Repl
     let topics: Vec<Parts> = request.topic_data.into_iter().map(topic).collect();
     let count = topics.iter().map(|topic| topic.parts.len()).sum();
     let results = vec![Err(refusal); count];
-    Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || who_leads(call.api)))
+    Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || leader_view(call.api)))
 }
 
 /// A request after the validation of every partition.
-struct Judged {
+struct Validated {
     topics: Vec<Parts>,
     /// The valid batches, in order, for the leader.
     batches: Vec<(TopicPartition, RecordBatch)>,
@@ -179,26 +181,27 @@ struct Judged {
 }
 
 /// Validates every partition.
-fn judge(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Judged {
+fn validate(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Validated {
     // Copy what is needed: holding a topic during validation would force apply to clone it.
-    let known: Vec<Option<Known>> = call.api.log.read(|machine| {
-        let find =
-            |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(call.api, machine, topic));
+    let known: Vec<Option<TopicInfo>> = call.api.log.read(|machine| {
+        let find = |topic| {
+            topic_ref(topic, call.version).resolve(machine).map(|topic| TopicInfo::of(call.api, machine, topic))
+        };
         request.topic_data.iter().map(find).collect()
     });
     let topics = request.topic_data.iter().zip(&known);
     let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref()?.codec_bytes(data))).sum();
-    aside::if_long(codec_bytes, |budget| judge_batches(call, request, &known, transactional_id, budget))
+    aside::if_long(codec_bytes, |budget| validate_batches(call, request, &known, transactional_id, budget))
 }
 
-fn judge_batches(
+fn validate_batches(
     call: &Call<'_>,
     request: &ProduceRequest,
-    known: &[Option<Known>],
+    known: &[Option<TopicInfo>],
     transactional_id: Option<&str>,
     budget: &mut Budget,
-) -> Judged {
-    let (asked, now_ms) = (Asked { version: call.version, transactional_id }, call.api.log.now().wall_ms);
+) -> Validated {
+    let (params, now_ms) = (ProduceParams { version: call.version, transactional_id }, call.api.log.now().wall_ms);
     let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -207,8 +210,8 @@ fn judge_batches(
         for partition in &data.partition_data {
             let located = locate(topic.as_ref(), partition.index, call.version);
             let named =
-                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| asked.pair_of(records));
-            let mut numbered = None;
+                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| params.producer_of(records));
+            let mut batch_id = None;
             let verdict = located
                 // Check this before decompressing, or a small request could repeat that work many times.
                 .and_then(|at| match seen.insert(at.0) {
@@ -216,7 +219,7 @@ fn judge_batches(
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
                 })
                 .and_then(|(to, topic)| {
-                    let batch = asked.judge(&topic.settings, partition.records.clone())?;
+                    let batch = params.validate(&topic.settings, partition.records.clone())?;
                     let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;
                     let of = keys::of(call, transactional_id, (to, &topic.settings), &batch)?;
                     Ok((to, batch, of))
@@ -224,13 +227,13 @@ fn judge_batches(
                 .map(|(to, batch, of)| {
                     keys.extend(of.map(|of| (batches.len(), of)));
                     let size = (batch.size_bytes(), batch.record_count());
-                    numbered = Numbered::of(&batch);
+                    batch_id = BatchId::of(&batch);
                     batches.push((to, batch));
                     size
                 });
             refused = refused.or(named.filter(|_| verdict.is_err()));
             let metrics = topic.as_ref().map(|topic| Arc::clone(&topic.metrics));
-            parts.push(Part { index: partition.index, verdict, metrics, numbered });
+            parts.push(Part { index: partition.index, verdict, metrics, batch_id });
         }
         topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
     }
@@ -243,7 +246,7 @@ fn judge_batches(
         }
     }
     keep_no_more_than_needed(&mut batches, call.body.len());
-    Judged { topics, batches, keys, refused }
+    Validated { topics, batches, keys, refused }
 }
 
 /// Copies the batches out of the frame if they fill less than half of it, because a slice keeps the whole frame alive.
@@ -283,10 +286,10 @@ fn respond(
             .with_log_start_offset(-1);
         match part.verdict {
             Err(rejected) => refuse(response, rejected),
-            Ok((bytes, records)) => match gaps.told(
+            Ok((bytes, records)) => match gaps.adjust(
                 topic,
                 part.index,
-                part.numbered,
+                part.batch_id,
                 results.next().expect("the leader answers every batch"),
             ) {
                 Ok(acked) => {
@@ -321,20 +324,20 @@ fn respond(
     encode(&response, version)
 }
 
-fn who_leads(api: &Api) -> Option<View> {
+fn leader_view(api: &Api) -> Option<View> {
     api.names_leaders().then(|| api.cluster.view())
 }
 
 /// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the client a Metadata request (KIP-951).
 fn name_leader(response: &mut ProduceResponse, view: impl FnOnce() -> Option<View>) {
     let parts = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-    let mut elsewhere = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
-    if elsewhere.peek().is_none() {
+    let mut not_leader = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
+    if not_leader.peek().is_none() {
         return;
     }
     let view = view();
     let Some((view, leader)) = view.as_ref().and_then(|view| Some((view, view.leader()?))) else { return };
-    for part in elsewhere {
+    for part in not_leader {
         part.current_leader =
             LeaderIdAndEpoch::default().with_leader_id(view.leader).with_leader_epoch(view.leader_epoch);
     }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError as E;
-use kafka_protocol::messages::describe_quorum_request::TopicData as AskedTopic;
+use kafka_protocol::messages::describe_quorum_request::TopicData as RequestedTopic;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{
@@ -61,19 +61,20 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
 
 fn quorum(request: &DescribeQuorumRequest, status: &LogStatus, version: i16, now_ms: i64) -> DescribeQuorumResponse {
     let mut seen: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
-    let topic = |asked: &AskedTopic| {
-        let seen = seen.entry(asked.topic_name.clone()).or_default();
+    let topic = |requested: &RequestedTopic| {
+        let seen = seen.entry(requested.topic_name.clone()).or_default();
         let partition = |index: i32| {
             let out = PartitionData::default().with_partition_index(index);
-            if asked.topic_name.as_str() == METADATA_LOG && index == 0 {
+            if requested.topic_name.as_str() == METADATA_LOG && index == 0 {
                 described(out, status, version, now_ms)
             } else {
                 out.with_error_code(told(E::UnknownTopicOrPartition, ApiKey::DescribeQuorum))
             }
         };
-        let once = asked.partitions.iter().map(|asked| asked.partition_index).filter(|index| seen.insert(*index));
+        let once =
+            requested.partitions.iter().map(|requested| requested.partition_index).filter(|index| seen.insert(*index));
         let partitions = once.map(partition).collect();
-        TopicData::default().with_topic_name(asked.topic_name.clone()).with_partitions(partitions)
+        TopicData::default().with_topic_name(requested.topic_name.clone()).with_partitions(partitions)
     };
     let response = DescribeQuorumResponse::default().with_topics(request.topics.iter().map(topic).collect());
     if version < 2 {
@@ -104,8 +105,8 @@ fn described(out: PartitionData, status: &LogStatus, version: i16, now_ms: i64) 
         if version == 0 {
             return state;
         }
-        let level = leads || (end.is_some() && end >= last);
-        state.with_last_fetch_timestamp(heard_at).with_last_caught_up_timestamp(if level { heard_at } else { -1 })
+        let caught_up = leads || (end.is_some() && end >= last);
+        state.with_last_fetch_timestamp(heard_at).with_last_caught_up_timestamp(if caught_up { heard_at } else { -1 })
     };
     let all = |voter| status.members.iter().filter(move |member| member.voter == voter).map(replica).collect();
     out.with_leader_id(status.leader.map_or((-1).into(), id))
@@ -118,7 +119,7 @@ fn described(out: PartitionData, status: &LogStatus, version: i16, now_ms: i64) 
 // --- ElectLeaders ----------------------------------------------------------------------------------
 
 /// The requested partitions by topic, each with whether it exists.
-type Asked = Vec<(TopicName, Vec<(i32, bool)>)>;
+type RequestedPartitions = Vec<(TopicName, Vec<(i32, bool)>)>;
 
 /// Answers ElectLeaders, once the preferred leader leads.
 ///
@@ -128,11 +129,11 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ElectLeadersRequest = call.decode("ElectLeaders")?;
     let version = call.version;
     let election = if version == 0 { PREFERRED } else { request.election_type };
-    let elsewhere = call.elsewhere();
-    let asked = call.api.log.read(|machine| asked(&request, machine));
-    if let Some(refusal) = elsewhere {
+    let not_leader = call.elsewhere();
+    let requested = call.api.log.read(|machine| requested_partitions(&request, machine));
+    if let Some(refusal) = not_leader {
         let code = errors::code(refusal, ApiKey::ElectLeaders, version, call.caller);
-        return Ok(Reply::Now(elected(asked, code, Some((code, None)), version)));
+        return Ok(Reply::Now(elected(requested, code, Some((code, None)), version)));
     }
     let status = call.api.cluster.status();
     let preferred = status.members.iter().find(|member| member.voter).map(|member| member.node_id);
@@ -148,18 +149,18 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
                 let led =
                     outcome.and_then(|id| (id == preferred).then_some(id).ok_or(TransferError::NotInSync(preferred)));
                 let failed = failure(led);
-                Some(elected(asked, 0, failed, version))
+                Some(elected(requested, 0, failed, version))
             }))
         }
         (PREFERRED | UNCLEAN, _) => {
             // A request for all partitions reports only those whose leader changed.
-            let asked = if request.topic_partitions.is_none() { Vec::new() } else { asked };
-            Ok(Reply::Now(elected(asked, 0, Some((needless(), None)), version)))
+            let requested = if request.topic_partitions.is_none() { Vec::new() } else { requested };
+            Ok(Reply::Now(elected(requested, 0, Some((needless(), None)), version)))
         }
         _ => {
             let code = told(E::InvalidRequest, ApiKey::ElectLeaders);
             Ok(Reply::Now(elected(
-                asked,
+                requested,
                 code,
                 Some((code, Some(format!("Unknown election type {election}")))),
                 version,
@@ -182,7 +183,7 @@ fn failure(outcome: Result<u64, TransferError>) -> Option<(i16, Option<String>)>
     Some((told(code, ApiKey::ElectLeaders), Some(error.to_string())))
 }
 
-fn asked(request: &ElectLeadersRequest, machine: &Machine) -> Asked {
+fn requested_partitions(request: &ElectLeadersRequest, machine: &Machine) -> RequestedPartitions {
     let Some(topics) = &request.topic_partitions else {
         let all = machine.topics().iter().map(|topic| {
             let numbers = (0..topic.partitions.len()).filter_map(|number| Some((i32::try_from(number).ok()?, true)));
@@ -199,7 +200,7 @@ fn asked(request: &ElectLeadersRequest, machine: &Machine) -> Asked {
     topics.iter().map(topic).collect()
 }
 
-fn elected(asked: Asked, whole: i16, failed: Option<(i16, Option<String>)>, version: i16) -> Encoded {
+fn elected(requested: RequestedPartitions, whole: i16, failed: Option<(i16, Option<String>)>, version: i16) -> Encoded {
     let partition = |(number, exists): (i32, bool)| {
         let (code, message) = match &failed {
             _ if whole != 0 => (whole, None),
@@ -214,7 +215,7 @@ fn elected(asked: Asked, whole: i16, failed: Option<(i16, Option<String>)>, vers
         ReplicaElectionResult::default().with_topic(name).with_partition_result(results)
     };
     let response =
-        ElectLeadersResponse::default().with_replica_election_results(asked.into_iter().map(topic).collect());
+        ElectLeadersResponse::default().with_replica_election_results(requested.into_iter().map(topic).collect());
     encode(&if version >= 1 { response.with_error_code(whole) } else { response }, version)
 }
 
@@ -229,7 +230,7 @@ mod tests {
     fn asking(topic: &'static str, partitions: &[i32]) -> DescribeQuorumRequest {
         use kafka_protocol::messages::describe_quorum_request::PartitionData;
         let partitions = partitions.iter().map(|index| PartitionData::default().with_partition_index(*index)).collect();
-        let topic = AskedTopic::default().with_topic_name(TopicName(text(topic))).with_partitions(partitions);
+        let topic = RequestedTopic::default().with_topic_name(TopicName(text(topic))).with_partitions(partitions);
         DescribeQuorumRequest::default().with_topics(vec![topic])
     }
 
@@ -303,8 +304,9 @@ mod tests {
         let some = ElectLeadersRequest::default().with_topic_partitions(Some(vec![named]));
         let all = ElectLeadersRequest::default().with_topic_partitions(None);
         for version in 0..=2 {
-            let told =
-                |request, whole, failed| results(elected(asked(request, &machine), whole, failed, version), version);
+            let told = |request, whole, failed| {
+                results(elected(requested_partitions(request, &machine), whole, failed, version), version)
+            };
             let top = if version >= 1 { 41 } else { 0 };
             assert_eq!(told(&some, 41, Some((41, None))), (top, vec![(1, 41), (7, 41)]));
             assert_eq!(told(&some, 0, None), (0, vec![(1, 0), (7, 3)]));

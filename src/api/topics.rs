@@ -356,10 +356,10 @@ fn created_one(
 }
 
 /// Converts the leader's response to one result per topic. None closes the connection.
-pub(super) fn per_topic(response: Response, asked: usize) -> Option<Vec<Result<TopicId, Refusal>>> {
+pub(super) fn per_topic(response: Response, requested: usize) -> Option<Vec<Result<TopicId, Refusal>>> {
     match response {
         Response::Topics(results) => Some(results),
-        Response::Refused(refusal) => Some(vec![Err(refusal); asked]),
+        Response::Refused(refusal) => Some(vec![Err(refusal); requested]),
         _ => None,
     }
 }
@@ -387,9 +387,9 @@ struct Deletion {
 pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteTopicsRequest = call.decode("DeleteTopics")?;
     let version = call.version;
-    let elsewhere = call.elsewhere();
+    let not_leader = call.elsewhere();
     let mut deletions = call.api.log.read(|machine| deletions(&request, machine, version));
-    if let Some(refusal) = elsewhere {
+    if let Some(refusal) = not_leader {
         let code = errors::code(refusal, ApiKey::DeleteTopics, version, call.caller);
         for one in &mut deletions {
             one.result = Err(Fault { code, message: NOT_CONTROLLER.into() });

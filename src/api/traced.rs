@@ -20,13 +20,13 @@ const TRACEPARENT: &str = "traceparent";
 
 thread_local! {
     /// The first error code returned on this thread since [`errors_noted`] began, or 0.
-    static TOLD: Cell<i16> = const { Cell::new(0) };
+    static FIRST_ERROR: Cell<i16> = const { Cell::new(0) };
 }
 
 /// Records an error code for the request that this thread is serving.
-pub(super) fn told(code: i16) {
-    if TOLD.get() == 0 {
-        TOLD.set(code);
+pub(super) fn note_error(code: i16) {
+    if FIRST_ERROR.get() == 0 {
+        FIRST_ERROR.set(code);
     }
 }
 
@@ -34,9 +34,9 @@ pub(super) fn told(code: i16) {
 /// produce errors in many places. A thread-local collects them, since no other request runs on the thread meanwhile.
 pub fn errors_noted<T>(trail: Option<&Arc<Trail>>, serve: impl FnOnce() -> T) -> T {
     let Some(trail) = trail else { return serve() };
-    TOLD.set(0);
+    FIRST_ERROR.set(0);
     let served = serve();
-    let code = TOLD.get();
+    let code = FIRST_ERROR.get();
     if code != 0 {
         trail.note(|about| about.error = if about.error == 0 { code } else { about.error });
     }
@@ -51,7 +51,7 @@ pub fn follow(tracer: &Tracer, frame: &mut Frame, received: Instant) {
 }
 
 /// Records in the trace a request's transactional id and, for Produce, its record count and the producer's span.
-pub(super) fn asked(trail: &Trail, request: &Request) {
+pub(super) fn note_request(trail: &Trail, request: &Request) {
     let transactional_id = match request {
         Request::Produce(produce) => produce.transactional_id.as_ref(),
         Request::InitProducerId(init) => init.transactional_id.as_ref(),

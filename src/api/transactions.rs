@@ -41,7 +41,7 @@ fn arc(string: &str) -> Arc<str> {
     Arc::from(string)
 }
 
-fn pair(producer_id: ProducerId, epoch: i16) -> ProducerIdAndEpoch {
+fn id_and_epoch(producer_id: ProducerId, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { producer_id: producer_id.0, epoch }
 }
 
@@ -77,9 +77,9 @@ pub fn init(call: Call<'_>) -> Result<Reply, Malformed> {
             {
                 refused(errors::told(E::CoordinatorLoadInProgress, ApiKey::InitProducerId))
             }
-            Response::ProducerId(pair) => InitProducerIdResponse::default()
-                .with_producer_id(ProducerId(pair.producer_id))
-                .with_producer_epoch(pair.epoch),
+            Response::ProducerId(producer) => InitProducerIdResponse::default()
+                .with_producer_id(ProducerId(producer.producer_id))
+                .with_producer_epoch(producer.epoch),
             Response::Refused(refusal) => refused(errors::code(refusal, ApiKey::InitProducerId, version, &caller)),
             _ => return None,
         };
@@ -96,7 +96,7 @@ struct Adding {
 
 enum AddOutcome {
     /// The result will come from the leader.
-    Asked(oneshot::Receiver<Response>),
+    Submitted(oneshot::Receiver<Response>),
     /// Some partitions are unknown. Holds true for each one that exists.
     Unknown(Vec<bool>),
     /// The request was refused without going to the leader.
@@ -141,19 +141,19 @@ pub fn add_partitions(call: Call<'_>) -> Result<Reply, Malformed> {
 fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
     let named =
         transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.name, *index)));
-    let elsewhere = call.elsewhere();
+    let not_leader = call.elsewhere();
     let found = locate(call, named);
-    let outcome = if let Some(refusal) = elsewhere {
-        AddOutcome::Asked(refused(refusal))
+    let outcome = if let Some(refusal) = not_leader {
+        AddOutcome::Submitted(refused(refusal))
     } else if transaction.verify_only {
         AddOutcome::Refused(E::InvalidRequest)
     } else if found.iter().any(Option::is_none) {
         AddOutcome::Unknown(found.iter().map(Option::is_some).collect())
     } else {
-        AddOutcome::Asked(call.submit(Request::AddPartitionsToTxn(AddPartitionsToTxn {
+        AddOutcome::Submitted(call.submit(Request::AddPartitionsToTxn(AddPartitionsToTxn {
             version: call.version,
             transactional_id: arc(&transaction.transactional_id),
-            producer: pair(transaction.producer_id, transaction.producer_epoch),
+            producer: id_and_epoch(transaction.producer_id, transaction.producer_epoch),
             partitions: found.into_iter().flatten().collect(),
         })))
     };
@@ -170,7 +170,7 @@ async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddParti
             let error = |known| if known { E::OperationNotAttempted } else { E::UnknownTopicOrPartition };
             known.into_iter().map(|known| errors::told(error(known), API)).collect()
         }
-        AddOutcome::Asked(receiver) => match receiver.await.ok()? {
+        AddOutcome::Submitted(receiver) => match receiver.await.ok()? {
             Response::Refused(refusal) => vec![errors::code(refusal, API, version, caller); count],
             Response::Parts(parts) => parts.into_iter().map(|part| code_of(part, API, version, caller)).collect(),
             Response::Done => vec![0; count],
@@ -214,7 +214,7 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     let add = AddOffsetsToTxn {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         group: arc(&request.group_id),
     };
     Ok(call.answer(Request::AddOffsetsToTxn(add), move |response| {
@@ -237,7 +237,7 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     let end = EndTxn {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         commit: request.committed,
     };
     let lockstep = call.api.lockstep.clone();
@@ -246,8 +246,8 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
         let answer = EndTxnResponse::default();
         let answer = match response {
             // Older versions cannot carry the producer id and epoch.
-            Response::Ended(pair) if version >= 5 => {
-                answer.with_producer_id(ProducerId(pair.producer_id)).with_producer_epoch(pair.epoch)
+            Response::Ended(producer) if version >= 5 => {
+                answer.with_producer_id(ProducerId(producer.producer_id)).with_producer_epoch(producer.epoch)
             }
             Response::Ended(_) => answer,
             Response::Refused(refusal) => {
@@ -291,7 +291,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     let commit = TxnOffsetCommit {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         member: MemberRef {
             group: arc(&request.group_id),
             generation: request.generation_id,
@@ -305,13 +305,13 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         call.api.lockstep.committing(consumer, &commit.offsets);
     }
     let topics = request.topics;
-    let shape = move |response| {
+    let respond = move |response| {
         let code = |refusal| errors::code(refusal, API, version, &caller);
         Some(encode(&offsets_committed(response, topics, found, count, code)?, version))
     };
     Ok(match refused {
-        Some(refusal) => answered(shape(Response::Refused(refusal))),
-        None => call.answer(Request::TxnOffsetCommit(commit), shape),
+        Some(refusal) => answered(respond(Response::Refused(refusal))),
+        None => call.answer(Request::TxnOffsetCommit(commit), respond),
     })
 }
 

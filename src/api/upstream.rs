@@ -61,7 +61,7 @@ impl Upstream {
         let (address, greeting) = ((to.host.clone(), to.port), greeting(caller));
         tokio::spawn(async move {
             if let Err(error) = write(&address, greeting, connected, outgoing).await {
-                tracing::info!(host = address.0, port = address.1, %error, "requests cannot be passed on");
+                tracing::info!(host = address.0, port = address.1, %error, "cannot relay requests");
             }
         });
         Self { frames, answers: Arc::new(Mutex::new(Answers::Connecting(connecting))) }
@@ -70,9 +70,9 @@ impl Upstream {
     /// Queues a frame, given without its length prefix. Returns a receiver that is notified when the frame is written,
     /// or None if the connection is lost or its queue is full.
     pub fn send(&self, frame: Bytes) -> Option<oneshot::Receiver<()>> {
-        let (written, told) = oneshot::channel();
+        let (written, receiver) = oneshot::channel();
         self.frames.try_send(Outgoing { frame, written }).ok()?;
-        Some(told)
+        Some(receiver)
     }
 
     /// Reads the next response, without its length and correlation id. Await the calls in request order.
@@ -93,7 +93,7 @@ impl Upstream {
         };
         let mut answer = read(&mut stream).await?;
         if answer.try_get_i32().ok() != Some(correlation_id) {
-            return Err(io::Error::other("the answer is to another request"));
+            return Err(io::Error::other("the response has the wrong correlation id"));
         }
         *answers = Answers::Connected(stream);
         Ok(answer)
@@ -105,13 +105,13 @@ impl Upstream {
 /// # Errors
 /// If no response arrives in time. `NotConnected` means that the request was not sent.
 pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id: i32) -> io::Result<Bytes> {
-    let asked = async {
-        let _turn = FORWARDS.acquire().await.map_err(io::Error::other)?;
+    let exchange = async {
+        let _permit = FORWARDS.acquire().await.map_err(io::Error::other)?;
         let upstream = Upstream::open(to, caller);
         upstream.send(frame).ok_or(io::ErrorKind::NotConnected)?;
         upstream.answer(correlation_id).await
     };
-    tokio::time::timeout(Duration::from_millis(FORWARD_MS_MAX), asked).await?
+    tokio::time::timeout(Duration::from_millis(FORWARD_MS_MAX), exchange).await?
 }
 
 /// Connects, then writes frames until all senders are dropped.
@@ -154,7 +154,7 @@ async fn read(stream: &mut OwnedReadHalf) -> io::Result<Bytes> {
     }
     let length = stream.read_i32().await?;
     let length = usize::try_from(length).ok().filter(|length| *length <= RELAYED_ANSWER_BYTES_MAX);
-    let length = length.ok_or_else(|| io::Error::other("the answer's length is out of range"))?;
+    let length = length.ok_or_else(|| io::Error::other("the response's length is out of range"))?;
     // Acknowledgements and heartbeats must not wait behind slow consumers' large responses.
     let share = if length <= SMALL_ANSWER_BYTES {
         None

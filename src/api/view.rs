@@ -38,15 +38,15 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 pub struct KnownTerm {
     newest: Arc<AtomicU64>,
     /// The last leader term reported to clients, and when it was first reported. The first term has no time.
-    told: Arc<Mutex<Option<ToldTerm>>>,
+    reported: Arc<Mutex<Option<ReportedTerm>>>,
 }
 
-type ToldTerm = (Term, Option<Instant>);
+type ReportedTerm = (Term, Option<Instant>);
 
 impl KnownTerm {
     /// Returns the term to report, and whether `status` is outdated. `applied` is the term of the last applied entry.
     /// Requests run concurrently, so another one may already have seen the next leader.
-    fn told(&self, status: &LogStatus, applied: Term) -> (Term, bool) {
+    fn term_to_report(&self, status: &LogStatus, applied: Term) -> (Term, bool) {
         let led = if status.leader.is_some() { status.term } else { applied };
         let known = led.max(applied);
         let newest = known.max(Term(self.newest.fetch_max(known.0, Ordering::Relaxed)));
@@ -55,18 +55,18 @@ impl KnownTerm {
 
     /// Returns whether the leader that this node reports changed within [`NAMED_AFTER_CHANGE`], or was lost.
     fn changed_lately(&self, status: &LogStatus) -> bool {
-        let mut told = self.told.lock();
-        match *told {
-            _ if status.leader.is_none() => told.is_some(),
+        let mut reported = self.reported.lock();
+        match *reported {
+            _ if status.leader.is_none() => reported.is_some(),
             None => {
-                *told = Some((status.term, None));
+                *reported = Some((status.term, None));
                 false
             }
             Some((term, since)) if term == status.term => {
                 since.is_some_and(|since| since.elapsed() < NAMED_AFTER_CHANGE)
             }
             Some(_) => {
-                *told = Some((status.term, Some(Instant::now())));
+                *reported = Some((status.term, Some(Instant::now())));
                 true
             }
         }
@@ -226,7 +226,7 @@ pub struct View {
 impl View {
     /// Builds the view from the log's status and the term of the last applied entry.
     pub fn new(status: &LogStatus, applied: Term, known: &KnownTerm, proxy: bool) -> Self {
-        let (term, outdated) = known.told(status, applied);
+        let (term, outdated) = known.term_to_report(status, applied);
         let leader_epoch = term.leader_epoch();
         // Never report an old leader with the new epoch: clients would stay with the wrong node.
         let leader = status.leader.filter(|_| !outdated);
@@ -249,9 +249,9 @@ impl View {
         // Report no leader between its death and the election. A client that is sent to a dead coordinator again may
         // never retry (kafka-python 3.0 hangs), and librdkafka retries only after a second.
         let leader = leader.filter(|_| !status.leader_gone);
-        let in_step = |member: &Member| member.in_sync || Some(member.node_id) == leader;
+        let is_in_sync = |member: &Member| member.in_sync || Some(member.node_id) == leader;
         let voters = |in_sync: Option<bool>| -> Vec<BrokerId> {
-            let wanted = |member: &&Member| in_sync.is_none_or(|wanted| wanted == in_step(member));
+            let wanted = |member: &&Member| in_sync.is_none_or(|wanted| wanted == is_in_sync(member));
             let voters = status.members.iter().filter(|member| member.voter);
             voters.filter(wanted).map(|member| id(member.node_id)).collect()
         };
@@ -260,7 +260,7 @@ impl View {
         // leader that has not heard from a quorum yet lists all nodes, or clients would know only one.
         let heard = in_sync.len() > replicas.len() / 2;
         let all = !heard || known.changed_lately(status);
-        let named = |member: &&Member| all || !member.voter || in_step(member) || member.node_id == status.node_id;
+        let named = |member: &&Member| all || !member.voter || is_in_sync(member) || member.node_id == status.node_id;
         Self {
             brokers: status.members.iter().filter(named).cloned().collect(),
             leader: leader.map_or(BrokerId(-1), id),
@@ -377,29 +377,29 @@ mod tests {
     #[test]
     fn an_epoch_never_goes_back_and_a_term_without_a_leader_is_none() {
         let known = KnownTerm::default();
-        let told = |term, leader, applied| {
+        let reported = |term, leader, applied| {
             let status = LogStatus { term: Term(term), ..sample::status(3, leader) };
             View::new(&status, Term(applied), &known, false).leader_epoch
         };
-        assert_eq!(told(5, None, 4), 4, "term 5 has no leader yet");
-        assert_eq!(told(5, Some(2), 4), 5);
-        assert_eq!(told(9, None, 4), 5, "elections nobody wins raise the term alone");
-        assert_eq!(told(9, None, 6), 6);
-        assert_eq!(told(9, Some(3), 6), 9);
+        assert_eq!(reported(5, None, 4), 4, "term 5 has no leader yet");
+        assert_eq!(reported(5, Some(2), 4), 5);
+        assert_eq!(reported(9, None, 4), 5, "elections nobody wins raise the term alone");
+        assert_eq!(reported(9, None, 6), 6);
+        assert_eq!(reported(9, Some(3), 6), 9);
     }
 
     #[test]
     fn a_leader_is_never_named_with_the_epoch_of_the_next() {
         let known = KnownTerm::default();
-        let told = |term, leader| {
+        let reported = |term, leader| {
             let status = LogStatus { term: Term(term), ..sample::status(3, Some(leader)) };
             let view = View::new(&status, Term(4), &known, false);
             (view.leader.0, view.leader_epoch)
         };
-        assert_eq!(told(5, 2), (2, 5));
-        assert_eq!(told(6, 3), (3, 6));
-        assert_eq!(told(5, 2), (-1, 6), "looked at before the election, told after it");
-        assert_eq!(told(6, 3), (3, 6));
+        assert_eq!(reported(5, 2), (2, 5));
+        assert_eq!(reported(6, 3), (3, 6));
+        assert_eq!(reported(5, 2), (-1, 6), "looked at before the election, told after it");
+        assert_eq!(reported(6, 3), (3, 6));
     }
 
     #[test]
@@ -417,7 +417,7 @@ mod tests {
         assert_eq!(named(5, Some(2), Some(2)), [1, 2], "the first leader that is told of is no change");
         assert_eq!(named(6, None, Some(1)), [1, 2, 3], "nobody leads yet");
         assert_eq!(named(6, Some(3), Some(1)), [1, 2, 3], "the dead leader is named");
-        *known.told.lock() = Some((Term(6), Instant::now().checked_sub(NAMED_AFTER_CHANGE)));
+        *known.reported.lock() = Some((Term(6), Instant::now().checked_sub(NAMED_AFTER_CHANGE)));
         assert_eq!(named(6, Some(3), Some(1)), [1, 3], "and then no more");
     }
 
@@ -441,11 +441,11 @@ mod tests {
 
     #[test]
     fn a_proxy_names_itself_alone() {
-        let told = |leader| View::new(&sample::status(3, leader), Term(4), &KnownTerm::default(), true);
-        let view = told(Some(2));
+        let reported = |leader| View::new(&sample::status(3, leader), Term(4), &KnownTerm::default(), true);
+        let view = reported(Some(2));
         assert_eq!(view.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>(), [1]);
         assert_eq!((view.leader, &view.replicas, &view.in_sync), (BrokerId(1), &ids(&[1]), &ids(&[1])));
-        assert_eq!(told(None).leader, BrokerId(-1));
+        assert_eq!(reported(None).leader, BrokerId(-1));
     }
 
     #[test]

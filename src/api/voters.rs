@@ -74,10 +74,10 @@ async fn remove_voter(api: &Api, request: &RemoveRaftVoterRequest) -> Result<(),
     api.log.remove_node(voter).await.map(drop).map_err(fault)
 }
 
-fn check_cluster(api: &Api, asked: Option<&str>) -> Result<(), Fault> {
-    match asked {
-        Some(asked) if asked != api.settings.cluster_id => {
-            Err((E::InconsistentClusterId, format!("This is cluster {}, not {asked}.", api.settings.cluster_id)))
+fn check_cluster(api: &Api, requested: Option<&str>) -> Result<(), Fault> {
+    match requested {
+        Some(requested) if requested != api.settings.cluster_id => {
+            Err((E::InconsistentClusterId, format!("This is cluster {}, not {requested}.", api.settings.cluster_id)))
         }
         _ => Ok(()),
     }

@@ -26,8 +26,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Sleep;
 
 use super::frame::{Event, FrameFault, FrameReader};
-use super::outbox::Outbox;
-use super::seldom::Seldom;
+use super::outbox::WriteQueue;
+use super::seldom::LogThrottle;
 use super::{METRICS, NetSettings, Service};
 use crate::api::{Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply};
 use crate::api::{metrics as api_metrics, traced};
@@ -41,7 +41,7 @@ type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 enum End {
     #[error("the client closed it")]
     ByClient,
-    #[error("the node stops")]
+    #[error("the node is stopping")]
     Stopping,
     #[error(transparent)]
     Socket(#[from] io::Error),
@@ -49,17 +49,17 @@ enum End {
     Frame(#[from] FrameFault),
     #[error(transparent)]
     Request(#[from] Fault),
-    #[error("a request of {api} may not be answered")]
+    #[error("the {api} request cannot be answered")]
     Unanswerable { api: &'static str },
     #[error("a handler panicked: {0}")]
     Panic(String),
     #[error("no request for {} s", .0.as_secs())]
     Idle(Duration),
-    #[error("a frame that began did not go on for {} s", .0.as_secs())]
+    #[error("an incomplete frame made no progress for {} s", .0.as_secs())]
     Stalled(Duration),
-    #[error("it took nothing of its answers for {} s", .0.as_secs())]
+    #[error("the client read no response bytes for {} s", .0.as_secs())]
     NotReading(Duration),
-    #[error("no memory for a frame that began: all requests together are at their bound")]
+    #[error("no memory for an incomplete frame: queued.max.request.bytes is reached")]
     Overloaded,
 }
 
@@ -85,7 +85,7 @@ struct Parked {
 
 /// The state that all connections share.
 #[derive(Clone)]
-pub struct Common {
+pub struct Shared {
     /// The remaining byte budget for requests.
     pub requests: Arc<Semaphore>,
     /// The bytes of responses in memory that clients have not read yet.
@@ -108,7 +108,7 @@ pub struct Connection<S> {
     queue_bytes: usize,
     /// The bytes of ready responses in `queue` that wait behind earlier ones.
     ready_bytes: usize,
-    outbox: Outbox,
+    write_queue: WriteQueue,
     /// Why the connection is closing. Once it is set, nothing more is read.
     ending: Option<End>,
     /// When a byte last moved in either direction.
@@ -125,9 +125,9 @@ impl<S: Service> Connection<S> {
         service: S,
         caller: Arc<Caller>,
         settings: NetSettings,
-        common: Common,
+        shared: Shared,
     ) -> Self {
-        let Common { requests, answers, mut stop } = common;
+        let Shared { requests, answers, mut stop } = shared;
         Self {
             stream,
             peer,
@@ -142,7 +142,7 @@ impl<S: Service> Connection<S> {
             queue: VecDeque::new(),
             queue_bytes: 0,
             ready_bytes: 0,
-            outbox: Outbox::new(answers),
+            write_queue: WriteQueue::new(answers),
             ending: None,
             last_active: Instant::now(),
             last_taken: Instant::now(),
@@ -158,8 +158,8 @@ impl<S: Service> Connection<S> {
         loop {
             let mut progress = false;
             progress |= self.poll_answers(cx);
-            while self.outbox.bytes() > 0 {
-                match self.outbox.poll_write(&mut self.stream, cx) {
+            while self.write_queue.bytes() > 0 {
+                match self.write_queue.poll_write(&mut self.stream, cx) {
                     Poll::Pending => break,
                     Poll::Ready(written) => {
                         METRICS.sent_bytes.increment(written? as u64);
@@ -178,7 +178,7 @@ impl<S: Service> Connection<S> {
                     }
                 }
             }
-            if self.ending.is_some() && self.queue.is_empty() && self.outbox.bytes() == 0 {
+            if self.ending.is_some() && self.queue.is_empty() && self.write_queue.bytes() == 0 {
                 return Poll::Ready(Ok(()));
             }
             if !progress {
@@ -191,7 +191,7 @@ impl<S: Service> Connection<S> {
     /// Moves finished responses from the front of `queue` to the write queue, while that accepts more.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
-        while self.outbox.takes_more()
+        while self.write_queue.takes_more()
             && let Some(front) = self.queue.front_mut()
         {
             let (trail, reply) = (front.trail.as_ref(), &mut front.called.reply);
@@ -200,7 +200,7 @@ impl<S: Service> Connection<S> {
                 Ok(Poll::Pending) => break,
                 Ok(Poll::Ready(answer)) => answer,
                 Err(panic) => {
-                    self.drop_queue(End::Panic(what(panic.as_ref())));
+                    self.drop_queue(End::Panic(panic_message(panic.as_ref())));
                     return true;
                 }
             };
@@ -221,10 +221,10 @@ impl<S: Service> Connection<S> {
             match answer {
                 Some(body) if body.is_empty() => {}
                 Some(body) => {
-                    if self.outbox.bytes() == 0 {
+                    if self.write_queue.bytes() == 0 {
                         self.last_taken = Instant::now();
                     }
-                    self.outbox.push(done.called.correlation_id, done.called.header_version, body);
+                    self.write_queue.push(done.called.correlation_id, done.called.header_version, body);
                 }
                 None => {
                     self.drop_queue(End::Unanswerable { api: crate::api::APIS[done.called.row].name });
@@ -237,9 +237,9 @@ impl<S: Service> Connection<S> {
 
     /// Logs a slow request with its correlation id, which clients' logs show too.
     fn log_slow(&self, called: &Called, took: Duration) {
-        static SELDOM: Seldom = Seldom::new();
+        static THROTTLE: LogThrottle = LogThrottle::new();
         let row = &crate::api::APIS[called.row];
-        if let Some(left_out) = SELDOM.turn() {
+        if let Some(left_out) = THROTTLE.allow() {
             let (peer, client_id, correlation_id) = (self.peer, &*self.caller.client_id, called.correlation_id);
             let took_ms = took.as_millis() as u64;
             tracing::warn!(%peer, client_id, api = row.name, correlation_id, took_ms, left_out, "slow request");
@@ -270,7 +270,7 @@ impl<S: Service> Connection<S> {
             }
             progress = true;
         }
-        while self.has_room() {
+        while self.can_accept() {
             match self.reader.poll_frame(cx) {
                 Poll::Pending => return Ok(progress),
                 Poll::Ready(Err(fault)) => return Err(fault.into()),
@@ -293,12 +293,12 @@ impl<S: Service> Connection<S> {
         Ok(progress)
     }
 
-    fn has_room(&self) -> bool {
+    fn can_accept(&self) -> bool {
         self.parked.is_none()
             && self.ending.is_none()
             && self.queue.len() < PIPELINE_REQUESTS_MAX
             && self.queue_bytes < PIPELINE_BYTES_MAX
-            && self.outbox.bytes() + self.ready_bytes < OUTBOX_BYTES_MAX
+            && self.write_queue.bytes() + self.ready_bytes < OUTBOX_BYTES_MAX
     }
 
     /// Calls the service, or parks a write request until the log admits it. Later requests wait behind a parked one.
@@ -321,7 +321,8 @@ impl<S: Service> Connection<S> {
         tracing::trace!(peer = %self.peer, api = frame.api(), bytes = share.num_permits(), "request");
         let (service, caller, trail) = (&self.service, &mut self.caller, frame.trail().cloned());
         let call = || traced::errors_noted(trail.as_ref(), || service.call(caller, frame));
-        let called = catch_unwind(AssertUnwindSafe(call)).map_err(|panic| End::Panic(what(panic.as_ref())))??;
+        let called =
+            catch_unwind(AssertUnwindSafe(call)).map_err(|panic| End::Panic(panic_message(panic.as_ref())))??;
         self.queue_bytes += share.num_permits();
         let ready_bytes = match &called.reply {
             Reply::Now(body) => body.iter().map(ReadPiece::bytes_held).sum(),
@@ -339,8 +340,8 @@ impl<S: Service> Connection<S> {
             let stalled = self.reader.is_inside_a_frame() && self.queue.is_empty() && self.parked.is_none();
             let end = if self.reader.waits_for_budget() && still >= Duration::from_millis(BUDGET_WAIT_MS_MAX) {
                 Some(End::Overloaded)
-            } else if self.outbox.bytes() > 0 && self.last_taken.elapsed() >= self.may_not_read_for() {
-                Some(End::NotReading(self.may_not_read_for()))
+            } else if self.write_queue.bytes() > 0 && self.last_taken.elapsed() >= self.unread_timeout() {
+                Some(End::NotReading(self.unread_timeout()))
             } else if stalled && still >= self.settings.stall_timeout {
                 Some(End::Stalled(self.settings.stall_timeout))
             } else if self.queue.is_empty() && self.parked.is_none() && still >= self.settings.idle_timeout {
@@ -360,8 +361,8 @@ impl<S: Service> Connection<S> {
     /// Returns how long the client may leave its responses unread. A consumer without a group reads its socket only
     /// when it polls, so a pause of minutes is normal. The shorter timeout applies if the connection holds request
     /// budget, or if response memory is short.
-    fn may_not_read_for(&self) -> Duration {
-        let holds_others_up = !self.queue.is_empty() || self.parked.is_some() || self.outbox.is_memory_short();
+    fn unread_timeout(&self) -> Duration {
+        let holds_others_up = !self.queue.is_empty() || self.parked.is_some() || self.write_queue.is_memory_short();
         if holds_others_up { self.settings.write_stall_timeout } else { self.settings.idle_timeout }
     }
 
@@ -380,8 +381,8 @@ impl<S: Service> Connection<S> {
             End::Frame(_) | End::Request(_) | End::Stalled(_) | End::NotReading(_) | End::Overloaded => {
                 METRICS.errors.increment(1);
                 // A client can cause this as often as it likes, so throttle the warning.
-                static SELDOM: Seldom = Seldom::new();
-                match SELDOM.turn() {
+                static THROTTLE: LogThrottle = LogThrottle::new();
+                match THROTTLE.allow() {
                     Some(left_out) => {
                         tracing::warn!(%peer, client_id, reason = %end, left_out, "connection closed");
                     }
@@ -421,7 +422,7 @@ fn poll_reply(reply: &mut Reply, cx: &mut Context<'_>) -> Poll<Option<Encoded>> 
     }
 }
 
-fn what(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "something without words".to_owned())
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no panic message".to_owned())
 }

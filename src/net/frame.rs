@@ -100,8 +100,8 @@ impl FrameReader {
         }
         loop {
             let Some(partial) = &mut self.partial else { return Poll::Ready(Ok(None)) };
-            let room = partial.buffer.capacity().min(partial.length) - partial.buffer.len();
-            let ready = self.ahead.len().min(room);
+            let free = partial.buffer.capacity().min(partial.length) - partial.buffer.len();
+            let ready = self.ahead.len().min(free);
             partial.buffer.extend_from_slice(&self.ahead[..ready]);
             self.ahead.advance(ready);
             if partial.buffer.len() == partial.length {
@@ -110,7 +110,7 @@ impl FrameReader {
                     partial.map(|Partial { buffer, share, .. }| Received { bytes: Bytes::from(buffer), share })
                 ));
             }
-            if ready < room {
+            if ready < free {
                 return Poll::Ready(Ok(None));
             }
             std::task::ready!(self.poll_grow(cx));
@@ -162,14 +162,14 @@ impl FrameReader {
     pub fn poll_read(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
         let count = match &mut self.partial {
             Some(partial) => {
-                let room = partial.buffer.capacity().min(partial.length) - partial.buffer.len();
-                let mut buffer = (&mut partial.buffer).limit(room);
+                let free = partial.buffer.capacity().min(partial.length) - partial.buffer.len();
+                let mut buffer = (&mut partial.buffer).limit(free);
                 std::task::ready!(pin!(stream.read_buf(&mut buffer)).poll(cx))?
             }
             None => {
                 self.ahead.reserve(SOCKET_READ_BYTES - self.ahead.len());
-                let room = SOCKET_READ_BYTES - self.ahead.len();
-                let mut buffer = (&mut self.ahead).limit(room);
+                let free = SOCKET_READ_BYTES - self.ahead.len();
+                let mut buffer = (&mut self.ahead).limit(free);
                 std::task::ready!(pin!(stream.read_buf(&mut buffer)).poll(cx))?
             }
         };

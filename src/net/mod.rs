@@ -29,8 +29,8 @@ use crate::api::{Api, Called, Caller, Fault, Frame};
 use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX};
 use crate::traces::Tracer;
 use crate::types::ConnectionId;
-use connection::{Common, Connection};
-use seldom::Seldom;
+use connection::{Connection, Shared};
+use seldom::LogThrottle;
 
 /// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
 const HOLD_MAX: Duration = Duration::from_secs(5);
@@ -114,7 +114,7 @@ static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(1);
 /// The number of open connections, over all listeners.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns the number of open connections. It is polled, because the exporter drops a gauge that stays unchanged.
+/// Returns the number of open connections. The metrics endpoint polls it.
 pub fn connections() -> usize {
     CONNECTIONS.load(Ordering::Relaxed)
 }
@@ -203,12 +203,12 @@ pub async fn serve<S: Service>(
 ) {
     let (listeners, services): (Vec<_>, Vec<_>) = listeners.into_iter().unzip();
     let mut connections = JoinSet::new();
-    let common = Common {
+    let shared = Shared {
         requests: Arc::new(Semaphore::new(settings.requests_bytes_max.min(Semaphore::MAX_PERMITS))),
         answers: Arc::default(),
         stop: stop.clone(),
     };
-    let refused = Seldom::new();
+    let refused = LogThrottle::new();
     loop {
         tokio::select! {
             biased;
@@ -217,15 +217,15 @@ pub async fn serve<S: Service>(
             (at, accepted) = accept(&listeners) => match accepted {
                 Ok((_, peer)) if connections.len() >= settings.connections_max => {
                     METRICS.errors.increment(1);
-                    if let Some(left_out) = refused.turn() {
+                    if let Some(left_out) = refused.allow() {
                         let max = settings.connections_max;
                         tracing::warn!(%peer, max, left_out, "connection refused: too many are open");
                     }
                 }
                 Ok((stream, peer)) => {
-                    let (caller, service) = (welcome(&stream, peer), services[at].for_connection());
+                    let (caller, service) = (set_up_socket(&stream, peer), services[at].for_connection());
                     service.accepted(caller.connection);
-                    let client = Connection::new(stream, peer, service, caller, settings, common.clone());
+                    let client = Connection::new(stream, peer, service, caller, settings, shared.clone());
                     let counted = Counted::new();
                     connections.spawn(async move {
                         let _counted = counted;
@@ -247,7 +247,7 @@ pub async fn serve<S: Service>(
         }
     };
     if tokio::time::timeout(settings.close_timeout, finished).await.is_err() {
-        tracing::info!("connections are closed with answers outstanding");
+        tracing::info!("connections are closed with responses outstanding");
     }
 }
 
@@ -255,7 +255,7 @@ pub async fn serve<S: Service>(
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Sets the options of an accepted socket, and returns the client's initial identity.
-fn welcome(stream: &TcpStream, peer: SocketAddr) -> Arc<Caller> {
+fn set_up_socket(stream: &TcpStream, peer: SocketAddr) -> Arc<Caller> {
     let connection = ConnectionId(NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed));
     // A connection with a pending request is never idle, so only TCP keepalive can detect that its peer has vanished.
     let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_keepalive(true));

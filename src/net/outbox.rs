@@ -19,7 +19,7 @@ use crate::config::limits::{OUTBOX_BYTES_MAX, UNTAKEN_BYTES_MAX};
 const PIECES_PER_WRITE: usize = 64;
 
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub struct WriteQueue {
     pieces: VecDeque<ReadPiece>,
     bytes: usize,
     /// For each response, its unwritten bytes and the bytes that it holds in memory until it is fully written.
@@ -28,14 +28,14 @@ pub struct Outbox {
     all_held: Arc<AtomicUsize>,
 }
 
-impl Drop for Outbox {
+impl Drop for WriteQueue {
     fn drop(&mut self) {
         let held = self.answers.iter().map(|(_, held)| held).sum();
         self.all_held.fetch_sub(held, Ordering::Relaxed);
     }
 }
 
-impl Outbox {
+impl WriteQueue {
     /// Creates an empty queue that accounts for its memory in `all_held`.
     pub fn new(all_held: Arc<AtomicUsize>) -> Self {
         Self { pieces: VecDeque::new(), bytes: 0, answers: VecDeque::new(), all_held }
@@ -78,7 +78,7 @@ impl Outbox {
     pub fn poll_write(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(ReadPiece::File(range)) = self.pieces.front_mut() {
             let sent = std::task::ready!(poll_send(range, stream, cx))?;
-            self.left(sent);
+            self.account_written(sent);
             self.drop_written();
             return Poll::Ready(Ok(sent));
         }
@@ -96,7 +96,7 @@ impl Outbox {
     }
 
     fn advance(&mut self, mut written: usize) {
-        self.left(written);
+        self.account_written(written);
         while let Some(front) = self.pieces.front_mut() {
             let of_it = written.min(front.len());
             front.advance(of_it);
@@ -110,7 +110,7 @@ impl Outbox {
 
     /// Accounts for written bytes. A response's memory is released only when all of it is written, because until then
     /// it holds its share of the fetch memory and its partly written buffers.
-    fn left(&mut self, mut written: usize) {
+    fn account_written(&mut self, mut written: usize) {
         self.bytes -= written;
         while let Some((rest, held)) = self.answers.front_mut() {
             let of_it = written.min(*rest);
@@ -171,27 +171,27 @@ mod tests {
                 file.write_all_at(&[&content], 0).unwrap();
                 file
             };
-            let mut outbox = Outbox::default();
+            let mut queue = WriteQueue::default();
             let range = FileRange::new(file.clone(), 1_000, 8_500_000, Arc::default());
-            outbox.push(7, 0, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
-            outbox.push(8, 0, vec![Bytes::from_static(b"cd").into()]);
-            let size = outbox.bytes();
+            queue.push(7, 0, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
+            queue.push(8, 0, vec![Bytes::from_static(b"cd").into()]);
+            let size = queue.bytes();
             let reading = tokio::spawn(async move {
                 let mut all = vec![0; size];
                 client.read_exact(&mut all).await.map(|_| (all, client))
             });
-            while outbox.bytes() > 0 {
-                std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await.unwrap();
+            while queue.bytes() > 0 {
+                std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await.unwrap();
             }
             let (all, back) = reading.await.unwrap().unwrap();
             client = back;
             assert!(all[8..10] == *b"ab" && all[10..8_500_010] == content[1_000..8_501_000]);
             assert_eq!(&all[8_500_010..], b"\0\0\0\x06\0\0\0\x08cd");
             // A truncated file must close the connection, or the response would never end.
-            outbox.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
-            let sent = std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await;
+            queue.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
+            let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap(), 8, "the header");
-            let sent = std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await;
+            let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
             client.read_exact(&mut [0; 8]).await.unwrap();
         }
@@ -200,18 +200,18 @@ mod tests {
     #[test]
     fn what_is_left_after_any_partial_write_is_the_rest_of_the_bytes() {
         let fill = || {
-            let mut outbox = Outbox::default();
-            outbox.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
-            outbox.push(8, 0, vec![Bytes::from_static(b"f").into()]);
-            outbox
+            let mut queue = WriteQueue::default();
+            queue.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
+            queue.push(8, 0, vec![Bytes::from_static(b"f").into()]);
+            queue
         };
         let all: Vec<u8> = fill().pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
         assert_eq!(all, b"\0\0\0\x0a\0\0\0\x07\0abcde\0\0\0\x05\0\0\0\x08f");
         for written in 0..=all.len() {
-            let mut outbox = fill();
-            outbox.advance(written);
-            let left: Vec<u8> = outbox.pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
-            assert_eq!((left.as_slice(), outbox.bytes()), (&all[written..], all.len() - written));
+            let mut queue = fill();
+            queue.advance(written);
+            let left: Vec<u8> = queue.pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
+            assert_eq!((left.as_slice(), queue.bytes()), (&all[written..], all.len() - written));
         }
     }
 }

@@ -12,23 +12,23 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The throttle for one kind of warning.
 #[derive(Debug)]
-pub struct Seldom {
+pub struct LogThrottle {
     /// When the next warning may be logged, in milliseconds since [`START`].
     next_ms: AtomicU64,
     left_out: AtomicU64,
 }
 
-impl Seldom {
+impl LogThrottle {
     pub const fn new() -> Self {
         Self { next_ms: AtomicU64::new(0), left_out: AtomicU64::new(0) }
     }
 
     /// Returns the number of warnings suppressed since the last one, or None if this one is suppressed too.
-    pub fn turn(&self) -> Option<u64> {
-        self.turn_at(u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX))
+    pub fn allow(&self) -> Option<u64> {
+        self.allow_at(u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    fn turn_at(&self, now_ms: u64) -> Option<u64> {
+    fn allow_at(&self, now_ms: u64) -> Option<u64> {
         let next = self.next_ms.load(Ordering::Relaxed);
         let mine = now_ms >= next
             && self
@@ -50,8 +50,8 @@ mod tests {
 
     #[test]
     fn one_in_an_interval_is_told_and_the_others_are_counted() {
-        let seldom = Seldom::new();
-        let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| seldom.turn_at(now_ms)).into();
+        let throttle = LogThrottle::new();
+        let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| throttle.allow_at(now_ms)).into();
         assert_eq!(at, [Some(0), None, None, Some(2), None, Some(1), None, Some(1)]);
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use memory::Memory;
 pub use memory::Share;
-use plan::{Answer, Ask, Gathered, gather};
+use plan::{Answer, Gathered, ReadParams, gather};
 use sessions::Sessions;
 use waiters::Waiters;
 
@@ -119,7 +119,7 @@ impl Reader {
         let deadline = Instant::now() + fetch.wait_max;
         let mut waited = Duration::ZERO;
         let fetch = Arc::new(fetch);
-        let mut gathered = self.look(&fetch).await;
+        let mut gathered = self.read_once(&fetch).await;
         if gathered.satisfies(&fetch) || fetch.wait_max.is_zero() {
             return gathered.answered(waited);
         }
@@ -130,10 +130,10 @@ impl Reader {
         let Some(waiting) = self.waiters.register(partitions) else {
             drop(gathered);
             tokio::time::sleep_until(deadline).await;
-            return self.look(&fetch).await.answered(fetch.wait_max);
+            return self.read_once(&fetch).await.answered(fetch.wait_max);
         };
         loop {
-            gathered = self.look(&fetch).await;
+            gathered = self.read_once(&fetch).await;
             if gathered.satisfies(&fetch) || Instant::now() >= deadline {
                 return gathered.answered(waited);
             }
@@ -151,9 +151,9 @@ impl Reader {
     /// Returns the bounds of these partitions at one visible index, and checks the offsets. Reads no records.
     pub fn look_up(&self, partitions: &[FetchPartition]) -> Vec<Fetched> {
         let visible = self.segments.visible();
-        let look = |of: &FetchPartition| {
-            let ask = Ask { of: *of, bytes_max: 0, at_least_one: false };
-            let found = answer(&self.segments, ask, false, visible, |_, _| Some(Ok(ReadBatches::default())));
+        let bounds_of = |of: &FetchPartition| {
+            let params = ReadParams { of: *of, bytes_max: 0, at_least_one: false };
+            let found = answer(&self.segments, params, false, visible, |_, _| Some(Ok(ReadBatches::default())));
             let (bounds, result) = found.expect("nothing is read");
             let within = |bounds: Bounds| (bounds.log_start_offset..=bounds.high_watermark).contains(&of.from);
             let result = match bounds {
@@ -162,17 +162,17 @@ impl Reader {
             };
             Fetched { partition: of.partition, bounds, result }
         };
-        partitions.iter().map(look).collect()
+        partitions.iter().map(bounds_of).collect()
     }
 
     /// Reads all partitions once, at one visible index: from memory if possible, otherwise on a blocking thread.
-    async fn look(&self, fetch: &Arc<Fetch>) -> Gathered {
+    async fn read_once(&self, fetch: &Arc<Fetch>) -> Gathered {
         let pin = self.segments.pin();
         let share = self.memory.take(fetch.bytes_at_most());
         let bytes_max = share.bytes();
-        let in_memory = gather(fetch, bytes_max, |ask| {
-            answer(&self.segments, ask, fetch.may_be_ahead, pin.visible(), |ask, visible| {
-                let Ask { of, bytes_max, at_least_one } = ask;
+        let in_memory = gather(fetch, bytes_max, |params| {
+            answer(&self.segments, params, fetch.may_be_ahead, pin.visible(), |params, visible| {
+                let ReadParams { of, bytes_max, at_least_one } = params;
                 self.segments.read_memory(of.partition, visible, of.from, bytes_max, at_least_one).transpose()
             })
         });
@@ -181,9 +181,9 @@ impl Reader {
         }
         let (segments, of) = (self.segments.clone(), fetch.clone());
         let read = tokio::task::spawn_blocking(move || {
-            let gathered = gather(&of, bytes_max, |ask| {
-                answer(&segments, ask, of.may_be_ahead, pin.visible(), |ask, visible| {
-                    let Ask { of, bytes_max, at_least_one } = ask;
+            let gathered = gather(&of, bytes_max, |params| {
+                answer(&segments, params, of.may_be_ahead, pin.visible(), |params, visible| {
+                    let ReadParams { of, bytes_max, at_least_one } = params;
                     Some(segments.read(of.partition, visible, of.from, bytes_max, at_least_one))
                 })
             });
@@ -211,18 +211,18 @@ impl Reader {
 /// Returns the bounds and batches of one partition, or None if `read` returns None.
 fn answer(
     segments: &Segments,
-    ask: Ask,
+    params: ReadParams,
     may_be_ahead: bool,
     visible: Option<LogIndex>,
-    read: impl FnOnce(Ask, LogIndex) -> Option<Result<ReadBatches, SegmentError>>,
+    read: impl FnOnce(ReadParams, LogIndex) -> Option<Result<ReadBatches, SegmentError>>,
 ) -> Option<Answer> {
     // Before the first entry nothing exists.
     let Some(visible) = visible else { return Some((None, Err(SegmentError::UnknownPartition))) };
-    match segments.bounds(ask.of.partition, visible) {
+    match segments.bounds(params.of.partition, visible) {
         Err(error) => Some((None, Err(error))),
-        Ok(bounds) if may_be_ahead && ask.of.from > bounds.high_watermark => {
+        Ok(bounds) if may_be_ahead && params.of.from > bounds.high_watermark => {
             Some((Some(bounds), Ok(ReadBatches::default())))
         }
-        Ok(bounds) => Some((Some(bounds), read(ask, visible)?)),
+        Ok(bounds) => Some((Some(bounds), read(params, visible)?)),
     }
 }

@@ -11,7 +11,7 @@ use crate::segments::{Bounds, ReadBatches, SegmentError};
 
 /// The parameters for reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ask {
+pub(super) struct ReadParams {
     /// The partition and offset.
     pub of: FetchPartition,
     /// The byte limit.
@@ -74,13 +74,17 @@ impl Fetch {
 
 /// Reads every partition of a fetch, within `bytes_max` in total. Returns None as soon as `read` does, which means that
 /// a partition needs a file.
-pub(super) fn gather(fetch: &Fetch, bytes_max: usize, mut read: impl FnMut(Ask) -> Option<Answer>) -> Option<Gathered> {
+pub(super) fn gather(
+    fetch: &Fetch,
+    bytes_max: usize,
+    mut read: impl FnMut(ReadParams) -> Option<Answer>,
+) -> Option<Gathered> {
     let fetched = Vec::with_capacity(fetch.partitions.len());
     let mut gathered = Gathered { fetched, bytes_max, ..Gathered::default() };
     for of in &fetch.partitions {
         let left = bytes_max.saturating_sub(gathered.bytes);
-        let ask = Ask { of: *of, bytes_max: of.bytes_max.min(left), at_least_one: gathered.bytes == 0 };
-        let (bounds, result) = read(ask)?;
+        let params = ReadParams { of: *of, bytes_max: of.bytes_max.min(left), at_least_one: gathered.bytes == 0 };
+        let (bounds, result) = read(params)?;
         match &result {
             Ok(batches) => {
                 gathered.bytes += batches.bytes;
@@ -114,10 +118,10 @@ mod tests {
     /// Runs a fetch over partitions that hold `held` bytes each, in batches of 10.
     fn gather_from(held: &[usize], fetch: &Fetch) -> (Vec<usize>, Gathered) {
         let mut gave = Vec::new();
-        let gathered = gather(fetch, fetch.bytes_max, |ask| {
-            let held = held[ask.of.partition.partition as usize];
-            let whole = held.min(ask.bytes_max) / 10 * 10;
-            let bytes = if whole == 0 && ask.at_least_one { held.min(10) } else { whole };
+        let gathered = gather(fetch, fetch.bytes_max, |params| {
+            let held = held[params.of.partition.partition as usize];
+            let whole = held.min(params.bytes_max) / 10 * 10;
+            let bytes = if whole == 0 && params.at_least_one { held.min(10) } else { whole };
             gave.push(bytes);
             Some((None, Ok(ReadBatches { bytes, cut: bytes < held, ..ReadBatches::default() })))
         });
@@ -146,9 +150,9 @@ mod tests {
         let (_, gathered) = gather_from(&[100], &fetch(&[55], 1, 100));
         assert_eq!(gathered.bytes, 50);
         assert!(gathered.satisfies(&fetch(&[55], 55, 100)), "the next batch does not fit, however long it waits");
-        let asked = fetch(&[100], 1, 100);
-        let failed =
-            gather(&asked, asked.bytes_max, |_| Some((None, Err(SegmentError::OffsetOutOfRange)))).expect("no file");
-        assert!(failed.satisfies(&asked));
+        let request = fetch(&[100], 1, 100);
+        let failed = gather(&request, request.bytes_max, |_| Some((None, Err(SegmentError::OffsetOutOfRange))))
+            .expect("no file");
+        assert!(failed.satisfies(&request));
     }
 }

@@ -131,8 +131,8 @@ impl Sessions {
     ///
     /// # Errors
     /// If an incremental fetch does not continue its session.
-    pub fn begin(&self, asked: Asked, now: Instant) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
-        let Asked { id, epoch, by_id, partitions, forgotten } = asked;
+    pub fn begin(&self, requested: Asked, now: Instant) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
+        let Asked { id, epoch, by_id, partitions, forgotten } = requested;
         if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             self.end(id);
             let wanted = epoch == INITIAL_EPOCH;
@@ -156,7 +156,7 @@ impl Sessions {
         if !self.cache.lock().touch(id, held.partitions.len(), now) {
             return Err(SessionError::NotFound);
         }
-        let all = held.partitions.iter().map(|(named, kept)| (named.clone(), kept.wanted)).collect();
+        let all = held.partitions.iter().map(|(named, cached)| (named.clone(), cached.wanted)).collect();
         let epoch = held.epoch;
         drop(held);
         Ok((FetchContext::Incremental { id, epoch, session }, all))
@@ -171,23 +171,23 @@ impl Sessions {
     pub fn answer<A>(
         &self,
         context: FetchContext,
-        asked: impl Iterator<Item = (Named, Wanted)>,
+        requested: impl Iterator<Item = (Named, Wanted)>,
         answers: &mut Vec<A>,
-        told: impl Fn(&A) -> Told,
+        summary: impl Fn(&A) -> Told,
         now: Instant,
     ) -> Result<i32, SessionError> {
         match context {
             FetchContext::Sessionless => Ok(NO_SESSION),
             FetchContext::Full { by_id } => {
-                let told = answers.iter().map(told);
-                Ok(self.keep(by_id, asked.collect(), told, now).unwrap_or(NO_SESSION))
+                let summary = answers.iter().map(summary);
+                Ok(self.keep(by_id, requested.collect(), summary, now).unwrap_or(NO_SESSION))
             }
             FetchContext::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
                 if session.epoch != epoch {
                     return Err(SessionError::Epoch);
                 }
-                session.tell(answers, told);
+                session.retain_changed(answers, summary);
                 Ok(id)
             }
         }
@@ -212,20 +212,20 @@ impl Sessions {
     fn keep(
         &self,
         by_id: bool,
-        asked: Vec<(Named, Wanted)>,
-        told: impl Iterator<Item = Told>,
+        requested: Vec<(Named, Wanted)>,
+        summary: impl Iterator<Item = Told>,
         now: Instant,
     ) -> Option<i32> {
-        if !can_be_kept(&asked) {
+        if !can_be_kept(&requested) {
             return None;
         }
         let empty = Session { epoch: next_epoch(INITIAL_EPOCH), by_id, partitions: LinkedHashMap::new() };
         let session = Arc::new(Mutex::new(empty));
         // Hold the lock until the session is filled, because another client could guess its id.
         let mut held = session.lock();
-        let id = self.cache.lock().add(Arc::clone(&session), asked.len(), now)?;
-        let kept = |((named, wanted), told)| (named, Kept::new(wanted, told));
-        held.partitions = asked.into_iter().zip(told).map(kept).collect();
+        let id = self.cache.lock().add(Arc::clone(&session), requested.len(), now)?;
+        let cached = |((named, wanted), summary)| (named, CachedPartition::new(wanted, summary));
+        held.partitions = requested.into_iter().zip(summary).map(cached).collect();
         Some(id)
     }
 }
@@ -237,12 +237,12 @@ pub struct Session {
     epoch: i32,
     by_id: bool,
     /// The partitions in the order in which they are read.
-    partitions: LinkedHashMap<Named, Kept>,
+    partitions: LinkedHashMap<Named, CachedPartition>,
 }
 
 /// What a session remembers of a partition.
 #[derive(Debug)]
-struct Kept {
+struct CachedPartition {
     wanted: Wanted,
     /// The bounds that were last sent to the client, or −1 before the first response.
     high_watermark: i64,
@@ -264,8 +264,8 @@ impl Session {
     fn update(&mut self, partitions: &[(Named, Wanted)], forgotten: &[Named]) {
         for (named, wanted) in partitions {
             match self.partitions.get_mut(named) {
-                Some(kept) => kept.wanted = *wanted,
-                None => drop(self.partitions.insert(named.clone(), Kept::unknown(*wanted))),
+                Some(cached) => cached.wanted = *wanted,
+                None => drop(self.partitions.insert(named.clone(), CachedPartition::unknown(*wanted))),
             }
         }
         for named in forgotten {
@@ -275,16 +275,16 @@ impl Session {
 
     /// Removes unchanged partitions from `answers`, which must be in the session's order. Moves the partitions that
     /// returned records to the back.
-    fn tell<A>(&mut self, answers: &mut Vec<A>, told: impl Fn(&A) -> Told) {
+    fn retain_changed<A>(&mut self, answers: &mut Vec<A>, summary: impl Fn(&A) -> Told) {
         let mut gave = Vec::new();
         let mut partitions = self.partitions.iter_mut();
         answers.retain(|answer| {
-            let (named, kept) = partitions.next().expect("every partition of the session was asked for");
-            let told = told(answer);
-            if told.records {
+            let (named, cached) = partitions.next().expect("every partition of the session was asked for");
+            let summary = summary(answer);
+            if summary.records {
                 gave.push(named.clone());
             }
-            kept.tell(told)
+            cached.update_bounds(summary)
         });
         for named in gave {
             self.partitions.to_back(&named);
@@ -292,20 +292,20 @@ impl Session {
     }
 }
 
-impl Kept {
+impl CachedPartition {
     fn unknown(wanted: Wanted) -> Self {
         Self { wanted, high_watermark: -1, log_start_offset: -1 }
     }
 
-    fn new(wanted: Wanted, told: Told) -> Self {
-        Self { wanted, high_watermark: told.high_watermark, log_start_offset: told.log_start_offset }
+    fn new(wanted: Wanted, summary: Told) -> Self {
+        Self { wanted, high_watermark: summary.high_watermark, log_start_offset: summary.log_start_offset }
     }
 
     /// Stores the new bounds, and returns whether the response must include the partition.
-    fn tell(&mut self, told: Told) -> bool {
+    fn update_bounds(&mut self, summary: Told) -> bool {
         let known = (self.high_watermark, self.log_start_offset);
-        (self.high_watermark, self.log_start_offset) = (told.high_watermark, told.log_start_offset);
-        told.records || told.insists || known != (told.high_watermark, told.log_start_offset)
+        (self.high_watermark, self.log_start_offset) = (summary.high_watermark, summary.log_start_offset);
+        summary.records || summary.insists || known != (summary.high_watermark, summary.log_start_offset)
     }
 }
 

@@ -68,11 +68,11 @@ fn of(topic: u8, partition: i32) -> TopicPartition {
 #[test]
 fn an_assignment_is_told_by_topic_and_left_out_where_it_is_as_before() {
     let assignment = Some(vec![of(1, 0), of(1, 2), of(2, 1)]);
-    let standing =
+    let status =
         ConsumerGroupStanding { member_id: "m".into(), member_epoch: 4, heartbeat_interval_ms: 5_000, assignment };
     for version in 0..=1 {
         let mut body = bytes::BytesMut::new();
-        told(standing.clone()).encode(&mut body, version).unwrap();
+        heartbeat_response(status.clone()).encode(&mut body, version).unwrap();
         let read = ConsumerGroupHeartbeatResponse::decode(&mut body.freeze(), version).unwrap();
         assert_eq!((read.error_code, read.member_epoch, read.heartbeat_interval_ms), (0, 4, 5_000));
         let topics = read.assignment.unwrap().topic_partitions;
@@ -80,7 +80,7 @@ fn an_assignment_is_told_by_topic_and_left_out_where_it_is_as_before() {
             topics.into_iter().map(|topic| (topic.topic_id.into_bytes()[0], topic.partitions)).collect();
         assert_eq!(topics, [(1, vec![0, 2]), (2, vec![1])]);
     }
-    assert_eq!(told(ConsumerGroupStanding { assignment: None, ..standing }).assignment, None);
+    assert_eq!(heartbeat_response(ConsumerGroupStanding { assignment: None, ..status }).assignment, None);
 }
 
 #[test]

@@ -25,10 +25,10 @@ impl Backlog {
 
     /// Returns how long a fetch may wait, at most `requested`. A client that raises `fetch.min.bytes` prefers fewer
     /// responses to earlier ones, so its wait is not shortened.
-    pub(super) fn wait_max(&self, asked: Duration, bytes_min: usize, now: Instant) -> Duration {
+    pub(super) fn wait_max(&self, requested: Duration, bytes_min: usize, now: Instant) -> Duration {
         match *self.0.lock() {
-            Some(seen) if bytes_min <= 1 => asked.min(now.saturating_duration_since(seen)),
-            _ => asked,
+            Some(seen) if bytes_min <= 1 => requested.min(now.saturating_duration_since(seen)),
+            _ => requested,
         }
     }
 }
@@ -37,16 +37,16 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    const ASKED: Duration = Duration::from_millis(500);
+    const REQUESTED: Duration = Duration::from_millis(500);
 
     #[test]
     fn waits_double_after_a_backlog_until_they_are_whole() {
         let (backlog, mut now) = (Backlog::default(), Instant::now());
-        assert_eq!(backlog.wait_max(ASKED, 1, now), ASKED);
+        assert_eq!(backlog.wait_max(REQUESTED, 1, now), REQUESTED);
         backlog.seen(now);
         now += Duration::from_millis(1);
         let waits = [(); 11].map(|()| {
-            let wait = backlog.wait_max(ASKED, 1, now);
+            let wait = backlog.wait_max(REQUESTED, 1, now);
             now += wait;
             wait.as_millis()
         });
@@ -57,6 +57,6 @@ mod tests {
     fn who_asks_for_large_answers_waits_for_them() {
         let (backlog, now) = (Backlog::default(), Instant::now());
         backlog.seen(now);
-        assert_eq!(backlog.wait_max(ASKED, 2, now), ASKED);
+        assert_eq!(backlog.wait_max(REQUESTED, 2, now), REQUESTED);
     }
 }

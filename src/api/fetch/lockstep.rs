@@ -51,26 +51,26 @@ pub(in crate::api) struct Lockstep {
 
 #[derive(Debug, Default)]
 struct Own {
-    fetches_as: Option<Place>,
+    fetches_as: Option<Registration>,
     /// The client whose offsets this connection is committing, until the OffsetCommit or EndTxn is answered.
     commits_for: Option<Client>,
 }
 
 /// A connection's registration in [`Clients`].
 #[derive(Debug)]
-struct Place {
+struct Registration {
     clients: Arc<Clients>,
     client: Client,
 }
 
-impl Place {
+impl Registration {
     fn new(clients: &Arc<Clients>, client: Client) -> Self {
         clients.lock().entry(client.clone()).or_default().connections += 1;
         Self { clients: Arc::clone(clients), client }
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         let mut clients = self.clients.lock();
         let Some(fetching) = clients.get_mut(&self.client) else { return };
@@ -103,13 +103,13 @@ impl Lockstep {
     }
 
     /// Registers a fetch, and returns its hold if it is to be held. A hold never exceeds the fetch's maximum wait.
-    pub(super) fn asked(&self, caller: &Caller, fetch: &Fetch, now: Instant) -> Option<Hold> {
+    pub(super) fn on_fetch(&self, caller: &Caller, fetch: &Fetch, now: Instant) -> Option<Hold> {
         let mut own = self.own.lock();
-        own.fetches_as.take_if(|place| !place.client.is(caller));
-        let place = own.fetches_as.get_or_insert_with(|| Place::new(&self.clients, Client::of(caller)));
+        own.fetches_as.take_if(|registration| !registration.client.is(caller));
+        let registration = own.fetches_as.get_or_insert_with(|| Registration::new(&self.clients, Client::of(caller)));
         let mut clients = self.clients.lock();
-        let alone = clients.get_mut(&place.client).filter(|fetching| fetching.connections == 1)?;
-        let hold = alone.rounds.asked(&fetch.partitions, now.into())?.min(fetch.wait_max);
+        let alone = clients.get_mut(&registration.client).filter(|fetching| fetching.connections == 1)?;
+        let hold = alone.rounds.on_fetch(&fetch.partitions, now.into())?.min(fetch.wait_max);
         (hold > Duration::ZERO).then(|| {
             let (release, released) = oneshot::channel();
             alone.hold = Some(release);
@@ -154,8 +154,8 @@ impl Lockstep {
     }
 
     fn with_own(&self, change: impl FnOnce(&mut Fetching)) {
-        if let Some(place) = &self.own.lock().fetches_as {
-            self.with(&place.client, change);
+        if let Some(registration) = &self.own.lock().fetches_as {
+            self.with(&registration.client, change);
         }
     }
 

@@ -15,7 +15,7 @@ use crate::types::{Offset, TopicId};
 const TOPIC_IDS: i16 = 13;
 
 /// Extracts the session fields and partitions of a request. Before v7 the fields' defaults mean "no session".
-pub(super) fn asked(request: &FetchRequest, version: i16) -> Asked {
+pub(super) fn params(request: &FetchRequest, version: i16) -> Asked {
     let by_id = version >= TOPIC_IDS;
     let key =
         |name: &str, id: Uuid| if by_id { TopicKey::Id(TopicId(id.into_bytes())) } else { TopicKey::Name(name.into()) };
@@ -42,7 +42,7 @@ pub(super) fn asked(request: &FetchRequest, version: i16) -> Asked {
 }
 
 /// Returns what the session needs to know of one partition's response.
-pub(super) fn told(answer: &PartitionAnswer) -> Told {
+pub(super) fn summary(answer: &PartitionAnswer) -> Told {
     Told {
         high_watermark: answer.high_watermark,
         log_start_offset: answer.log_start_offset,
@@ -81,9 +81,9 @@ mod tests {
         let topic =
             |partitions| FetchTopic::default().with_topic_id(Uuid::from_bytes([1; 16])).with_partitions(partitions);
         let topics = vec![topic(vec![of(0, 1), of(1, 2), of(0, 3)]), topic(vec![of(1, 4), of(2, 5)])];
-        let asked = asked(&FetchRequest::default().with_topics(topics), 17);
+        let params = params(&FetchRequest::default().with_topics(topics), 17);
         let found: Vec<_> =
-            asked.partitions.iter().map(|((_, partition), wanted)| (*partition, wanted.from.0)).collect();
+            params.partitions.iter().map(|((_, partition), wanted)| (*partition, wanted.from.0)).collect();
         assert_eq!(found, [(0, 3), (1, 4), (2, 5)]);
     }
 }

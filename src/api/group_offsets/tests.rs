@@ -124,7 +124,7 @@ fn some_fetched() -> Fetched {
     let asked = vec![(name("orders"), vec![0, 5, 1]), (name("missing"), vec![0]), (name("payments"), vec![0])];
     let found = [Some(of(1, 0)), None, Some(of(1, 1)), None, Some(of(2, 0))];
     let offsets = vec![(of(1, 0), committed(10)), (of(1, 1), Ok(None)), (of(2, 0), Err(Refusal::UnstableOffsetCommit))];
-    let topics = offsets_asked_for(asked, &found, offsets, code);
+    let topics = requested_offsets(asked, &found, offsets, code);
     Fetched { group: group("g"), code: 0, topics }
 }
 
@@ -210,17 +210,17 @@ fn all_offsets_of_a_group_come_by_topic_name() {
 fn one_group_or_several_are_asked_for_by_version() {
     let topic = OffsetFetchRequestTopic::default().with_name(name("orders")).with_partition_indexes(vec![1]);
     let one = OffsetFetchRequest::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
-    assert_eq!(asked(one.clone(), 7), [(group("g"), Some(vec![(name("orders"), vec![1])]), None)]);
-    assert_eq!(asked(one.with_topics(None), 2), [(group("g"), None, None)]);
+    assert_eq!(requested_groups(one.clone(), 7), [(group("g"), Some(vec![(name("orders"), vec![1])]), None)]);
+    assert_eq!(requested_groups(one.with_topics(None), 2), [(group("g"), None, None)]);
     let topic = OffsetFetchRequestTopics::default().with_name(name("orders")).with_partition_indexes(vec![0]);
     let many = OffsetFetchRequest::default().with_groups(vec![
         OffsetFetchRequestGroup::default().with_group_id(group("g")).with_topics(Some(vec![topic])),
         OffsetFetchRequestGroup::default().with_group_id(group("h")).with_topics(None),
     ]);
     let orders = || Some(vec![(name("orders"), vec![0])]);
-    assert_eq!(asked(many.clone(), 8), [(group("g"), orders(), None), (group("h"), None, None)]);
+    assert_eq!(requested_groups(many.clone(), 8), [(group("g"), orders(), None), (group("h"), None, None)]);
     let mut named = many;
     named.groups[0].member_id = Some(StrBytes::from_static_str("m"));
     named.groups[0].member_epoch = 4;
-    assert_eq!(asked(named, 9)[0], (group("g"), orders(), Some(("m".into(), 4))));
+    assert_eq!(requested_groups(named, 9)[0], (group("g"), orders(), Some(("m".into(), 4))));
 }

@@ -14,7 +14,7 @@ use super::records::Budget;
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Allows one long request per core at a time, which bounds the memory for decompression. Others wait in order.
-static TURNS: LazyLock<Semaphore> =
+static PERMITS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)));
 
 /// Runs `work`, which passes about `codec_bytes` through a decoder. Runs it a second time if a small request exceeds
@@ -30,7 +30,7 @@ pub(super) fn if_long<T>(codec_bytes: usize, work: impl Fn(&mut Budget) -> T) ->
     let runtime = Handle::try_current().ok().filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     let Some(runtime) = runtime else { return work(&mut Budget::full()) };
     tokio::task::block_in_place(|| {
-        let _turn = runtime.block_on(TURNS.acquire());
+        let _permit = runtime.block_on(PERMITS.acquire());
         work(&mut Budget::full())
     })
 }
@@ -51,8 +51,8 @@ mod tests {
             let small = batch(0, 4, &[(None, Some(&"x".repeat(500_000)))]);
             if_long(small.size_bytes(), |budget| {
                 super::super::records::check(&small, &TopicSettings::default(), 0, budget).ok()?;
-                let has_turn = TURNS.available_permits() < std::thread::available_parallelism().unwrap().get();
-                Some((has_turn, served.recv_timeout(Duration::from_secs(20))))
+                let has_permit = PERMITS.available_permits() < std::thread::available_parallelism().unwrap().get();
+                Some((has_permit, served.recv_timeout(Duration::from_secs(20))))
             })
         });
         assert_eq!(long.await.unwrap(), Some((true, Ok(()))));

@@ -18,7 +18,12 @@ const SHOWN: usize = 3;
 ///
 /// # Errors
 /// If a record has no key, or the records cannot be read.
-pub(super) fn judge(name: &str, partition: PartitionId, batch: &RecordBatch, left: &mut usize) -> Result<(), Rejected> {
+pub(super) fn check_keys(
+    name: &str,
+    partition: PartitionId,
+    batch: &RecordBatch,
+    left: &mut usize,
+) -> Result<(), Rejected> {
     let (mut at, mut without, mut count) = (0, Vec::new(), 0);
     let read = each_key(batch, COMPACTION_UNPACKED_BYTES_MAX, |keyed| {
         if keyed.key.is_none() {

@@ -28,12 +28,12 @@ const BEHIND_MAX: u8 = 5;
 
 /// Identifies a batch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Numbered {
+pub(super) struct BatchId {
     producer: ProducerIdAndEpoch,
     sequence: i32,
 }
 
-impl Numbered {
+impl BatchId {
     /// Returns None for a batch without a producer id.
     pub fn of(batch: &RecordBatch) -> Option<Self> {
         batch.producer().map(|producer| Self { producer, sequence: batch.base_sequence() })
@@ -48,7 +48,7 @@ impl Numbered {
 
 #[derive(Clone, Copy, Debug)]
 struct Refused {
-    batch: Numbered,
+    batch: BatchId,
     /// How many more sequence errors may be attributed to this refusal.
     behind: u8,
 }
@@ -63,11 +63,11 @@ pub(in super::super) struct Gaps(Arc<Mutex<BTreeMap<u64, Refused>>>);
 impl Gaps {
     /// Returns the result to report for a batch, given the leader's result. An immediate refusal can get here before
     /// the result of an earlier batch, so only the refused batch itself clears its entry.
-    pub(super) fn told<T>(
+    pub(super) fn adjust<T>(
         &self,
         topic: (&TopicName, Uuid),
         index: i32,
-        batch: Option<Numbered>,
+        batch: Option<BatchId>,
         decided: Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let Some(batch) = batch else { return decided };
@@ -89,7 +89,7 @@ impl Gaps {
             }
             (Err(Refusal::OutOfOrderSequenceNumber), Some(noted)) if noted.behind > 0 => {
                 noted.behind -= 1;
-                tracing::debug!(?batch, behind = ?noted.batch, "a gap that a refusal of ours made");
+                tracing::debug!(?batch, behind = ?noted.batch, "sequence gap caused by a transient refusal");
                 Err(errors::ASK_AGAIN)
             }
             (decided, Some(noted)) if noted.batch == batch => {
@@ -119,10 +119,10 @@ mod tests {
     struct Partition(Gaps, i32);
 
     impl Partition {
-        fn told(&self, epoch: i16, sequence: i32, decided: Result<(), Refusal>) -> Result<(), Refusal> {
+        fn adjust(&self, epoch: i16, sequence: i32, decided: Result<(), Refusal>) -> Result<(), Refusal> {
             let name = TopicName(StrBytes::from_static_str("t"));
             let batch = sample::batch((7, epoch), sequence, 1, false, b"x");
-            self.0.told((&name, Uuid::nil()), self.1, Numbered::of(&batch), decided)
+            self.0.adjust((&name, Uuid::nil()), self.1, BatchId::of(&batch), decided)
         }
     }
 
@@ -130,45 +130,45 @@ mod tests {
     fn what_comes_behind_a_refused_batch_is_refused_until_that_is_stored() {
         for refusal in [Refusal::NotLeader, Refusal::FateUnknown, Refusal::Loading, Refusal::Overloaded] {
             let at = Partition(Gaps::default(), 0);
-            assert_eq!(at.told(0, 3, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 4, Err(refusal)), Err(refusal));
-            assert_eq!(at.told(0, 5, Err(refusal)), Err(refusal));
-            assert_eq!(at.told(0, 6, GAP), AGAIN);
+            assert_eq!(at.adjust(0, 3, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 4, Err(refusal)), Err(refusal));
+            assert_eq!(at.adjust(0, 5, Err(refusal)), Err(refusal));
+            assert_eq!(at.adjust(0, 6, GAP), AGAIN);
             // The result of an earlier batch changes nothing.
-            assert_eq!(at.told(0, 3, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 7, GAP), AGAIN);
-            assert_eq!(at.told(0, 4, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 6, GAP), GAP);
+            assert_eq!(at.adjust(0, 3, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 7, GAP), AGAIN);
+            assert_eq!(at.adjust(0, 4, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 6, GAP), GAP);
         }
     }
 
     #[test]
     fn a_gap_of_the_clients_own_is_told() {
         let at = Partition(Gaps::default(), 0);
-        assert_eq!(at.told(0, 4, GAP), GAP);
-        assert_eq!(at.told(0, 5, LOST), LOST);
+        assert_eq!(at.adjust(0, 4, GAP), GAP);
+        assert_eq!(at.adjust(0, 5, LOST), LOST);
         let other = Partition(at.0.clone(), 1);
-        assert_eq!(other.told(0, 6, GAP), GAP, "another partition");
-        assert_eq!(at.told(1, 6, GAP), GAP, "another epoch");
+        assert_eq!(other.adjust(0, 6, GAP), GAP, "another partition");
+        assert_eq!(at.adjust(1, 6, GAP), GAP, "another epoch");
         for _ in 0..2 {
             for _ in 0..BEHIND_MAX {
-                assert_eq!(at.told(0, 6, GAP), AGAIN);
+                assert_eq!(at.adjust(0, 6, GAP), AGAIN);
             }
-            assert_eq!(at.told(0, 5, LOST), LOST, "sent again, and so is all behind it");
+            assert_eq!(at.adjust(0, 5, LOST), LOST, "sent again, and so is all behind it");
         }
         for _ in 0..BEHIND_MAX {
-            assert_eq!(at.told(0, 6, GAP), AGAIN);
+            assert_eq!(at.adjust(0, 6, GAP), AGAIN);
         }
-        assert_eq!(at.told(0, 6, GAP), GAP, "more than can be on their way");
+        assert_eq!(at.adjust(0, 6, GAP), GAP, "more than can be on their way");
     }
 
     #[test]
     fn a_batch_without_a_producer_is_not_noted() {
         let gaps = Gaps::default();
         let plain = sample::batch((-1, -1), -1, 1, false, b"x");
-        assert_eq!(Numbered::of(&plain), None);
-        assert_eq!(Numbered::of_bytes(Some(&plain.bytes().slice(..20))), None, "not even a header");
-        assert_eq!(gaps.told((&TopicName::default(), Uuid::nil()), 0, None, LOST), LOST);
+        assert_eq!(BatchId::of(&plain), None);
+        assert_eq!(BatchId::of_bytes(Some(&plain.bytes().slice(..20))), None, "not even a header");
+        assert_eq!(gaps.adjust((&TopicName::default(), Uuid::nil()), 0, None, LOST), LOST);
         assert!(gaps.0.lock().is_empty());
     }
 
@@ -177,10 +177,10 @@ mod tests {
         let gaps = Gaps::default();
         for index in 0..2_000 {
             let at = Partition(gaps.clone(), index);
-            assert_eq!(at.told(0, 4, LOST), LOST);
+            assert_eq!(at.adjust(0, 4, LOST), LOST);
         }
         assert_eq!(gaps.0.lock().len(), REFUSED_MAX);
-        assert_eq!(Partition(gaps.clone(), 1_999).told(0, 5, GAP), GAP);
-        assert_eq!(Partition(gaps, 0).told(0, 5, GAP), AGAIN);
+        assert_eq!(Partition(gaps.clone(), 1_999).adjust(0, 5, GAP), GAP);
+        assert_eq!(Partition(gaps, 0).adjust(0, 5, GAP), AGAIN);
     }
 }

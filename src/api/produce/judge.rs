@@ -28,19 +28,19 @@ impl Rejected {
 }
 
 /// The request fields that the validation of every partition depends on.
-pub(super) struct Asked<'a> {
+pub(super) struct ProduceParams<'a> {
     pub version: i16,
     pub transactional_id: Option<&'a str>,
 }
 
-impl Asked<'_> {
+impl ProduceParams<'_> {
     /// Validates one partition's batch, without reading its records.
     ///
     /// # Errors
     /// Why the batch is refused.
-    pub fn judge(&self, settings: &TopicSettings, records: Option<Bytes>) -> Result<RecordBatch, Rejected> {
+    pub fn validate(&self, settings: &TopicSettings, records: Option<Bytes>) -> Result<RecordBatch, Rejected> {
         let bytes = records.unwrap_or_default();
-        self.judge_framing(&bytes)?;
+        self.check_framing(&bytes)?;
         if bytes.len() > (settings.max_message_bytes as usize).min(ENTRY_BYTES_MAX) {
             let message = format!(
                 "the batch of {} bytes is larger than max.message.bytes or than an entry of the log",
@@ -54,19 +54,19 @@ impl Asked<'_> {
                 Rejected::new(E::InvalidRecord, fault.to_string())
             }
         })?;
-        self.judge_header(batch)
+        self.check_header(batch)
     }
 
     /// Returns the producer id and epoch of a transactional batch whose framing is valid, even if the rest is not.
-    pub fn pair_of(&self, records: &Bytes) -> Option<ProducerIdAndEpoch> {
+    pub fn producer_of(&self, records: &Bytes) -> Option<ProducerIdAndEpoch> {
         self.transactional_id?;
-        self.judge_framing(records).ok()?;
+        self.check_framing(records).ok()?;
         let header = RecordBatch::stored(records.clone());
         header.producer().filter(|_| header.is_transactional())
     }
 
     /// Makes the framing checks of Kafka's `ProduceRequest.validateRecords`.
-    fn judge_framing(&self, bytes: &Bytes) -> Result<(), Rejected> {
+    fn check_framing(&self, bytes: &Bytes) -> Result<(), Rejected> {
         const ZSTD: i16 = 4;
         let mut head = &bytes[..];
         if head.len() < HEADER_BYTES {
@@ -92,7 +92,7 @@ impl Asked<'_> {
     }
 
     /// Makes the checks that Kafka's `UnifiedLog` and `LogValidator` apply to the header of a client's batch.
-    fn judge_header(&self, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
+    fn check_header(&self, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
         let invalid = |message: &str| Err(Rejected::new(E::InvalidRecord, message));
         if batch.is_control() {
             return invalid("clients may not write control records");

@@ -22,7 +22,7 @@ use crate::types::{RecordBatch, TopicId, TopicPartition};
 const REWORK_WEIGHT: usize = 8;
 
 /// What Produce needs of a topic.
-pub(super) struct Known {
+pub(super) struct TopicInfo {
     id: TopicId,
     partitions: usize,
     /// How many partitions have a folder name that fits the file system. An earlier build may have created more.
@@ -32,11 +32,11 @@ pub(super) struct Known {
     /// Its name, if it is compacted.
     compacted: Option<String>,
     /// The codec that `compression.type` requires, if any.
-    packing: Option<Packing>,
+    compression: Option<Packing>,
     validates_compressed: bool,
 }
 
-impl Known {
+impl TopicInfo {
     pub fn of(api: &Api, machine: &Machine, topic: &Topic) -> Self {
         let max_message_bytes = topic.message_bytes_max(machine.configs(), api.settings.message_max_bytes);
         Self {
@@ -46,7 +46,7 @@ impl Known {
             settings: TopicSettings { max_message_bytes, ..topic.settings.clone() },
             metrics: metrics::of_topic(topic),
             compacted: topic.settings.compact.then(|| topic.name.clone()),
-            packing: topic.packing(),
+            compression: topic.packing(),
             validates_compressed: api.validates_compressed,
         }
     }
@@ -54,7 +54,7 @@ impl Known {
     /// Returns whether the topic needs a codec for this batch even without validation.
     fn reworks(&self, batch: &RecordBatch) -> bool {
         let reads_keys = self.compacted.is_some() || self.settings.dedupe_header.is_some();
-        (reads_keys && batch.codec() != 0) || self.packing.is_some_and(|how| how.codec != batch.codec())
+        (reads_keys && batch.codec() != 0) || self.compression.is_some_and(|how| how.codec != batch.codec())
     }
 
     fn validates(&self, batch: &RecordBatch) -> bool {
@@ -90,11 +90,11 @@ impl Known {
             true => records::check(&batch, &self.settings, now_ms, budget)?,
             false => records::check_header(&batch, &self.settings, now_ms)?,
         };
-        if let Some(how) = self.packing {
-            batch = repacked::as_asked(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
+        if let Some(how) = self.compression {
+            batch = repacked::recompress(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
         }
         if let Some(name) = &self.compacted {
-            compacted::judge(name, to.partition, &batch, &mut budget.record_errors)?;
+            compacted::check_keys(name, to.partition, &batch, &mut budget.record_errors)?;
         }
         if max_timestamp != batch.max_timestamp() && !is_stored_as_sent(api, to, &batch) {
             batch = batch.with_max_timestamp(max_timestamp);
@@ -117,7 +117,11 @@ fn is_stored_as_sent(api: &Api, to: TopicPartition, batch: &RecordBatch) -> bool
 ///
 /// # Errors
 /// If it does not exist or cannot be stored.
-pub(super) fn locate(topic: Option<&Known>, index: i32, version: i16) -> Result<(TopicPartition, &Known), Rejected> {
+pub(super) fn locate(
+    topic: Option<&TopicInfo>,
+    index: i32,
+    version: i16,
+) -> Result<(TopicPartition, &TopicInfo), Rejected> {
     let unknown = if version >= 13 { E::UnknownTopicId } else { E::UnknownTopicOrPartition };
     let topic = topic.ok_or(Rejected::plain(unknown))?;
     let number = usize::try_from(index).ok().filter(|number| *number < topic.partitions);

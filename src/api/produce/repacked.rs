@@ -14,17 +14,17 @@ use crate::types::codec::{Packing, packed, unpacked_whole};
 ///
 /// # Errors
 /// If the records cannot be decompressed, or are too large when decompressed or recompressed.
-pub(super) fn as_asked(batch: RecordBatch, how: Packing, bytes_max: u32) -> Result<RecordBatch, Rejected> {
+pub(super) fn recompress(batch: RecordBatch, how: Packing, bytes_max: u32) -> Result<RecordBatch, Rejected> {
     if batch.codec() == how.codec {
         return Ok(batch);
     }
     let invalid = |error: std::io::Error| Rejected::new(E::InvalidRecord, error.to_string());
     let too_large = |what: &str| Rejected::new(E::MessageTooLarge, format!("the batch {what}"));
     let records = unpacked_whole(&batch, REPACKED_UNPACKED_BYTES_MAX).map_err(invalid)?;
-    let records = records.ok_or_else(|| too_large("unpacks to more than can be packed anew"))?;
+    let records = records.ok_or_else(|| too_large("is too large to recompress once it is decompressed"))?;
     let batch = batch.repacked(how.codec, &packed(how, &records).map_err(invalid)?);
     if batch.size_bytes() > bytes_max as usize {
-        return Err(too_large("is larger than max.message.bytes once it is packed as compression.type says"));
+        return Err(too_large("is larger than max.message.bytes once it is recompressed for compression.type"));
     }
     Ok(batch)
 }
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
     use crate::types::records::sample::{batch, pairs};
 
-    fn asked(kind: &str) -> Packing {
+    fn compression(kind: &str) -> Packing {
         Packing::asked_for(|name| (name == "compression.type").then_some(kind)).expect("a codec")
     }
 
@@ -44,13 +44,13 @@ mod tests {
         for (codec, kind) in (0..).zip(["uncompressed", "gzip", "snappy", "lz4", "zstd"]) {
             for from in 0..=4 {
                 let before = batch(1_000, from, &sent);
-                let after = as_asked(before.clone(), asked(kind), 1_000).expect("it is small");
+                let after = recompress(before.clone(), compression(kind), 1_000).expect("it is small");
                 assert_eq!((after.codec(), pairs(&after)), (codec, pairs(&before)), "{from} to {kind}");
                 assert!(after.is_whole() && after.max_timestamp() == 1_002);
                 assert_eq!(after == before, from == codec);
                 assert_eq!(
                     after,
-                    as_asked(before, asked(kind), 1_000).expect("again"),
+                    recompress(before, compression(kind), 1_000).expect("again"),
                     "a retry has the same checksum"
                 );
             }
@@ -62,10 +62,10 @@ mod tests {
         let long = "x".repeat(5_000);
         let packed = batch(0, 1, &[(None, Some(&long))]);
         assert!(packed.size_bytes() < 1_000);
-        let refused = |kind| as_asked(packed.clone(), asked(kind), 1_000).err().map(|rejected| rejected.error);
+        let refused = |kind| recompress(packed.clone(), compression(kind), 1_000).err().map(|rejected| rejected.error);
         assert_eq!([refused("uncompressed"), refused("zstd")], [Some(E::MessageTooLarge), None]);
         let bomb = batch(0, 1, &[(None, Some(&"x".repeat(REPACKED_UNPACKED_BYTES_MAX)))]);
-        assert_eq!(as_asked(bomb, asked("zstd"), u32::MAX).err().map(|of| of.error), Some(E::MessageTooLarge));
+        assert_eq!(recompress(bomb, compression("zstd"), u32::MAX).err().map(|of| of.error), Some(E::MessageTooLarge));
     }
 
     #[test]

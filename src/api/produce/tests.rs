@@ -38,8 +38,8 @@ fn patched(batch: &RecordBatch, at: usize, with: &[u8]) -> Bytes {
 }
 
 fn judged(version: i16, transactional_id: Option<&str>, records: Bytes) -> Result<RecordBatch, E> {
-    let asked = Asked { version, transactional_id };
-    asked.judge(&topic(1_000, false).settings, Some(records)).map_err(|rejected| rejected.error)
+    let asked = ProduceParams { version, transactional_id };
+    asked.validate(&topic(1_000, false).settings, Some(records)).map_err(|rejected| rejected.error)
 }
 
 #[test]
@@ -90,16 +90,16 @@ fn a_transactional_request_takes_transactional_batches_only() {
 
 #[test]
 fn the_pair_of_a_refused_transactional_batch_is_told() {
-    let asked = |transactional_id| Asked { version: 12, transactional_id };
+    let asked = |transactional_id| ProduceParams { version: 12, transactional_id };
     let transactional = sample::batch((5, 3), 0, 1, true, b"x");
     let mut bad_crc = transactional.bytes().to_vec();
     *bad_crc.last_mut().unwrap() ^= 1;
     let pair = Some(ProducerIdAndEpoch { producer_id: 5, epoch: 3 });
-    assert_eq!(asked(Some("t")).pair_of(&bad_crc.clone().into()), pair);
-    assert_eq!(asked(None).pair_of(&bad_crc.into()), None);
-    assert_eq!(asked(Some("t")).pair_of(&patched(&transactional, 16, &[1])), None, "not even framed");
+    assert_eq!(asked(Some("t")).producer_of(&bad_crc.clone().into()), pair);
+    assert_eq!(asked(None).producer_of(&bad_crc.into()), None);
+    assert_eq!(asked(Some("t")).producer_of(&patched(&transactional, 16, &[1])), None, "not even framed");
     let plain = sample::batch((5, 3), 0, 1, false, b"x");
-    assert_eq!(asked(Some("t")).pair_of(plain.bytes()), None);
+    assert_eq!(asked(Some("t")).producer_of(plain.bytes()), None);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_staged_batch_is_acknowledged_as_its_client_understands_it() {
 #[test]
 fn a_bad_partition_does_not_shift_the_results_of_its_neighbours() {
     use kafka_protocol::protocol::Decodable;
-    let part = |index, verdict| Part { index, verdict, metrics: None, numbered: None };
+    let part = |index, verdict| Part { index, verdict, metrics: None, batch_id: None };
     for version in 3..=13 {
         let topics = vec![Parts {
             name: TopicName(StrBytes::from_static_str("t")),
@@ -275,7 +275,7 @@ fn whoever_comes_to_another_node_than_the_leader_is_told_who_leads() {
     for (leader, version) in
         [Some(2), None].into_iter().flat_map(|leader| (3..=13).map(move |version| (leader, version)))
     {
-        let part = |index| Part { index, verdict: Ok((0, 1)), metrics: None, numbered: None };
+        let part = |index| Part { index, verdict: Ok((0, 1)), metrics: None, batch_id: None };
         let topics = vec![Parts { name: TopicName::default(), id: Uuid::nil(), parts: vec![part(0), part(1)] }];
         let results = vec![Err(Refusal::NotLeader), Err(Refusal::MessageTooLarge)];
         let encoded =

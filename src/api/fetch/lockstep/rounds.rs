@@ -71,15 +71,15 @@ struct Round {
 enum Commit {
     None,
     /// A commit of exactly the fetch offsets is in flight.
-    Asked,
+    InFlight,
     Answered(Instant),
     /// The client committed other offsets.
-    Astray,
+    Mismatch,
 }
 
 impl Rounds {
     /// Ends the current round and starts the next. Returns the longest time to hold the fetch, or None not to hold it.
-    pub(super) fn asked(&mut self, partitions: &[FetchPartition], now: Instant) -> Option<Duration> {
+    pub(super) fn on_fetch(&mut self, partitions: &[FetchPartition], now: Instant) -> Option<Duration> {
         let last = self.current.take().inspect(|last| self.learn(last, now));
         if !self.commits || partitions.len() > PARTITIONS_MAX {
             return None;
@@ -99,7 +99,7 @@ impl Rounds {
         let (committed, sent) = match (round.commit, round.sent) {
             (Commit::Answered(_), _) if round.ran_out => return,
             (Commit::Answered(committed), Some(sent)) => (committed, sent),
-            (Commit::Astray, _) | (_, Some(_)) => return self.shown = 0,
+            (Commit::Mismatch, _) | (_, Some(_)) => return self.shown = 0,
             (_, None) => return,
         };
         self.usual = (committed - round.began).max(self.usual * 7 / 8);
@@ -141,11 +141,12 @@ impl Rounds {
         let Some(round) = &mut self.current else { return };
         let from = |write: &OffsetWrite| round.from.binary_search_by_key(&write.of, |(of, _)| *of).ok();
         // The fetch omits partitions that are paused or that still have buffered records.
-        let mut level = offsets.iter().filter_map(|write| Some(round.from[from(write)?].1 == write.offset)).peekable();
-        if level.peek().is_some() {
+        let mut at_fetch_offset =
+            offsets.iter().filter_map(|write| Some(round.from[from(write)?].1 == write.offset)).peekable();
+        if at_fetch_offset.peek().is_some() {
             round.commit = match round.commit {
-                _ if !level.all(|is_level| is_level) => Commit::Astray,
-                Commit::None => Commit::Asked,
+                _ if !at_fetch_offset.all(|same| same) => Commit::Mismatch,
+                Commit::None => Commit::InFlight,
                 other => other,
             };
         }
@@ -153,7 +154,7 @@ impl Rounds {
 
     /// Records that the client's commit was answered.
     pub(super) fn committed(&mut self, now: Instant) {
-        if let Some(round) = self.current.as_mut().filter(|round| round.commit == Commit::Asked) {
+        if let Some(round) = self.current.as_mut().filter(|round| round.commit == Commit::InFlight) {
             round.commit = Commit::Answered(now);
         }
     }

@@ -57,7 +57,7 @@ impl Worker {
     }
 
     fn ask(&self) -> Option<Hold> {
-        self.fetching.asked(&self.caller, &self.fetch, self.now)
+        self.fetching.on_fetch(&self.caller, &self.fetch, self.now)
     }
 
     fn ask_to_commit(&self, beyond: i64) {
