@@ -1,15 +1,18 @@
-//! DescribeProducers (key 61, version 0), DescribeTransactions (65, 0) and ListTransactions (66, 0–2), which `kafka-transactions.sh` asks.
+//! DescribeProducers (key 61, version 0), DescribeTransactions (65, 0) and ListTransactions (66, 0–2), which
+//! `kafka-transactions.sh` uses.
 //!
-//! - ListTransactions v1 (KIP-994) a least duration, v2 (KIP-1152) a pattern for the whole id. Clients ask every node: one that follows
-//!   lists none, as a broker that coordinates nothing does; where nobody is known to lead, 14.
-//! - A transaction is Empty, Ongoing, CompleteCommit or CompleteAbort: its end is one entry, so the states in between (`PrepareCommit`, …)
-//!   never show. One that ran out of time, or was lost with its leader, is CompleteAbort before its client has aborted it.
-//! - DescribeTransactions tells when an open transaction began, −1 for others (Kafka: when the last one began). Group offsets belong to
-//!   no partition here, so none is told for them.
-//! - DescribeProducers tells of those that have written to a partition's log. A transaction has no place in it before it commits, so
-//!   `current_txn_start_offset` is always −1: nothing can hang in a log, and `find-hanging` finds nothing. No marker was ever written
-//!   either: `coordinator_epoch` is −1. A follower in step answers too, as Kafka's replicas do.
-//! - What is named twice is answered once.
+//! - ListTransactions v1 adds a minimum duration (KIP-994), and v2 a pattern that must match the whole id (KIP-1152).
+//!   Clients ask every node. A follower returns an empty list, like a broker that coordinates nothing. A node that
+//!   knows no leader returns COORDINATOR_LOAD_IN_PROGRESS.
+//! - A transaction is Empty, Ongoing, CompleteCommit or CompleteAbort. It ends with a single entry, so intermediate
+//!   states such as PrepareCommit never appear. A transaction that timed out or was lost in a leader change shows as
+//!   CompleteAbort even before its client aborts it.
+//! - DescribeTransactions returns the start time of an open transaction, and −1 otherwise; Kafka returns the start of
+//!   the last one. Group offsets are not stored in a partition, so no partition is listed for them.
+//! - DescribeProducers lists the producers that have written to a partition's log. A transaction is not in that log
+//!   before it commits, so `current_txn_start_offset` is always −1 and `find-hanging` finds nothing. There are no
+//!   transaction markers, so `coordinator_epoch` is −1. An in-sync follower answers too, like Kafka's replicas.
+//! - A repeated id or partition is answered once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +42,7 @@ use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::{TopicId, TopicPartition};
 
-/// Kafka's `TransactionState`: name, and what it is called here.
+/// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
 const STATES: [(&str, Option<Phase>); 8] = [
     ("Empty", Some(Phase::Empty)),
     ("Ongoing", Some(Phase::Ongoing)),
@@ -66,15 +69,15 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListTransactionsRequest = call.decode("ListTransactions")?;
     let version = call.version;
     if call.elsewhere().is_some() {
-        let led_elsewhere = proxy::leader(&call.api.cluster.status()).is_some();
-        let answer = if led_elsewhere { listed(&request, None, version) } else { loading() };
+        let has_other_leader = proxy::leader(&call.api.cluster.status()).is_some();
+        let answer = if has_other_leader { listed(&request, None, version) } else { loading() };
         return Ok(Reply::now(&answer, version));
     }
     let receiver = call.submit(Request::ListTransactions);
     Ok(Reply::later(async move {
         let listed = match receiver.await.ok()? {
             Response::Transactions(all) => {
-                // Beside the tasks that serve sockets: there may be very many, and a pattern is tried on each.
+                // Use a blocking thread: there may be very many transactions, and the pattern is tried on each.
                 tokio::task::spawn_blocking(move || listed(&request, Some(&all), version)).await.ok()?
             }
             Response::Refused(_) => loading(),
@@ -84,7 +87,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Whatever stands in the way is of the moment: clients ask again.
+/// Returns the response for any refusal. All of them are transient here, so clients should retry.
 fn loading() -> ListTransactionsResponse {
     let code = told(E::CoordinatorLoadInProgress, ApiKey::ListTransactions);
     ListTransactionsResponse::default().with_error_code(code)
@@ -95,9 +98,9 @@ fn listed(
     all: Option<&ListedTransactions>,
     version: i16,
 ) -> ListTransactionsResponse {
-    let asked = |name: &StrBytes| STATES.iter().find(|(known, _)| *known == name.as_str());
+    let find_state = |name: &StrBytes| STATES.iter().find(|(known, _)| *known == name.as_str());
     let mut seen = BTreeSet::new();
-    let unknown = request.state_filters.iter().filter(|name| asked(name).is_none() && seen.insert(name.as_str()));
+    let unknown = request.state_filters.iter().filter(|name| find_state(name).is_none() && seen.insert(name.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
     let pattern = request.transactional_id_pattern.as_ref().filter(|pattern| version >= 2 && !pattern.is_empty());
     let pattern = match pattern.map(|pattern| whole_match(pattern, PATTERN_BYTES_MAX)).transpose() {
@@ -107,29 +110,29 @@ fn listed(
             return ListTransactionsResponse::default().with_error_code(code);
         }
     };
-    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| asked(name)?.1).collect();
+    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| find_state(name)?.1).collect();
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
     let (now_ms, longer_ms) = (wall_clock_ms(), if version >= 1 { request.duration_filter } else { -1 });
-    let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, standing)| {
-        (producers.is_empty() || producers.contains(&standing.producer.producer_id))
-            && (request.state_filters.is_empty() || phases.contains(&standing.phase))
-            // As Kafka's, for which what never began began at −1.
-            && (longer_ms < 0 || now_ms.saturating_sub(standing.since_ms.unwrap_or(-1)) > longer_ms)
+    let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, status)| {
+        (producers.is_empty() || producers.contains(&status.producer.producer_id))
+            && (request.state_filters.is_empty() || phases.contains(&status.phase))
+            // As in Kafka, an id that has had no transaction counts as started at −1.
+            && (longer_ms < 0 || now_ms.saturating_sub(status.since_ms.unwrap_or(-1)) > longer_ms)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     });
-    let states = wanted.map(|(id, standing)| {
+    let states = wanted.map(|(id, status)| {
         ListedState::default()
             .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
-            .with_producer_id(ProducerId(standing.producer.producer_id))
-            .with_transaction_state(name(standing.phase))
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_transaction_state(name(status.phase))
     });
     response.with_transaction_states(states.collect())
 }
 
-/// The pattern for a whole text, if it takes no more memory than that.
+/// Compiles a pattern that must match the whole text, with `bytes_max` as its memory limit.
 pub(super) fn whole_match(pattern: &StrBytes, bytes_max: usize) -> Result<Regex, regex::Error> {
     let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
-    // By itself first: what is around it could make a wrong one right.
+    // Compile it alone first: the wrapping group could make an invalid pattern valid.
     compile(pattern)?;
     compile(&format!(r"\A(?:{})\z", pattern.as_str()))
 }
@@ -147,8 +150,8 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     let mut seen = BTreeSet::new();
     let mut ids = request.transactional_ids;
     ids.retain(|id| seen.insert(id.clone()));
-    let asked = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
-    Ok(call.answer(Request::DescribeTransactions(asked), move |response| {
+    let requested = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
+    Ok(call.answer(Request::DescribeTransactions(requested), move |response| {
         let states = match response {
             Response::DescribedTransactions(described) => {
                 log.read(|machine| described_states(&ids, described, machine))
@@ -180,21 +183,21 @@ fn described_states(
         let Some(one) = described.next().flatten() else {
             return refused(id, told(E::TransactionalIdNotFound, ApiKey::DescribeTransactions));
         };
-        let standing = one.standing;
-        let started = standing.since_ms.filter(|_| standing.phase == Phase::Ongoing);
+        let status = one.standing;
+        let started = status.since_ms.filter(|_| status.phase == Phase::Ongoing);
         DescribedState::default()
             .with_transactional_id(id.clone())
-            .with_transaction_state(name(standing.phase))
+            .with_transaction_state(name(status.phase))
             .with_transaction_timeout_ms(one.timeout_ms)
             .with_transaction_start_time_ms(started.unwrap_or(-1))
-            .with_producer_id(ProducerId(standing.producer.producer_id))
-            .with_producer_epoch(standing.producer.epoch)
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_producer_epoch(status.producer.epoch)
             .with_topics(topics(&one.partitions, machine))
     };
     ids.iter().map(&mut one).collect()
 }
 
-/// Partitions by topic; without those of topics that are gone.
+/// Groups partitions by topic, and skips deleted topics.
 fn topics(partitions: &[TopicPartition], machine: &Machine) -> Vec<TopicData> {
     let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
     for of in partitions {
@@ -217,44 +220,44 @@ pub fn producers(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeProducersRequest = call.decode("DescribeProducers")?;
     let (api, version) = (call.api.clone(), call.version);
     Ok(Reply::later(async move {
-        // All that anybody wrote is looked through: beside the tasks that serve sockets.
+        // This scans all producers, so use a blocking thread.
         let answer = tokio::task::spawn_blocking(move || written(&api, request)).await.ok()?;
         Some(encode(&answer, version))
     }))
 }
 
 fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersResponse {
-    let standing = api.cluster.standing();
-    let mut asked: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
+    let role = api.cluster.standing();
+    let mut requested: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
-        asked.entry(topic.name).or_default().extend(topic.partition_indexes);
+        requested.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
-    let (located, all) = api.log.read(|machine| (located(&asked, machine), machine.producers().clone()));
+    let (located, all) = api.log.read(|machine| (located(&requested, machine), machine.producers().clone()));
     let mut found = by_partition(&all, located.values().copied().collect());
-    let leads = match standing {
+    let leads = match role {
         Standing::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
         Standing::Follows(_) => false,
         // Another node may have been elected meanwhile, and there may be newer records.
         Standing::Leads(_) | Standing::Away(_) => {
             found.clear();
-            return answer(asked, |_, _| Err(E::NotLeaderOrFollower));
+            return answer(requested, |_, _| Err(E::NotLeaderOrFollower));
         }
     };
-    answer(asked, |name, number| {
+    answer(requested, |name, number| {
         if check_name(name).is_err() {
             return Err(E::InvalidTopicException);
         }
         match located.get(&(name.clone(), number)) {
             Some(of) => Ok(found.remove(of).unwrap_or_default()),
             None if leads => Err(E::UnknownTopicOrPartition),
-            // It may only not have reached this node yet.
+            // This follower may not have applied the topic's creation yet.
             None => Err(E::NotLeaderOrFollower),
         }
     })
 }
 
 fn located(
-    asked: &BTreeMap<TopicName, BTreeSet<i32>>,
+    requested: &BTreeMap<TopicName, BTreeSet<i32>>,
     machine: &Machine,
 ) -> BTreeMap<(TopicName, i32), TopicPartition> {
     let of_topic = |(name, numbers): (&TopicName, &BTreeSet<i32>)| {
@@ -264,10 +267,10 @@ fn located(
         let of = |partition| ((name.clone(), partition), TopicPartition { topic: topic.id, partition });
         Some(located.map(of).collect::<Vec<_>>())
     };
-    asked.iter().filter_map(of_topic).flatten().collect()
+    requested.iter().filter_map(of_topic).flatten().collect()
 }
 
-/// What was written to these partitions, by whom: once through all producers, whatever the number of partitions.
+/// Collects the producers of the `wanted` partitions in a single pass over all producers.
 fn by_partition(all: &Producers, wanted: BTreeSet<TopicPartition>) -> BTreeMap<TopicPartition, Vec<ProducerState>> {
     let mut found: BTreeMap<TopicPartition, Vec<ProducerState>> = BTreeMap::new();
     for (id, producer) in all.iter() {
@@ -289,13 +292,13 @@ fn producer_state(id: i64, state: &PartitionProducer) -> ProducerState {
 }
 
 fn answer(
-    asked: BTreeMap<TopicName, BTreeSet<i32>>,
-    mut tell: impl FnMut(&TopicName, i32) -> Result<Vec<ProducerState>, E>,
+    requested: BTreeMap<TopicName, BTreeSet<i32>>,
+    mut producers_of: impl FnMut(&TopicName, i32) -> Result<Vec<ProducerState>, E>,
 ) -> DescribeProducersResponse {
-    let topics = asked.into_iter().map(|(name, numbers)| {
+    let topics = requested.into_iter().map(|(name, numbers)| {
         let mut one = |number| {
             let out = PartitionResponse::default().with_partition_index(number).with_error_message(None);
-            match tell(&name, number) {
+            match producers_of(&name, number) {
                 Ok(producers) => out.with_active_producers(producers),
                 Err(error) => out.with_error_code(told(error, ApiKey::DescribeProducers)),
             }

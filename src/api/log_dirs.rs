@@ -1,9 +1,9 @@
-//! DescribeLogDirs (key 35, versions 1–4): what this node's partition logs take on its disk.
+//! DescribeLogDirs (key 35, versions 1–4): the disk usage of this node's partition logs.
 //!
-//! - One directory, that of the partition logs. A null list of topics asks for all. Every node tells of itself alone.
-//! - v3 an error for the whole (none here); v4 (KIP-827) size and usable space of the volume.
-//! - Nothing is moved between directories: no future replicas. What is written lags behind by what is only in memory, which is no
-//!   lag to a client.
+//! - There is one log directory, and each node reports only its own. A null topic list means all topics.
+//! - v3 adds a top-level error code, which is always 0. v4 adds the volume's total and usable bytes (KIP-827).
+//! - Replicas never move between directories, so there are no future replicas. The offset lag is 0, because clients can
+//!   read records that are not in the files yet.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         .with_log_dir(StrBytes::from_string(segments.dir().display().to_string()))
         .with_topics(topics);
     if call.version >= 4 {
-        let told = |bytes: std::io::Result<u64>| bytes.ok().and_then(|bytes| i64::try_from(bytes).ok());
-        let (total, usable) = (told(segments.total_bytes()), told(segments.free_bytes()));
+        let to_i64 = |bytes: std::io::Result<u64>| bytes.ok().and_then(|bytes| i64::try_from(bytes).ok());
+        let (total, usable) = (to_i64(segments.total_bytes()), to_i64(segments.free_bytes()));
         result = result.with_total_bytes(total.unwrap_or(UNKNOWN_BYTES));
         result = result.with_usable_bytes(usable.unwrap_or(UNKNOWN_BYTES));
     }
@@ -47,7 +47,7 @@ fn topics(
     machine: &Machine,
     sizes: &[(TopicPartition, u64)],
 ) -> Vec<DescribeLogDirsTopic> {
-    let asked = request.topics.as_ref().map(|topics| {
+    let requested = request.topics.as_ref().map(|topics| {
         let one = |of: (&TopicName, &i32)| {
             let topic = machine.topics().named(of.0)?.id;
             Some(TopicPartition { topic, partition: *of.1 })
@@ -56,7 +56,8 @@ fn topics(
         named.filter_map(one).collect::<std::collections::BTreeSet<_>>()
     });
     let mut by_topic: BTreeMap<TopicId, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (of, bytes) in sizes.iter().filter(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of))) {
+    for (of, bytes) in sizes.iter().filter(|(of, _)| requested.as_ref().is_none_or(|requested| requested.contains(of)))
+    {
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(of.partition)
             .with_partition_size(i64::try_from(*bytes).unwrap_or(i64::MAX));

@@ -1,18 +1,23 @@
 //! Produce (key 0), versions 3–13, advertised from 0.
 //!
-//! - v3 transactional id, magic 2 only; v5 log start offset; v7 zstd; v8 (KIP-467) record errors and a message;
-//!   v9 flexible; v10 (KIP-951) leader hints; v12 (KIP-890) adds partitions to the transaction; v13 (KIP-516) topic ids.
-//! - v0–2 are answered UNSUPPORTED_VERSION: librdkafka ≤ 2.8 drops compression if they are not advertised (KAFKA-18659).
-//! - Each partition is judged alone, in the order of Kafka's `ProduceRequest.validateRecords` and `UnifiedLog`; the good
-//!   ones go to the leader as one request. acks=0 and 1 are carried out as −1; with 0 nothing is sent, and an error
-//!   closes the connection.
-//! - A node that does not serve judges nothing: by what it has applied a good batch may look bad.
-//! - A batch behind one that was refused for the moment is not called a gap (`gaps`).
-//! - Staged batches have no offset yet: −1, or −n for clients that add the record's index (transactions.md §1).
-//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With `katomic.produce.validation=uncompressed`
-//!   a compressed batch is decompressed only if it lacks a MaxTimestamp, or its topic is compacted, deduplicated or has another codec.
-//! - A batch is compressed again if the topic's `compression.type` names another codec.
-//! - The keys of deduplicated topics are taken from the records here, where requests do not wait for each other.
+//! - Versions add: v3 the transactional id and magic 2 only, v5 the log start offset, v7 zstd, v8 record errors and an
+//!   error message (KIP-467), v9 flexible encoding, v10 leader hints (KIP-951), v12 implicitly adding partitions to the
+//!   transaction (KIP-890), v13 topic ids (KIP-516).
+//! - v0–2 get UNSUPPORTED_VERSION. They are advertised because librdkafka up to 2.8 otherwise disables compression
+//!   (KAFKA-18659).
+//! - Each partition is validated separately, with the checks in the order of Kafka's `ProduceRequest.validateRecords`
+//!   and `UnifiedLog`. The valid batches go to the leader as one request.
+//! - acks=0 and acks=1 are executed like acks=−1. With acks=0 no response is sent, and an error closes the connection.
+//! - Only the serving leader validates. Against outdated state, a valid batch could look invalid.
+//! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`gaps`).
+//! - A batch that is staged in an open transaction has no offset until the commit. Its base offset is reported as −1,
+//!   or as minus the record count for clients that add each record's index to it. Kafka Streams and Kafka Connect get a
+//!   lower bound instead.
+//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With
+//!   `katomic.produce.validation=uncompressed`, a compressed batch is decompressed only if it lacks a MaxTimestamp, or
+//!   its topic is compacted, deduplicated or has another codec.
+//! - A batch is recompressed if the topic's `compression.type` names another codec.
+//! - The keys for deduplicated topics are extracted here, outside the leader's lock, so requests do that in parallel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,9 +42,9 @@ use super::{Api, Call, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
-use gaps::{Gaps, Numbered};
-use judge::{Asked, Rejected};
-use partition::{Known, locate};
+use gaps::{BatchId, Gaps};
+use judge::{ProduceParams, Rejected};
+use partition::{TopicInfo, locate};
 use records::Budget;
 
 mod aside;
@@ -51,17 +56,17 @@ mod partition;
 mod records;
 mod repacked;
 
-/// First version with the leader beside an error (KIP-951).
+/// First version with leader hints (KIP-951).
 const LEADER_HINTS: i16 = 10;
 
 /// One partition of the request.
 struct Part {
     index: i32,
-    /// The batch's bytes and records, or why it is refused.
+    /// The batch's size and record count, or why it is refused.
     verdict: Result<(usize, i32), Rejected>,
     metrics: Option<Arc<TopicMetrics>>,
-    /// Its number, if an idempotent producer gave it one.
-    numbered: Option<Numbered>,
+    /// The batch's producer and sequence, if it has a producer id.
+    batch_id: Option<BatchId>,
 }
 
 /// One topic of the request.
@@ -80,28 +85,30 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let (acks, version, timeout_ms) = (request.acks, call.version, request.timeout_ms);
     let transactional_id: Option<Arc<str>> = request.transactional_id.as_ref().map(|id| Arc::from(id.0.as_str()));
     if let Err(refusal) = call.api.cluster.serving() {
-        return Ok(elsewhere(&call, request, refusal));
+        return Ok(refuse_all(&call, request, refusal));
     }
-    let Judged { mut topics, batches, keys, refused } = judge(&call, &request, transactional_id.as_deref());
+    let Validated { mut topics, batches, keys, refused } = validate(&call, &request, transactional_id.as_deref());
     drop(request);
     if !matches!(acks, -1..=1) {
         for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
             part.verdict = Err(Rejected::plain(E::InvalidRequiredAcks));
         }
         return Ok(Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || {
-            who_leads(call.api)
+            leader_view(call.api)
         })));
     }
     if batches.is_empty() && refused.is_none() {
         return Ok(match acks {
             0 => Reply::Silent(Box::pin(std::future::ready(topics.is_empty()))),
-            _ => Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || who_leads(call.api))),
+            _ => {
+                Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || leader_view(call.api)))
+            }
         });
     }
     note_topic(&call, &topics);
     let count = batches.len();
-    // What a transaction replicates before its end does not belong to one of its requests.
-    let within = transactional_id.is_none().then(|| patience(timeout_ms));
+    // A transaction's entries do not belong to a single request, so the request's timeout does not apply to them.
+    let within = transactional_id.is_none().then(|| write_timeout(timeout_ms));
     let produce = Request::Produce(Produce { version, transactional_id, batches, keys, refused });
     if acks == 0 {
         let receiver = call.submit(produce);
@@ -127,7 +134,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Tells whoever follows the request which topic it is for, if that is one.
+/// Records the topic in the request's trace, if the request has exactly one topic.
 fn note_topic(call: &Call<'_>, topics: &[Parts]) {
     if let (Some(trail), [Parts { parts, .. }]) = (&call.trail, topics) {
         let metrics = parts.first().and_then(|part| part.metrics.as_ref());
@@ -135,23 +142,24 @@ fn note_topic(call: &Call<'_>, topics: &[Parts]) {
     }
 }
 
-/// How long the records may take to be written, as the request says.
-fn patience(timeout_ms: i32) -> Duration {
+/// Returns the time allowed for the write: the request's timeout, raised to a minimum.
+fn write_timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::from(timeout_ms.unsigned_abs()).max(PRODUCE_TIMEOUT_MS_MIN))
 }
 
-/// This node does not serve: nothing is judged by a state that may be old, and clients ask the leader.
-fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
+/// Refuses every partition because this node is not the serving leader. Nothing is validated against its state, which
+/// may be outdated.
+fn refuse_all(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
     if request.acks == 0 {
         return Reply::Silent(Box::pin(std::future::ready(request.topic_data.is_empty())));
     }
     let topic = |data: TopicProduceData| {
-        // One record of no bytes: what a refusal is not counted by.
+        // The verdict is a placeholder. Its size and record count are not used for a refused batch.
         let parts = data.partition_data.iter().map(|partition| Part {
             index: partition.index,
             verdict: Ok((0, 1)),
             metrics: None,
-            numbered: Numbered::of_bytes(partition.records.as_ref()),
+            batch_id: BatchId::of_bytes(partition.records.as_ref()),
         });
         let parts = parts.collect();
         Parts { name: data.name, id: data.topic_id, parts }
@@ -159,40 +167,41 @@ fn elsewhere(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Repl
     let topics: Vec<Parts> = request.topic_data.into_iter().map(topic).collect();
     let count = topics.iter().map(|topic| topic.parts.len()).sum();
     let results = vec![Err(refusal); count];
-    Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || who_leads(call.api)))
+    Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || leader_view(call.api)))
 }
 
-/// A request of which every partition was judged.
-struct Judged {
+/// A request after the validation of every partition.
+struct Validated {
     topics: Vec<Parts>,
-    /// Those of the good ones, in order, for the leader.
+    /// The valid batches, in order, for the leader.
     batches: Vec<(TopicPartition, RecordBatch)>,
-    /// By number of a batch.
+    /// The deduplication keys, by index into `batches`.
     keys: BTreeMap<usize, SentKeys>,
     refused: Option<ProducerIdAndEpoch>,
 }
 
-/// Judges every partition.
-fn judge(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Judged {
-    // Copied out: apply would have to copy a topic that is held here, while the batches are checked.
-    let known: Vec<Option<Known>> = call.api.log.read(|machine| {
-        let find =
-            |topic| topic_ref(topic, call.version).resolve(machine).map(|topic| Known::of(call.api, machine, topic));
+/// Validates every partition.
+fn validate(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Validated {
+    // Copy what is needed: holding a topic during validation would force apply to clone it.
+    let known: Vec<Option<TopicInfo>> = call.api.log.read(|machine| {
+        let find = |topic| {
+            topic_ref(topic, call.version).resolve(machine).map(|topic| TopicInfo::of(call.api, machine, topic))
+        };
         request.topic_data.iter().map(find).collect()
     });
     let topics = request.topic_data.iter().zip(&known);
     let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref()?.codec_bytes(data))).sum();
-    aside::if_long(codec_bytes, |budget| judge_batches(call, request, &known, transactional_id, budget))
+    aside::if_long(codec_bytes, |budget| validate_batches(call, request, &known, transactional_id, budget))
 }
 
-fn judge_batches(
+fn validate_batches(
     call: &Call<'_>,
     request: &ProduceRequest,
-    known: &[Option<Known>],
+    known: &[Option<TopicInfo>],
     transactional_id: Option<&str>,
     budget: &mut Budget,
-) -> Judged {
-    let (asked, now_ms) = (Asked { version: call.version, transactional_id }, call.api.log.now().wall_ms);
+) -> Validated {
+    let (params, now_ms) = (ProduceParams { version: call.version, transactional_id }, call.api.log.now().wall_ms);
     let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -201,16 +210,16 @@ fn judge_batches(
         for partition in &data.partition_data {
             let located = locate(topic.as_ref(), partition.index, call.version);
             let named =
-                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| asked.pair_of(records));
-            let mut numbered = None;
+                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| params.producer_of(records));
+            let mut batch_id = None;
             let verdict = located
-                // Before anything is unpacked: a small request could ask for that again and again.
+                // Check this before decompressing, or a small request could repeat that work many times.
                 .and_then(|at| match seen.insert(at.0) {
                     true => Ok(at),
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
                 })
                 .and_then(|(to, topic)| {
-                    let batch = asked.judge(&topic.settings, partition.records.clone())?;
+                    let batch = params.validate(&topic.settings, partition.records.clone())?;
                     let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;
                     let of = keys::of(call, transactional_id, (to, &topic.settings), &batch)?;
                     Ok((to, batch, of))
@@ -218,17 +227,17 @@ fn judge_batches(
                 .map(|(to, batch, of)| {
                     keys.extend(of.map(|of| (batches.len(), of)));
                     let size = (batch.size_bytes(), batch.record_count());
-                    numbered = Numbered::of(&batch);
+                    batch_id = BatchId::of(&batch);
                     batches.push((to, batch));
                     size
                 });
             refused = refused.or(named.filter(|_| verdict.is_err()));
             let metrics = topic.as_ref().map(|topic| Arc::clone(&topic.metrics));
-            parts.push(Part { index: partition.index, verdict, metrics, numbered });
+            parts.push(Part { index: partition.index, verdict, metrics, batch_id });
         }
         topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
     }
-    // Kafka authorises the transactional id of the whole request, and there is none to authorise.
+    // Kafka authorizes the request's transactional id for transactional batches, and fails if there is none.
     if transactional_id.is_none() && batches.iter().any(|(_, batch)| batch.is_transactional()) {
         batches.clear();
         keys.clear();
@@ -237,10 +246,10 @@ fn judge_batches(
         }
     }
     keep_no_more_than_needed(&mut batches, call.body.len());
-    Judged { topics, batches, keys, refused }
+    Validated { topics, batches, keys, refused }
 }
 
-/// A slice keeps the whole frame alive: where the batches are less than half of it, they are copied out.
+/// Copies the batches out of the frame if they fill less than half of it, because a slice keeps the whole frame alive.
 fn keep_no_more_than_needed(batches: &mut [(TopicPartition, RecordBatch)], frame_bytes: usize) {
     let kept: usize = batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
     if kept * 2 < frame_bytes {
@@ -259,7 +268,7 @@ const DISK_FULL: &str =
 
 type Results = Vec<Result<Acked, Refusal>>;
 
-/// Joins what was refused here with what the leader said, in the order of the request.
+/// Encodes the response, merging the validation errors with the leader's results in request order.
 fn respond(
     topics: Vec<Parts>,
     results: Results,
@@ -277,10 +286,10 @@ fn respond(
             .with_log_start_offset(-1);
         match part.verdict {
             Err(rejected) => refuse(response, rejected),
-            Ok((bytes, records)) => match gaps.told(
+            Ok((bytes, records)) => match gaps.adjust(
                 topic,
                 part.index,
-                part.numbered,
+                part.batch_id,
                 results.next().expect("the leader answers every batch"),
             ) {
                 Ok(acked) => {
@@ -315,20 +324,20 @@ fn respond(
     encode(&response, version)
 }
 
-fn who_leads(api: &Api) -> Option<View> {
+fn leader_view(api: &Api) -> Option<View> {
     api.names_leaders().then(|| api.cluster.view())
 }
 
-/// Beside NOT_LEADER_OR_FOLLOWER, who leads (KIP-951): the client need not ask for metadata first.
+/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the client a Metadata request (KIP-951).
 fn name_leader(response: &mut ProduceResponse, view: impl FnOnce() -> Option<View>) {
     let parts = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-    let mut elsewhere = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
-    if elsewhere.peek().is_none() {
+    let mut not_leader = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
+    if not_leader.peek().is_none() {
         return;
     }
     let view = view();
     let Some((view, leader)) = view.as_ref().and_then(|view| Some((view, view.leader()?))) else { return };
-    for part in elsewhere {
+    for part in not_leader {
         part.current_leader =
             LeaderIdAndEpoch::default().with_leader_id(view.leader).with_leader_epoch(view.leader_epoch);
     }
@@ -368,21 +377,23 @@ fn acknowledge(response: PartitionProduceResponse, acked: Acked, caller: &Caller
     }
 }
 
-/// Whether this producer does with an offset that may be too low, and not without one: Kafka Streams (`RecordCollectorImpl`) would complain of
-/// every record and restore its stores from further back, MirrorMaker 2 (`MirrorSourceTask`) would translate no offsets of groups. For
-/// anybody else a number that is none of this record's would be worse than none.
+/// Returns whether this producer works better with a lower bound for the offset than with no offset.
+///
+/// Without offsets, Kafka Streams (`RecordCollectorImpl`) would warn about every record and restore its stores from
+/// further back, and MirrorMaker 2 (`MirrorSourceTask`) would translate no group offsets. For other producers a wrong
+/// offset is worse than none.
 fn needs_offsets(client_id: &str) -> bool {
     client_id.contains("-StreamThread-") || client_id.starts_with("connector-producer-")
 }
 
-/// The offset that means «none yet». These clients take −1 as such; all others add the record's index to it and would
-/// report plausible wrong offsets, so theirs starts at −n.
+/// Returns the base offset that means "not assigned yet". The listed clients understand −1. The others add each
+/// record's index to it and would report plausible but wrong offsets, so they get minus the record count.
 fn staged_base_offset(software: &str, record_count: i32) -> i64 {
     let takes_minus_one = matches!(software, JAVA | "kgo" | "kafka-python" | "kafkajs");
     if takes_minus_one { -1 } else { -i64::from(record_count.max(1)) }
 }
 
-/// Produce v0–2: every partition UNSUPPORTED_VERSION, in the body of that version; with acks=0 the connection is closed.
+/// Answers Produce v0–2 with UNSUPPORTED_VERSION for every partition. With acks=0 it closes the connection.
 ///
 /// # Errors
 /// If the request cannot be decoded.

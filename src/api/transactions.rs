@@ -1,13 +1,14 @@
 //! InitProducerId (key 22, versions 0–5), AddPartitionsToTxn (24, 0–5), AddOffsetsToTxn (25, 0–4), EndTxn (26, 0–5) and
-//! TxnOffsetCommit (28, 0–5).
+//! TxnOffsetCommit (28, 0–5). This file converts requests and responses; the transaction logic is in `leader`.
 //!
-//! - InitProducerId v3 (KIP-360) the pair that the client holds; v4 (KIP-588) PRODUCER_FENCED; v6 (two-phase commit) is not served.
-//! - AddPartitionsToTxn v4 (KIP-890) several transactions, which brokers send one another; here each is carried out as a
-//!   request of its own. `verify_only` asks whether partitions were added, which only Kafka's brokers need: INVALID_REQUEST.
-//!   An unknown topic fails the transaction's whole request: 3 for it, OPERATION_NOT_ATTEMPTED for the others.
-//! - TxnOffsetCommit v3 (KIP-447) the group member; v5 (KIP-890) adds the group to the transaction.
-//! - EndTxn v5 (KIP-890) returns the pair to go on with.
-//! - What the answers mean is decided in `leader`; here names become ids, and refusals codes.
+//! - InitProducerId v3 adds the client's current producer id and epoch (KIP-360), and v4 PRODUCER_FENCED (KIP-588). v6
+//!   (two-phase commit) is not served.
+//! - AddPartitionsToTxn v4 carries several transactions (KIP-890), and each is executed as a separate request. Only
+//!   Kafka's brokers need `verify_only`, so it gets INVALID_REQUEST.
+//! - An unknown partition in AddPartitionsToTxn gets UNKNOWN_TOPIC_OR_PARTITION, and the transaction's other partitions
+//!   get OPERATION_NOT_ATTEMPTED.
+//! - TxnOffsetCommit v3 adds the group member (KIP-447). v5 implicitly adds the group to the transaction (KIP-890).
+//! - EndTxn v5 returns the producer id and epoch for the next transaction (KIP-890).
 
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ fn arc(string: &str) -> Arc<str> {
     Arc::from(string)
 }
 
-fn pair(producer_id: ProducerId, epoch: i16) -> ProducerIdAndEpoch {
+fn id_and_epoch(producer_id: ProducerId, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { producer_id: producer_id.0, epoch }
 }
 
@@ -65,7 +66,8 @@ pub fn init(call: Call<'_>) -> Result<Reply, Malformed> {
         _ => return Ok(Reply::now(&refused(errors::told(E::InvalidRequest, ApiKey::InitProducerId)), version)),
     };
     let init = InitProducerId { version, transactional_id, timeout_ms: request.transaction_timeout_ms, given };
-    // An idempotent producer has no coordinator to look for; told of none, the Java client asks for one without a key.
+    // An idempotent producer has no coordinator. After an error such as NOT_COORDINATOR, the Java client would send
+    // FindCoordinator without a key.
     let has_coordinator = init.transactional_id.is_some();
     let caller = Arc::clone(call.caller);
     Ok(call.answer(Request::InitProducerId(init), move |response| {
@@ -75,9 +77,9 @@ pub fn init(call: Call<'_>) -> Result<Reply, Malformed> {
             {
                 refused(errors::told(E::CoordinatorLoadInProgress, ApiKey::InitProducerId))
             }
-            Response::ProducerId(pair) => InitProducerIdResponse::default()
-                .with_producer_id(ProducerId(pair.producer_id))
-                .with_producer_epoch(pair.epoch),
+            Response::ProducerId(producer) => InitProducerIdResponse::default()
+                .with_producer_id(ProducerId(producer.producer_id))
+                .with_producer_epoch(producer.epoch),
             Response::Refused(refusal) => refused(errors::code(refusal, ApiKey::InitProducerId, version, &caller)),
             _ => return None,
         };
@@ -93,11 +95,11 @@ struct Adding {
 }
 
 enum AddOutcome {
-    /// The leader was asked.
-    Asked(oneshot::Receiver<Response>),
-    /// Some topics or partitions are unknown: true where known.
+    /// The result will come from the leader.
+    Submitted(oneshot::Receiver<Response>),
+    /// Some partitions are unknown. Holds true for each one that exists.
     Unknown(Vec<bool>),
-    /// It was not asked for another reason.
+    /// The request was refused without going to the leader.
     Refused(E),
 }
 
@@ -139,26 +141,26 @@ pub fn add_partitions(call: Call<'_>) -> Result<Reply, Malformed> {
 fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
     let named =
         transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.name, *index)));
-    let elsewhere = call.elsewhere();
+    let not_leader = call.elsewhere();
     let found = locate(call, named);
-    let outcome = if let Some(refusal) = elsewhere {
-        AddOutcome::Asked(refused(refusal))
+    let outcome = if let Some(refusal) = not_leader {
+        AddOutcome::Submitted(refused(refusal))
     } else if transaction.verify_only {
         AddOutcome::Refused(E::InvalidRequest)
     } else if found.iter().any(Option::is_none) {
         AddOutcome::Unknown(found.iter().map(Option::is_some).collect())
     } else {
-        AddOutcome::Asked(call.submit(Request::AddPartitionsToTxn(AddPartitionsToTxn {
+        AddOutcome::Submitted(call.submit(Request::AddPartitionsToTxn(AddPartitionsToTxn {
             version: call.version,
             transactional_id: arc(&transaction.transactional_id),
-            producer: pair(transaction.producer_id, transaction.producer_epoch),
+            producer: id_and_epoch(transaction.producer_id, transaction.producer_epoch),
             partitions: found.into_iter().flatten().collect(),
         })))
     };
     Adding { transactional_id: transaction.transactional_id, topics: transaction.topics, outcome }
 }
 
-/// The result of one transaction; None closes the connection.
+/// Waits for the result of one transaction. None closes the connection.
 async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddPartitionsToTxnResult> {
     const API: ApiKey = ApiKey::AddPartitionsToTxn;
     let count = adding.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -168,7 +170,7 @@ async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddParti
             let error = |known| if known { E::OperationNotAttempted } else { E::UnknownTopicOrPartition };
             known.into_iter().map(|known| errors::told(error(known), API)).collect()
         }
-        AddOutcome::Asked(receiver) => match receiver.await.ok()? {
+        AddOutcome::Submitted(receiver) => match receiver.await.ok()? {
             Response::Refused(refusal) => vec![errors::code(refusal, API, version, caller); count],
             Response::Parts(parts) => parts.into_iter().map(|part| code_of(part, API, version, caller)).collect(),
             Response::Done => vec![0; count],
@@ -192,7 +194,7 @@ fn code_of(part: Result<(), Refusal>, api: ApiKey, version: i16, caller: &Caller
     part.map_or_else(|refusal| errors::code(refusal, api, version, caller), |()| 0)
 }
 
-/// Finds partitions by topic name, all at one moment.
+/// Resolves partitions by topic name, in one read of the state.
 fn locate<'n>(call: &Call<'_>, named: impl Iterator<Item = (&'n str, PartitionId)>) -> Vec<Option<TopicPartition>> {
     let find = |machine: &Machine, name: &str, index: PartitionId| {
         let topic = TopicRef::Name(name).resolve(machine)?;
@@ -212,7 +214,7 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     let add = AddOffsetsToTxn {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         group: arc(&request.group_id),
     };
     Ok(call.answer(Request::AddOffsetsToTxn(add), move |response| {
@@ -235,7 +237,7 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     let end = EndTxn {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         commit: request.committed,
     };
     let lockstep = call.api.lockstep.clone();
@@ -243,9 +245,9 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
         lockstep.committed(tokio::time::Instant::now());
         let answer = EndTxnResponse::default();
         let answer = match response {
-            // Older versions cannot carry the pair.
-            Response::Ended(pair) if version >= 5 => {
-                answer.with_producer_id(ProducerId(pair.producer_id)).with_producer_epoch(pair.epoch)
+            // Older versions cannot carry the producer id and epoch.
+            Response::Ended(producer) if version >= 5 => {
+                answer.with_producer_id(ProducerId(producer.producer_id)).with_producer_epoch(producer.epoch)
             }
             Response::Ended(_) => answer,
             Response::Refused(refusal) => {
@@ -269,7 +271,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|part| (&**topic.name, part.partition_index)));
-    // Kafka judges it before the transaction: nothing is opened.
+    // Kafka checks the group id first, so an invalid one opens no transaction.
     let nameless = request.group_id.is_empty().then_some(Refusal::InvalidGroupId);
     let refused = call.elsewhere().or(nameless);
     let found = locate(&call, named);
@@ -289,7 +291,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     let commit = TxnOffsetCommit {
         version,
         transactional_id: arc(&request.transactional_id),
-        producer: pair(request.producer_id, request.producer_epoch),
+        producer: id_and_epoch(request.producer_id, request.producer_epoch),
         member: MemberRef {
             group: arc(&request.group_id),
             generation: request.generation_id,
@@ -298,18 +300,18 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         },
         offsets,
     };
-    // The producer's `client.id` is seldom its consumer's.
+    // Find the consumer through its group membership: the producer usually has another `client.id`.
     if let Some(consumer) = call.api.log.client_of(&commit.member) {
         call.api.lockstep.committing(consumer, &commit.offsets);
     }
     let topics = request.topics;
-    let shape = move |response| {
+    let respond = move |response| {
         let code = |refusal| errors::code(refusal, API, version, &caller);
         Some(encode(&offsets_committed(response, topics, found, count, code)?, version))
     };
     Ok(match refused {
-        Some(refusal) => answered(shape(Response::Refused(refusal))),
-        None => call.answer(Request::TxnOffsetCommit(commit), shape),
+        Some(refusal) => answered(respond(Response::Refused(refusal))),
+        None => call.answer(Request::TxnOffsetCommit(commit), respond),
     })
 }
 
@@ -320,7 +322,7 @@ fn offsets_committed(
     count: usize,
     code: impl Fn(Refusal) -> i16,
 ) -> Option<TxnOffsetCommitResponse> {
-    // Whether a topic exists the leader alone knows, and says.
+    // After a transient refusal, do not report partitions as unknown. Only the serving leader can know that.
     let everywhere = match response {
         Response::Refused(refusal) if refusal.is_of_the_moment() => Some(refusal),
         _ => None,

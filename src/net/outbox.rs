@@ -1,4 +1,4 @@
-//! Answers on their way to the socket: pieces in order, written several at a time, or sent from the file they are in.
+//! A connection's write queue. Pieces in memory go out in vectored writes, and file ranges directly from their file.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -15,43 +15,43 @@ use tokio::net::TcpStream;
 use crate::api::{Encoded, FileRange, ReadPiece};
 use crate::config::limits::{OUTBOX_BYTES_MAX, UNTAKEN_BYTES_MAX};
 
-/// Pieces in one vectored write: far below the kernel's 1024, and enough that a write is worth its system call.
+/// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
 
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub struct WriteQueue {
     pieces: VecDeque<ReadPiece>,
     bytes: usize,
-    /// Of each answer the bytes not written yet, and those that it keeps in memory until all of it is.
+    /// For each response, its unwritten bytes and the bytes that it holds in memory until it is fully written.
     answers: VecDeque<(usize, usize)>,
-    /// What the answers of all connections keep in memory.
+    /// The bytes that the responses of all connections hold in memory.
     all_held: Arc<AtomicUsize>,
 }
 
-impl Drop for Outbox {
+impl Drop for WriteQueue {
     fn drop(&mut self) {
         let held = self.answers.iter().map(|(_, held)| held).sum();
         self.all_held.fetch_sub(held, Ordering::Relaxed);
     }
 }
 
-impl Outbox {
-    /// An empty one, whose part of `all_held` is kept.
+impl WriteQueue {
+    /// Creates an empty queue that accounts for its memory in `all_held`.
     pub fn new(all_held: Arc<AtomicUsize>) -> Self {
         Self { pieces: VecDeque::new(), bytes: 0, answers: VecDeque::new(), all_held }
     }
 
-    /// Whether all connections together hold so much for clients that do not take it that it must become less.
+    /// Returns whether the unread responses of all connections together exceed their memory limit.
     pub fn is_memory_short(&self) -> bool {
         self.all_held.load(Ordering::Relaxed) > UNTAKEN_BYTES_MAX
     }
 
-    /// Whether one more answer may be added.
+    /// Returns whether another response may be added.
     pub fn takes_more(&self) -> bool {
         self.bytes == 0 || (self.bytes < OUTBOX_BYTES_MAX && !self.is_memory_short())
     }
 
-    /// Bytes not written yet.
+    /// Returns the number of unwritten bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -74,11 +74,11 @@ impl Outbox {
         self.bytes += 4 + size;
     }
 
-    /// Writes as much as the socket takes: how many bytes, or that it takes none now.
+    /// Writes as much as the socket accepts, and returns the number of bytes.
     pub fn poll_write(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if let Some(ReadPiece::File(range)) = self.pieces.front_mut() {
             let sent = std::task::ready!(poll_send(range, stream, cx))?;
-            self.left(sent);
+            self.account_written(sent);
             self.drop_written();
             return Poll::Ready(Ok(sent));
         }
@@ -96,7 +96,7 @@ impl Outbox {
     }
 
     fn advance(&mut self, mut written: usize) {
-        self.left(written);
+        self.account_written(written);
         while let Some(front) = self.pieces.front_mut() {
             let of_it = written.min(front.len());
             front.advance(of_it);
@@ -108,9 +108,9 @@ impl Outbox {
         }
     }
 
-    /// So many bytes are on their way. What an answer holds, it holds to its end: its share of the memory for fetches, and buffers of which a
-    /// part is written.
-    fn left(&mut self, mut written: usize) {
+    /// Accounts for written bytes. A response's memory is released only when all of it is written, because until then
+    /// it holds its share of the fetch memory and its partly written buffers.
+    fn account_written(&mut self, mut written: usize) {
         self.bytes -= written;
         while let Some((rest, held)) = self.answers.front_mut() {
             let of_it = written.min(*rest);
@@ -131,12 +131,12 @@ impl Outbox {
     }
 }
 
-/// Sends from a file what the socket takes.
+/// Sends as much of a file range as the socket accepts.
 fn poll_send(range: &mut FileRange, stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
     loop {
         std::task::ready!(stream.poll_write_ready(cx))?;
         match stream.try_io(Interest::WRITABLE, || range.send(stream.as_fd())) {
-            // Readiness was taken back: the next look registers for it.
+            // Readiness was cleared, so the next poll registers the waker.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             done => return Poll::Ready(done),
@@ -171,27 +171,27 @@ mod tests {
                 file.write_all_at(&[&content], 0).unwrap();
                 file
             };
-            let mut outbox = Outbox::default();
+            let mut queue = WriteQueue::default();
             let range = FileRange::new(file.clone(), 1_000, 8_500_000, Arc::default());
-            outbox.push(7, 0, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
-            outbox.push(8, 0, vec![Bytes::from_static(b"cd").into()]);
-            let size = outbox.bytes();
+            queue.push(7, 0, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
+            queue.push(8, 0, vec![Bytes::from_static(b"cd").into()]);
+            let size = queue.bytes();
             let reading = tokio::spawn(async move {
                 let mut all = vec![0; size];
                 client.read_exact(&mut all).await.map(|_| (all, client))
             });
-            while outbox.bytes() > 0 {
-                std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await.unwrap();
+            while queue.bytes() > 0 {
+                std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await.unwrap();
             }
             let (all, back) = reading.await.unwrap().unwrap();
             client = back;
             assert!(all[8..10] == *b"ab" && all[10..8_500_010] == content[1_000..8_501_000]);
             assert_eq!(&all[8_500_010..], b"\0\0\0\x06\0\0\0\x08cd");
-            // A file that is shorter than it was ends the connection instead of an answer that does not end.
-            outbox.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
-            let sent = std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await;
+            // A truncated file must close the connection, or the response would never end.
+            queue.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
+            let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap(), 8, "the header");
-            let sent = std::future::poll_fn(|cx| outbox.poll_write(&mut stream, cx)).await;
+            let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
             client.read_exact(&mut [0; 8]).await.unwrap();
         }
@@ -200,18 +200,18 @@ mod tests {
     #[test]
     fn what_is_left_after_any_partial_write_is_the_rest_of_the_bytes() {
         let fill = || {
-            let mut outbox = Outbox::default();
-            outbox.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
-            outbox.push(8, 0, vec![Bytes::from_static(b"f").into()]);
-            outbox
+            let mut queue = WriteQueue::default();
+            queue.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
+            queue.push(8, 0, vec![Bytes::from_static(b"f").into()]);
+            queue
         };
         let all: Vec<u8> = fill().pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
         assert_eq!(all, b"\0\0\0\x0a\0\0\0\x07\0abcde\0\0\0\x05\0\0\0\x08f");
         for written in 0..=all.len() {
-            let mut outbox = fill();
-            outbox.advance(written);
-            let left: Vec<u8> = outbox.pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
-            assert_eq!((left.as_slice(), outbox.bytes()), (&all[written..], all.len() - written));
+            let mut queue = fill();
+            queue.advance(written);
+            let left: Vec<u8> = queue.pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();
+            assert_eq!((left.as_slice(), queue.bytes()), (&all[written..], all.len() - written));
         }
     }
 }

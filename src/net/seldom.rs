@@ -1,5 +1,6 @@
-//! A warning that clients can cause as often as they like is told once a second, with the number of those left out.
-//! Without this, a client that reconnects in a loop fills the disk with log.
+//! Limits a warning that clients can trigger at will to one per second, and counts the suppressed ones.
+//!
+//! Without this, a client that reconnects in a loop would fill the disk with log lines.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,25 +10,25 @@ use crate::config::limits::WARNING_INTERVAL_MS;
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// One kind of warning.
+/// The throttle for one kind of warning.
 #[derive(Debug)]
-pub struct Seldom {
-    /// Milliseconds since the start, plus one interval; 0 before the first.
+pub struct LogThrottle {
+    /// When the next warning may be logged, in milliseconds since [`START`].
     next_ms: AtomicU64,
     left_out: AtomicU64,
 }
 
-impl Seldom {
+impl LogThrottle {
     pub const fn new() -> Self {
         Self { next_ms: AtomicU64::new(0), left_out: AtomicU64::new(0) }
     }
 
-    /// Whether to tell it now: how many were left out before, None to leave out this one too.
-    pub fn turn(&self) -> Option<u64> {
-        self.turn_at(u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX))
+    /// Returns the number of warnings suppressed since the last one, or None if this one is suppressed too.
+    pub fn allow(&self) -> Option<u64> {
+        self.allow_at(u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    fn turn_at(&self, now_ms: u64) -> Option<u64> {
+    fn allow_at(&self, now_ms: u64) -> Option<u64> {
         let next = self.next_ms.load(Ordering::Relaxed);
         let mine = now_ms >= next
             && self
@@ -49,8 +50,8 @@ mod tests {
 
     #[test]
     fn one_in_an_interval_is_told_and_the_others_are_counted() {
-        let seldom = Seldom::new();
-        let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| seldom.turn_at(now_ms)).into();
+        let throttle = LogThrottle::new();
+        let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| throttle.allow_at(now_ms)).into();
         assert_eq!(at, [Some(0), None, None, Some(2), None, Some(1), None, Some(1)]);
     }
 }

@@ -1,11 +1,12 @@
-//! Gaps in a producer's sequence that this broker made itself are not held against it.
+//! Turns sequence errors that the broker caused itself into retriable errors.
 //!
-//! An idempotent producer has several batches on their way on one connection. Where one of them is refused for a reason of
-//! the moment (this node does not serve yet, the quorum is lost) and the next one comes when that moment is over, the next
-//! one does not follow what is stored: OUT_OF_ORDER_SEQUENCE_NUMBER. The client will send the refused one again, but
-//! librdkafka takes that error as its own: it gets a new epoch and sends everything in flight again under it
-//! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"), also what was stored with its answer unknown,
-//! and that is stored twice. So what comes behind a batch that was refused like that is refused like that too.
+//! An idempotent producer has several batches in flight on one connection. One of them may be refused for a transient
+//! reason, for example because the leader is loading or has lost its quorum. If the next batch arrives after that
+//! condition has passed, it would get OUT_OF_ORDER_SEQUENCE_NUMBER.
+//!
+//! librdkafka treats that error as its own fault. It bumps its epoch and resends everything in flight
+//! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"). A batch that was stored but not
+//! acknowledged is then stored twice. So the batches that follow a transient refusal get a retriable error instead.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -19,26 +20,26 @@ use super::super::errors;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal};
 
-/// Partitions of one connection with a batch refused for the moment. A producer beyond is told of a gap as Kafka tells it.
+/// The most partitions tracked per connection. Further partitions get OUT_OF_ORDER_SEQUENCE_NUMBER, as in Kafka.
 const REFUSED_MAX: usize = 1_000;
-/// How many batches can be on their way behind the refused one: `max.in.flight.requests.per.connection` of idempotent
-/// producers. More of them are a gap of the client's own, which must not be hidden for ever.
+/// How many batches can be in flight behind the refused one: the limit of `max.in.flight.requests.per.connection` for
+/// idempotent producers. Any more indicate a gap in the client, which must not be hidden forever.
 const BEHIND_MAX: u8 = 5;
 
-/// What tells a batch of an idempotent producer from its others.
+/// Identifies a batch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Numbered {
+pub(super) struct BatchId {
     producer: ProducerIdAndEpoch,
     sequence: i32,
 }
 
-impl Numbered {
-    /// None for a batch without a producer id.
+impl BatchId {
+    /// Returns None for a batch without a producer id.
     pub fn of(batch: &RecordBatch) -> Option<Self> {
         batch.producer().map(|producer| Self { producer, sequence: batch.base_sequence() })
     }
 
-    /// The same of bytes that nobody has judged.
+    /// Reads the identity from the header of a batch that was not validated.
     pub fn of_bytes(records: Option<&bytes::Bytes>) -> Option<Self> {
         let records = records.filter(|records| records.len() >= HEADER_BYTES)?;
         Self::of(&RecordBatch::stored(records.clone()))
@@ -47,30 +48,31 @@ impl Numbered {
 
 #[derive(Clone, Copy, Debug)]
 struct Refused {
-    batch: Numbered,
-    /// Batches behind it that may still be refused for its sake.
+    batch: BatchId,
+    /// How many more sequence errors may be attributed to this refusal.
     behind: u8,
 }
 
-/// Of one connection: the batch of each partition that was refused for a reason of the moment.
+/// For one connection, the transiently refused batch of each partition.
 ///
-/// By a hash of topic and partition, which bounds an entry: where two meet, a gap is told up to [`BEHIND_MAX`] batches later.
+/// The key is a hash of topic and partition, which bounds an entry's size. A collision delays the report of a real gap
+/// by at most [`BEHIND_MAX`] batches.
 #[derive(Clone, Debug, Default)]
 pub(in super::super) struct Gaps(Arc<Mutex<BTreeMap<u64, Refused>>>);
 
 impl Gaps {
-    /// What is said of a batch instead, given what was decided. A refusal that is ready at once may come
-    /// here before the answer to a batch in front of it: that one ends no note but its own.
-    pub(super) fn told<T>(
+    /// Returns the result to report for a batch, given the leader's result. An immediate refusal can get here before
+    /// the result of an earlier batch, so only the refused batch itself clears its entry.
+    pub(super) fn adjust<T>(
         &self,
         topic: (&TopicName, Uuid),
         index: i32,
-        batch: Option<Numbered>,
+        batch: Option<BatchId>,
         decided: Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let Some(batch) = batch else { return decided };
         let mut refused = self.0.lock();
-        // The usual case: nothing is refused, and nothing was.
+        // The usual case: no refusal, and none is tracked.
         if refused.is_empty() && decided.is_ok() {
             return decided;
         }
@@ -87,12 +89,12 @@ impl Gaps {
             }
             (Err(Refusal::OutOfOrderSequenceNumber), Some(noted)) if noted.behind > 0 => {
                 noted.behind -= 1;
-                tracing::debug!(?batch, behind = ?noted.batch, "a gap that a refusal of ours made");
+                tracing::debug!(?batch, behind = ?noted.batch, "sequence gap caused by a transient refusal");
                 Err(errors::ASK_AGAIN)
             }
             (decided, Some(noted)) if noted.batch == batch => {
                 if decided.as_ref().is_err_and(|refusal| refusal.is_of_the_moment()) {
-                    // Sent again and refused again: so may be what is sent again behind it.
+                    // The retry was refused too, so the batches that are resent behind it may see a gap again.
                     noted.behind = BEHIND_MAX;
                 } else {
                     refused.remove(&key);
@@ -117,10 +119,10 @@ mod tests {
     struct Partition(Gaps, i32);
 
     impl Partition {
-        fn told(&self, epoch: i16, sequence: i32, decided: Result<(), Refusal>) -> Result<(), Refusal> {
+        fn adjust(&self, epoch: i16, sequence: i32, decided: Result<(), Refusal>) -> Result<(), Refusal> {
             let name = TopicName(StrBytes::from_static_str("t"));
             let batch = sample::batch((7, epoch), sequence, 1, false, b"x");
-            self.0.told((&name, Uuid::nil()), self.1, Numbered::of(&batch), decided)
+            self.0.adjust((&name, Uuid::nil()), self.1, BatchId::of(&batch), decided)
         }
     }
 
@@ -128,45 +130,45 @@ mod tests {
     fn what_comes_behind_a_refused_batch_is_refused_until_that_is_stored() {
         for refusal in [Refusal::NotLeader, Refusal::FateUnknown, Refusal::Loading, Refusal::Overloaded] {
             let at = Partition(Gaps::default(), 0);
-            assert_eq!(at.told(0, 3, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 4, Err(refusal)), Err(refusal));
-            assert_eq!(at.told(0, 5, Err(refusal)), Err(refusal));
-            assert_eq!(at.told(0, 6, GAP), AGAIN);
-            // An answer to a batch in front of it changes nothing.
-            assert_eq!(at.told(0, 3, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 7, GAP), AGAIN);
-            assert_eq!(at.told(0, 4, Ok(())), Ok(()));
-            assert_eq!(at.told(0, 6, GAP), GAP);
+            assert_eq!(at.adjust(0, 3, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 4, Err(refusal)), Err(refusal));
+            assert_eq!(at.adjust(0, 5, Err(refusal)), Err(refusal));
+            assert_eq!(at.adjust(0, 6, GAP), AGAIN);
+            // The result of an earlier batch changes nothing.
+            assert_eq!(at.adjust(0, 3, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 7, GAP), AGAIN);
+            assert_eq!(at.adjust(0, 4, Ok(())), Ok(()));
+            assert_eq!(at.adjust(0, 6, GAP), GAP);
         }
     }
 
     #[test]
     fn a_gap_of_the_clients_own_is_told() {
         let at = Partition(Gaps::default(), 0);
-        assert_eq!(at.told(0, 4, GAP), GAP);
-        assert_eq!(at.told(0, 5, LOST), LOST);
+        assert_eq!(at.adjust(0, 4, GAP), GAP);
+        assert_eq!(at.adjust(0, 5, LOST), LOST);
         let other = Partition(at.0.clone(), 1);
-        assert_eq!(other.told(0, 6, GAP), GAP, "another partition");
-        assert_eq!(at.told(1, 6, GAP), GAP, "another epoch");
+        assert_eq!(other.adjust(0, 6, GAP), GAP, "another partition");
+        assert_eq!(at.adjust(1, 6, GAP), GAP, "another epoch");
         for _ in 0..2 {
             for _ in 0..BEHIND_MAX {
-                assert_eq!(at.told(0, 6, GAP), AGAIN);
+                assert_eq!(at.adjust(0, 6, GAP), AGAIN);
             }
-            assert_eq!(at.told(0, 5, LOST), LOST, "sent again, and so is all behind it");
+            assert_eq!(at.adjust(0, 5, LOST), LOST, "sent again, and so is all behind it");
         }
         for _ in 0..BEHIND_MAX {
-            assert_eq!(at.told(0, 6, GAP), AGAIN);
+            assert_eq!(at.adjust(0, 6, GAP), AGAIN);
         }
-        assert_eq!(at.told(0, 6, GAP), GAP, "more than can be on their way");
+        assert_eq!(at.adjust(0, 6, GAP), GAP, "more than can be on their way");
     }
 
     #[test]
     fn a_batch_without_a_producer_is_not_noted() {
         let gaps = Gaps::default();
         let plain = sample::batch((-1, -1), -1, 1, false, b"x");
-        assert_eq!(Numbered::of(&plain), None);
-        assert_eq!(Numbered::of_bytes(Some(&plain.bytes().slice(..20))), None, "not even a header");
-        assert_eq!(gaps.told((&TopicName::default(), Uuid::nil()), 0, None, LOST), LOST);
+        assert_eq!(BatchId::of(&plain), None);
+        assert_eq!(BatchId::of_bytes(Some(&plain.bytes().slice(..20))), None, "not even a header");
+        assert_eq!(gaps.adjust((&TopicName::default(), Uuid::nil()), 0, None, LOST), LOST);
         assert!(gaps.0.lock().is_empty());
     }
 
@@ -175,10 +177,10 @@ mod tests {
         let gaps = Gaps::default();
         for index in 0..2_000 {
             let at = Partition(gaps.clone(), index);
-            assert_eq!(at.told(0, 4, LOST), LOST);
+            assert_eq!(at.adjust(0, 4, LOST), LOST);
         }
         assert_eq!(gaps.0.lock().len(), REFUSED_MAX);
-        assert_eq!(Partition(gaps.clone(), 1_999).told(0, 5, GAP), GAP);
-        assert_eq!(Partition(gaps, 0).told(0, 5, GAP), AGAIN);
+        assert_eq!(Partition(gaps.clone(), 1_999).adjust(0, 5, GAP), GAP);
+        assert_eq!(Partition(gaps, 0).adjust(0, 5, GAP), AGAIN);
     }
 }

@@ -1,4 +1,4 @@
-//! Each kind of client is a script of one round, played many times. Every answer has one record.
+//! Tests lockstep detection. Each kind of client is a script of one round, which is played many times.
 
 use super::rounds::{ANSWER_BYTES_MAX, PARTITIONS_MAX, ROUNDS_SHOWN};
 use super::*;
@@ -57,7 +57,7 @@ impl Worker {
     }
 
     fn ask(&self) -> Option<Hold> {
-        self.fetching.asked(&self.caller, &self.fetch, self.now)
+        self.fetching.on_fetch(&self.caller, &self.fetch, self.now)
     }
 
     fn ask_to_commit(&self, beyond: i64) {
