@@ -1,15 +1,16 @@
-//! Transactions that the broker aborts: why, and what the operator can do about it.
+//! Transactions that the broker aborts, with each cause and its remedy for operators.
 //!
-//! An aborted stage loses its data and keeps its name. Its client learns of the abort at EndTxn(commit).
+//! An aborted stage frees its data but stays in place, marked abort-only. Its client learns of the abort when it tries
+//! to commit.
 
 use std::sync::Arc;
 
 use super::{Leader, Turn};
 
-/// Aborts kept until the sequencer logs them. It takes them after every event; further ones are only counted.
+/// The most aborts kept until the sequencer logs them, which it does after every event. Further ones are only counted.
 const REPORTS_MAX: usize = 1_024;
 
-/// Why a transaction must never commit.
+/// Why a transaction is abort-only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AbortCause {
     /// An earlier leader may have acknowledged a part of it from memory.
@@ -69,7 +70,7 @@ impl AbortCause {
         }
     }
 
-    /// Returns what prevents it.
+    /// Returns advice for operators on how to prevent it.
     pub(crate) fn remedy(self) -> &'static str {
         match self {
             Self::LeaderLost => "run the transaction again, or list its id in katomic.txn.logged.id.prefixes",
@@ -92,12 +93,12 @@ impl AbortCause {
 #[derive(Debug, Default)]
 pub(super) struct Aborts {
     unreported: Vec<(Arc<str>, AbortCause)>,
-    /// How many there were, in the order of [`AbortCause::ALL`].
+    /// The number of aborts per cause, in the order of [`AbortCause::ALL`].
     pub counts: [u64; AbortCause::ALL.len()],
 }
 
 impl Aborts {
-    /// Counts an abort and keeps it for the log.
+    /// Counts an abort and keeps it for the server log.
     pub fn report(&mut self, id: &Arc<str>, cause: AbortCause) {
         self.counts[cause as usize] += 1;
         if self.unreported.len() < REPORTS_MAX {

@@ -1,9 +1,10 @@
-//! Admission of idempotent batches outside transactions (§4): judged against what is applied *and* in flight.
+//! Validates the sequences of idempotent batches outside transactions, against both applied and in-flight batches.
 //!
-//! `state::producers::judge` decides; here it sees the applied state with the batches in flight written on top. Apply
-//! judges again, so an overlay that turns out too hopeful (an entry was discarded) costs a retry, never an order.
+//! The rules are in `state::producers`. They are run here on an *overlay*: the applied producer state plus the batches
+//! in flight. They run again when the entry is applied, so if the overlay was wrong because an entry was discarded, the
+//! producer retries and no batch is written out of order.
 //!
-//! What an outbox worker was acknowledged and is in no entry (outbox.md, «Fused») advances the expected sequence all the same: `gaps`.
+//! Batches of an outbox worker that were acknowledged and then dropped still advance the expected sequence. See `gaps`.
 
 mod beginnings;
 mod gaps;
@@ -16,16 +17,16 @@ use crate::state::command::ProduceOutcome;
 use crate::state::producers::{PartitionProducer, Verdict, WrittenBatch, judge_behind};
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicPartition};
 
-/// What is to be done with a plain batch.
+/// The decision on a non-transactional batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admitted {
     /// Propose it.
     Propose,
     /// It is written already.
     Written(ProduceOutcome),
-    /// It is in flight: batch number `slot` of that proposal.
+    /// It is a retry of a batch in flight, given by its proposal and its index there.
     InFlight(Ticket, usize),
-    /// It was acknowledged before and dropped: it is acknowledged again.
+    /// It is a retry of a batch that was acknowledged and dropped. It is acknowledged again.
     Dropped,
     /// It may not be written.
     Refused(Refusal),
@@ -40,23 +41,24 @@ struct Pending {
     batch: WrittenBatch,
 }
 
-/// One producer at one partition, with batches in flight or a gap behind what is written.
+/// The state of a producer in a partition where it has batches in flight or a sequence gap.
 #[derive(Debug)]
 struct Overlay {
-    /// Applied state and, on top of it, what is in flight.
+    /// The applied state plus the batches in flight.
     state: PartitionProducer,
     pending: VecDeque<Pending>,
     gap: Option<gaps::Dropped>,
-    /// Duplicates were dropped from what is in flight: it is refused if their originals go meanwhile.
+    /// Duplicates were removed from a batch in flight. That batch is refused if their originals are lost meanwhile.
     is_cut: bool,
 }
 
-/// All producers with plain batches in flight or a gap. Bounded by the proposals in flight, the bytes staged and [`OUTBOX_GAPS_MAX`](crate::config::limits::OUTBOX_GAPS_MAX).
+/// The overlays of all producers. Bounded by the proposals in flight, the staged bytes and
+/// [`OUTBOX_GAPS_MAX`](crate::config::limits::OUTBOX_GAPS_MAX).
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     in_flight: BTreeMap<(i64, TopicPartition), Overlay>,
     by_ticket: BTreeMap<Ticket, Vec<(i64, TopicPartition)>>,
-    /// How many have a gap.
+    /// The number of overlays with a gap.
     gaps: usize,
     beginnings: beginnings::Beginnings,
 }
@@ -72,7 +74,7 @@ fn as_written(batch: &RecordBatch) -> WrittenBatch {
 }
 
 impl Admission {
-    /// Judges a batch for an existing partition.
+    /// Validates a batch for an existing partition.
     pub fn judge(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
         let Some(producer) = batch.producer() else { return Admitted::Propose };
         if machine.transactions().owner_of(producer.producer_id).is_some() {
@@ -93,7 +95,7 @@ impl Admission {
         match judge_behind(self.known(machine, producer.producer_id, at), gap.as_ref(), batch) {
             Verdict::New => Admitted::Propose,
             Verdict::Refused(refusal) => Admitted::Refused(refusal),
-            // A claim of the overlay alone, not of a batch that is written: apply decides.
+            // The duplicate exists only in the overlay, not in the log, so apply must decide.
             Verdict::Duplicate(offset) if offset < Offset(0) => Admitted::Propose,
             Verdict::Duplicate(offset) => Admitted::Written(duplicate(machine, at, batch, offset)),
         }
@@ -106,29 +108,29 @@ impl Admission {
         }
     }
 
-    /// Whether a batch that would be proposed may be the first of its producer at the partition. It is, if the one in front of it is refused:
-    /// so it waits for that one, if that may be.
+    /// Returns false if the batch must be retried because it could become the producer's first in the partition while
+    /// an earlier batch was, or may still be, refused. See [`beginnings`].
     pub fn may_begin(&mut self, machine: &Machine, now_ms: u64, at: TopicPartition, batch: &RecordBatch) -> bool {
         let key = (batch.producer_id(), at);
         if machine.producers().at(key.0, at).is_none() && self.in_flight.get(&key).is_some_and(|front| front.is_cut) {
             return false;
         }
         let known = batch.producer().is_none_or(|producer| self.known(machine, producer.producer_id, at).is_some());
-        // What is in front of it was acknowledged, if it is behind a gap.
+        // After a gap, the earlier batches were acknowledged and will not be retried.
         known || self.gap_before(machine, at, batch).is_some() || self.beginnings.may_begin(now_ms, at, batch)
     }
 
-    /// The same for one of a transaction, of which is known already that it would begin there.
+    /// Does the same for a transactional batch that is known to be the first in its partition.
     pub fn may_begin_staged(&mut self, now_ms: u64, at: TopicPartition, batch: &RecordBatch) -> bool {
         self.beginnings.may_begin(now_ms, at, batch)
     }
 
-    /// A transaction of that producer ended.
+    /// Forgets the producer's refused batches when its transaction ends.
     pub fn ended(&mut self, producer_id: i64) {
         self.beginnings.forget(producer_id);
     }
 
-    /// Notes that a batch was refused for a moment, before it was judged.
+    /// Records a batch that got a retriable error before validation, so that later batches do not overtake it.
     pub fn wait_for(&mut self, machine: &Machine, now_ms: u64, at: TopicPartition, batch: &RecordBatch) {
         let may_begin = |producer: ProducerIdAndEpoch| match batch.is_transactional() {
             true => machine.producers().may_skip(producer),
@@ -161,7 +163,7 @@ impl Admission {
             is_cut: false,
         });
         if overlay.pending.is_empty() {
-            // Of an overlay that is there for its gap alone the state is not followed.
+            // An overlay that only holds a gap does not track the applied state, so refresh it.
             let applied = machine.producers().at(producer.producer_id, at).cloned();
             overlay.state = applied.unwrap_or_else(|| PartitionProducer::starting(producer.epoch));
         }
@@ -171,7 +173,7 @@ impl Admission {
         self.by_ticket.entry(ticket).or_default().push(key);
     }
 
-    /// The proposal's fate is known: its batches are part of the applied state, or nowhere.
+    /// Removes an applied or discarded proposal from the overlays.
     pub fn settled(&mut self, machine: &Machine, ticket: Ticket) {
         for key in self.by_ticket.remove(&ticket).unwrap_or_default() {
             let Some(overlay) = self.in_flight.get_mut(&key) else { continue };
@@ -191,7 +193,7 @@ impl Admission {
                 }
                 continue;
             }
-            // The machine may be ahead of what we were told: what it holds already is not written twice.
+            // The replicated state may be ahead of the results reported so far. Skip batches that it already has.
             let held = |pending: &Pending| {
                 let same = |batch: &WrittenBatch| {
                     (batch.first_sequence, batch.last_sequence, batch.crc)
@@ -199,7 +201,7 @@ impl Admission {
                 };
                 applied.is_some_and(|applied| applied.epoch == pending.epoch && applied.batches.iter().any(same))
             };
-            // Without applied state too: a batch that was discarded leaves no claim behind.
+            // Rebuild the overlay even without applied state, so that a discarded batch leaves no trace.
             let epoch = overlay.pending.front().map_or(0, |first| first.epoch);
             overlay.state = applied.cloned().unwrap_or_else(|| PartitionProducer::starting(epoch));
             for pending in overlay.pending.iter().filter(|pending| !held(pending)) {
@@ -208,13 +210,13 @@ impl Admission {
         }
     }
 
-    /// A term ended.
+    /// Clears everything at the end of a term.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
-/// The answer for a batch that was written before.
+/// Returns the result for a retry of a batch that is already written.
 pub(super) fn duplicate(machine: &Machine, at: TopicPartition, batch: &RecordBatch, offset: Offset) -> ProduceOutcome {
     let log_append_time = machine.topics().get(at.topic).is_some_and(|topic| topic.settings.log_append_time);
     let written = machine.producers().at(batch.producer_id(), at).and_then(|state| state.find(batch));

@@ -1,7 +1,7 @@
-//! The begin marker of an in-memory TV1 transaction.
+//! The begin marker: a small entry that records the start of an in-memory TV1 transaction.
 //!
-//! Every acknowledgement waits until the marker is applied. At a new leader, the marker alone distinguishes a lost
-//! transaction from the retry of the one before.
+//! Every acknowledgement waits until the marker is applied. TV1 transactions share an epoch, so only the marker lets a
+//! new leader distinguish the EndTxn of a lost transaction from a retry of the previous EndTxn.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::state::command::Outcome;
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
-    /// The marker was applied: what waited is acknowledged.
+    /// Sends the acknowledgements that waited for the marker.
     pub(super) fn begin_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, index: LogIndex, outcome: &Outcome) {
         if let Outcome::Staged(Err(refusal)) = outcome {
             return self.begin_failed(turn, id, *refusal);
@@ -31,7 +31,8 @@ impl Leader {
         self.run_queue(turn, id);
     }
 
-    /// The marker is certainly not in the log. Unless something was acknowledged before it, the transaction never began.
+    /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
+    /// it never began.
     pub(super) fn begin_failed(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, refusal: Refusal) {
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Absent;
@@ -47,7 +48,7 @@ impl Leader {
         self.run_queue(turn, id);
     }
 
-    /// The marker's deadline passed.
+    /// Handles a marker that timed out. The id is blocked until the result is known or the term ends.
     pub(super) fn begin_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Unknown(ticket);

@@ -1,7 +1,8 @@
-//! Compaction: which partitions are worth it, as Kafka's `LogCleanerManager.grabFilthiestCompactedLog` finds them.
+//! Chooses the partitions to compact, like Kafka's `LogCleanerManager.grabFilthiestCompactedLog`.
 //!
-//! Segments that compaction has seen are clean, those behind them dirty, and the last one is appended to. What the leader sees are
-//! its own files; the entry that it proposes names a partition and an offset, and every replica carries that out (`segments/compaction.rs`).
+//! Segments that were already compacted are clean, later ones are dirty, and the active segment is left out. The leader
+//! decides from its own files and proposes a partition and an offset. Every replica then compacts up to that offset
+//! (`segments/compaction.rs`).
 
 use super::proposals::Purpose;
 use super::{Action, Leader, Role, Turn};
@@ -12,7 +13,7 @@ use crate::state::topics::Topic;
 use crate::types::settings::topic_setting;
 use crate::types::{Now, PartitionFacts, SegmentFacts};
 
-/// What a topic says about compaction.
+/// A topic's thresholds for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Worth {
     /// `min.cleanable.dirty.ratio`
@@ -23,7 +24,7 @@ struct Worth {
     lag_max_ms: i64,
 }
 
-/// A topic's setting, else its default. Values were checked when they were given.
+/// Returns a topic's config value, or its default. Values were validated when they were set.
 fn setting<T: std::str::FromStr>(topic: &Topic, name: &str) -> Option<T> {
     let given = topic.configs.get(name).and_then(|value| value.trim().parse().ok());
     given.or_else(|| topic_setting(name)?.default?.parse().ok())
@@ -40,12 +41,12 @@ impl Worth {
 }
 
 impl Leader {
-    /// Proposes to compact those of these partitions that are worth it, the dirtiest first. One that is being compacted is let alone.
+    /// Proposes to compact the partitions that are due, dirtiest first. Skips those that are being compacted.
     pub fn compact(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut turn = Turn { machine, now, term, out: Vec::new() };
         if self.look_at_clock(now).is_some() {
-            // Tombstones go by the time of the entry.
+            // The clock has jumped, and tombstones expire by the entry's timestamp.
             return Vec::new();
         }
         let mut found: Vec<(f64, Compact)> = facts.iter().filter_map(|of| worth_it(machine, now.wall_ms, of)).collect();
@@ -53,7 +54,7 @@ impl Leader {
         let found: Vec<Compact> = found.into_iter().map(|(_, compact)| compact).collect();
         for part in found.chunks(TRIMS_PER_ENTRY_MAX) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {
-                // The next look finds the rest.
+                // The next check finds the rest.
                 break;
             }
             self.proposals.propose(&mut turn, Command::Compact(part.to_vec()), Purpose::Nothing);
@@ -62,7 +63,7 @@ impl Leader {
     }
 }
 
-/// The share of dirty bytes, and what to compact.
+/// Returns the dirty ratio and the command, if the partition is due for compaction.
 fn worth_it(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
     let topic = machine.topics().get(facts.of.topic).filter(|topic| topic.settings.compact && !facts.compacting)?;
     let (ratio, last) = dirty(&facts.segments, Worth::of(topic)?, now_ms)?;
@@ -70,7 +71,7 @@ fn worth_it(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f
     Some((ratio, Compact { of: facts.of, upto: last.next, delete_retention_ms }))
 }
 
-/// The share of dirty bytes and the last segment to compact, if it is worth it.
+/// Returns the dirty ratio and the last segment to compact, if compaction is due.
 fn dirty(segments: &[SegmentFacts], worth: Worth, now_ms: i64) -> Option<(f64, SegmentFacts)> {
     let (_, sealed) = segments.split_last()?;
     let (clean, dirty) = sealed.split_at(sealed.iter().position(|segment| !segment.compacted)?);

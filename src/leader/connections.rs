@@ -1,13 +1,16 @@
-//! The newest connection of a producer, by accept order: what makes a late TV1 request recognisable (T2, T3).
+//! Detects stale transactional requests by the connection on which they arrive.
 //!
-//! In TV1 consecutive transactions share one epoch, so a request that sat unread on an old connection while the client
-//! retried on a new one looks like one of the next transaction. It is never executed; its connection is closed.
-//! Remembered per producer id and epoch: another pair is told by the pair itself.
+//! In TV1, consecutive transactions share one epoch. A request can sit unread on an old connection while the client
+//! retries on a new one, and would then be taken for part of the next transaction. So the leader remembers each
+//! producer's newest connections, in accept order. It closes an older one without executing its request.
+//!
+//! This is tracked per producer id and epoch. Requests with an older epoch are fenced anyway.
 
 use crate::types::{ConnectionId, ProducerIdAndEpoch};
 
-/// Clients may use one connection to the coordinator and another one for records. TxnOffsetCommit comes on either:
-/// librdkafka sends it where it sends its records, aiokafka where it sends its EndTxn; so it is judged by itself.
+/// A class of requests that a client sends on one connection. Clients may use one connection for the coordinator and
+/// another for records. TxnOffsetCommit is a class of its own: librdkafka sends it with its records, and aiokafka with
+/// its EndTxn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
     /// AddPartitionsToTxn, AddOffsetsToTxn, EndTxn.
@@ -18,7 +21,7 @@ pub(super) enum Class {
     Produce,
 }
 
-/// The newest connections that one pair has used.
+/// The newest connection of each class for one producer id and epoch.
 #[derive(Debug, Default)]
 pub(super) struct Newest {
     producer: Option<ProducerIdAndEpoch>,
@@ -28,7 +31,7 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Notes a request of the current pair; false if a newer connection of its class has been seen.
+    /// Records a request of the current producer id and epoch. Returns false if its connection is outdated.
     pub fn note(&mut self, producer: ProducerIdAndEpoch, class: Class, connection: ConnectionId) -> bool {
         if self.producer != Some(producer) {
             *self = Self { producer: Some(producer), ..Self::default() };
@@ -40,16 +43,16 @@ impl Newest {
         };
         *newest = (*newest).max(connection);
         let is_newest = *newest == connection;
-        // One older than both the others in use is of a connection that its client has given up.
+        // A connection older than both others in use has been abandoned by the client.
         let given_up = class == Class::Offsets && connection < self.coordinator.min(self.produce);
         is_newest && !given_up
     }
 }
 
-/// Connections of earlier terms: what they still carry was meant for stages that are gone.
+/// Detects connections from earlier terms, whose requests may belong to stages that were lost.
 ///
-/// One number suffices: connections are numbered in accept order, so whatever is not newer than the newest one that was
-/// there before the term may carry such a request, read or not yet, and reconnecting costs a client next to nothing.
+/// Connections are numbered in accept order, so one number is enough: every connection accepted before the term began
+/// counts as outdated. Some are closed needlessly, but reconnecting is cheap.
 #[derive(Debug, Default)]
 pub(super) struct EarlierTerms {
     newest_ever: Option<ConnectionId>,
@@ -57,17 +60,17 @@ pub(super) struct EarlierTerms {
 }
 
 impl EarlierTerms {
-    /// A term ended: its connections carry no more transactional requests.
+    /// Marks as outdated all connections up to the newest that carried a transactional request.
     pub fn term_ended(&mut self) {
         self.closed_up_to = self.newest_ever;
     }
 
-    /// A term starts, and these connections were there before it.
+    /// Marks as outdated all connections up to `newest`, which were accepted before the term began.
     pub fn term_started(&mut self, newest: ConnectionId) {
         self.closed_up_to = self.closed_up_to.max(Some(newest));
     }
 
-    /// Notes a transactional request; false if its connection is one of an earlier term.
+    /// Records a transactional request. Returns false if its connection is from an earlier term.
     pub fn note(&mut self, connection: ConnectionId) -> bool {
         let current = self.closed_up_to.is_none_or(|closed| connection > closed);
         if current {

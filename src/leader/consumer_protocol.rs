@@ -1,35 +1,37 @@
-//! What a consumer group's leader hands to a member, and what members say of themselves: Kafka's
+//! Reads and writes the assignments and subscriptions embedded in classic group requests: Kafka's
 //! `ConsumerProtocolAssignment.json` and `ConsumerProtocolSubscription.json`, v0–v3.
 //!
 //! ```text
-//! version i16 | topics: i32 count × { name: i16 length, UTF-8 | partitions: i32 count × i32 } | user data: i32 length (−1 = null), bytes
-//! version i16 | topics: i32 count × name | user data | from v1: topics, as above, that are still owned
+//! topics       = i32 count × { name | i32 count × partition i32 }
+//! name         = i16 length | UTF-8
+//! user data    = i32 length (−1 = null) | bytes
+//! assignment   = version i16 | topics | user data
+//! subscription = version i16 | i32 count × name | user data | from v1: topics that the member still owns
 //! ```
 //!
-//! The versions are alike, and a later one may append fields; so bytes behind the user data are allowed. Everything
-//! else that does not fit means: not in this form (Connect, for example).
+//! Later versions may append fields, so trailing bytes are allowed. Bytes that do not parse are treated as another
+//! protocol's, such as Kafka Connect's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The latest version of both that is known here.
+/// The highest supported version of both structures.
 const VERSION_MAX: i16 = 3;
 
 /// Protocol type of groups whose assignments have this form.
 pub const PROTOCOL_TYPE: &str = "consumer";
 
-/// Removes from `wanted` the partitions that the assignment contains; None if the bytes are not such an assignment.
+/// Removes the assigned partitions from `wanted`. Returns `None` if the bytes are not an assignment.
 ///
-/// One walk for all of them, since an assignment may be large. Nothing is allocated: lengths are believed only as far as
-/// bytes are there.
+/// Makes one pass, because an assignment may be large. Allocates nothing, and checks each length against the input.
 pub fn assigned<'a>(assignment: &'a [u8], wanted: &mut BTreeSet<(&'a str, i32)>) -> Option<()> {
     walk(assignment, |name, partition| {
         wanted.remove(&(name, partition));
     })
 }
 
-/// Every partition that the assignment contains; None if the bytes are not such an assignment.
+/// Returns the assigned partitions, or `None` if the bytes are not an assignment.
 pub fn partitions(assignment: &[u8]) -> Option<BTreeSet<(String, i32)>> {
     let mut found = BTreeSet::new();
     walk(assignment, |name, partition| {
@@ -38,8 +40,8 @@ pub fn partitions(assignment: &[u8]) -> Option<BTreeSet<(String, i32)>> {
     Some(found)
 }
 
-/// Adds the topics that a member subscribes to; None if the bytes are not such a subscription. A later version's further
-/// fields stand behind, and do not matter here.
+/// Adds a subscription's topics to `topics`. Returns `None` if the bytes are not a subscription. Ignores the fields of
+/// later versions.
 pub fn subscribed(subscription: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
     let mut rest = Reader(subscription);
     rest.version()?;
@@ -49,16 +51,16 @@ pub fn subscribed(subscription: &[u8], topics: &mut BTreeSet<String>) -> Option<
     rest.user_data()
 }
 
-/// What a member says when it joins.
+/// The subscription in a member's JoinGroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
     /// The topics that it subscribes to.
     pub topics: BTreeSet<String>,
-    /// The partitions that it still reads (v1+).
+    /// The partitions that it still owns (v1+).
     pub owned: BTreeSet<(String, i32)>,
 }
 
-/// A whole subscription; None if the bytes are none.
+/// Parses a subscription. Returns `None` if the bytes are not one.
 pub fn subscription(subscription: &[u8]) -> Option<Subscription> {
     let mut read = Subscription::default();
     let mut rest = Reader(subscription);
@@ -75,23 +77,23 @@ pub fn subscription(subscription: &[u8]) -> Option<Subscription> {
     Some(read)
 }
 
-/// Whether an assignment says more than who reads what.
+/// Returns whether an assignment carries user data.
 pub fn has_user_data(assignment: &[u8]) -> bool {
     let mut rest = Reader(assignment);
     let data = rest.version().and_then(|_| rest.topics(&mut |_, _| ())).and_then(|()| rest.i32());
     data.is_some_and(|length| length > 0)
 }
 
-/// The version of a subscription or an assignment, as far as it is known here.
+/// Returns the version of a subscription or an assignment, capped at the highest supported one.
 pub fn version(bytes: &[u8]) -> i16 {
     Reader(bytes).version().unwrap_or(0).min(VERSION_MAX)
 }
 
-/// An assignment of that version, of partition numbers by topic name.
+/// Encodes an assignment from partition numbers by topic name.
 pub fn assignment(version: i16, topics: &BTreeMap<&str, Vec<i32>>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
-    // The counts are of topics and partitions that exist, and names that Kafka's strings can hold.
+    // The casts are safe: the counts and names are those of existing topics and partitions.
     out.put_i32(topics.len() as i32);
     for (name, partitions) in topics {
         out.put_i16(name.len() as i16);
@@ -138,7 +140,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(length)?).ok()
     }
 
-    /// Topics with their partitions.
+    /// Reads a list of topics with their partitions.
     fn topics(&mut self, each: &mut impl FnMut(&'a str, i32)) -> Option<()> {
         for _ in 0..self.count()? {
             let name = self.name()?;
@@ -157,7 +159,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of elements, each of at least two bytes: a count beyond the bytes left is refused before looping.
+    /// Reads an element count. Each element takes at least two bytes, so a count that cannot fit is rejected.
     fn count(&mut self) -> Option<usize> {
         let count = usize::try_from(self.i32()?).ok()?;
         (count <= self.0.len() / 2).then_some(count)
@@ -166,7 +168,7 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 pub(crate) mod sample {
-    /// An assignment in this form, as a consumer's leader encodes it.
+    /// Encodes an assignment, as a group leader does.
     pub fn assignment(version: i16, topics: &[(&str, &[i32])]) -> Vec<u8> {
         let mut out = version.to_be_bytes().to_vec();
         out.extend((topics.len() as i32).to_be_bytes());
@@ -180,7 +182,7 @@ pub(crate) mod sample {
         out
     }
 
-    /// A subscription in this form, as a consumer sends it.
+    /// Encodes a subscription, as a consumer does.
     pub fn subscription(version: i16, topics: &[&str]) -> Vec<u8> {
         let mut out = version.to_be_bytes().to_vec();
         out.extend((topics.len() as i32).to_be_bytes());

@@ -1,11 +1,11 @@
-//! Duplicates are dropped before they are proposed: judged against the keys that are applied *and* in flight, as sequences
-//! are (`admission`).
+//! Removes duplicate records of deduplicated topics before they are proposed (`docs/deduplication.md`).
 //!
-//! A batch without duplicates is proposed byte for byte as sent; one with some, without them; one with nothing else is
-//! answered at once, if its originals are applied and no sequence has to move. In all other cases an entry with its header
-//! alone is proposed: it stands behind the originals in the log, so when it is applied they are there, or it is refused.
+//! Keys are checked against both the applied state and the entries in flight. Keys in flight count regardless of the
+//! topic's deduplication window.
 //!
-//! Keys in flight count whatever their time: their entries are younger than any window.
+//! A batch without duplicates is proposed unchanged, and one with some is rewritten without them. A batch of only
+//! duplicates is acknowledged at once if its originals are applied and its producer is not idempotent. Otherwise its
+//! header alone is proposed. That entry follows the originals in the log, and is refused if they were not applied.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ struct InFlight {
     keys: KeySet,
     /// How many further proposals have a key. Only the commit of a logged transaction can repeat one.
     repeated: BTreeMap<Key, usize>,
-    /// Proposals that have some of them.
+    /// The number of proposals with keys for this partition.
     proposals: usize,
 }
 
@@ -39,16 +39,16 @@ pub(super) struct Dedupe {
     by_ticket: BTreeMap<Ticket, KeysAt>,
 }
 
-/// What is to be done with a plain batch that has keys.
+/// The result of deduplicating a non-transactional batch.
 #[derive(Debug)]
 pub(super) enum Sifted {
-    /// Propose this, in which the duplicates are missing.
+    /// Propose this batch, from which the duplicates have been removed.
     Propose(Batch),
-    /// All of it is stored; this is where.
+    /// Every record is already stored. Acknowledge with this result.
     Stored(ProduceOutcome),
 }
 
-/// The keys that count at a partition.
+/// The applied and in-flight keys of one partition.
 struct Known<'a> {
     window: Window<'a>,
     in_flight: Option<&'a KeySet>,
@@ -59,7 +59,7 @@ impl Known<'_> {
         self.is_in_flight(key) || self.window.find(key).is_some()
     }
 
-    /// Offset deltas of the records whose key is known, or occurs in front of them.
+    /// Returns the offset deltas of the records whose key is known or occurs earlier in the batch.
     fn duplicates(&self, sent: &SentKeys) -> Vec<u32> {
         let mut repeats = sent.repeats.iter().peekable();
         let mut ahead = sent.keys.iter().flatten();
@@ -78,13 +78,14 @@ impl Known<'_> {
     }
 }
 
-/// The topic, if it is deduplicated now. One that was when the batch came may not be any more.
+/// Returns the topic if it is still deduplicated. The setting may have changed since the batch arrived.
 fn deduplicated(machine: &Machine, at: TopicPartition) -> Option<&Topic> {
     let topic = machine.topics().get(at.topic)?;
     topic.settings.dedupe_header.is_some().then_some(&**topic)
 }
 
-/// A batch without these records; as it is where they cannot be taken out, which whoever found its keys has ruled out.
+/// Returns the batch without the `dropped` records. Returns it unchanged if it cannot be rewritten, which the code that
+/// extracted its keys has ruled out.
 fn cut(
     to: TopicPartition,
     sent: &RecordBatch,
@@ -103,7 +104,7 @@ fn cut(
     Batch::new(to, &rest).with_keys(BatchKeys { cut: Some(cut), ..whole })
 }
 
-/// Takes the duplicates out of batches of one transaction, whose own keys so far are `own`. Returns how many there were.
+/// Removes duplicates from the batches of one transaction and returns their number. `own` holds its keys so far.
 fn sift_batches(
     turn: &Turn<'_>,
     in_flight: &BTreeMap<TopicPartition, InFlight>,
@@ -129,8 +130,8 @@ fn sift_batches(
     count
 }
 
-/// Takes the duplicates out of a step. Keys in flight do not count: if their entry were lost, the commit would have to be
-/// refused, and the commit of a logged transaction never is.
+/// Removes duplicates from a step. Keys in flight are ignored: if their entry were lost, the commit would have to be
+/// refused, which never happens to a logged transaction for that reason.
 pub(super) fn sift_step(turn: &Turn<'_>, batches: &mut [Batch], own: &mut BTreeMap<TopicPartition, KeySet>) -> u64 {
     sift_batches(turn, &BTreeMap::new(), batches, own)
 }
@@ -141,7 +142,7 @@ impl Dedupe {
         Known { window, in_flight: self.in_flight.get(&at).map(|of| &of.keys) }
     }
 
-    /// Takes the duplicates out of a plain batch.
+    /// Removes duplicates from a non-transactional batch.
     pub fn sift(
         &self,
         machine: &Machine,
@@ -168,7 +169,7 @@ impl Dedupe {
         Sifted::Propose(cut(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
     }
 
-    /// Notes the keys that an entry stores, if it is applied.
+    /// Records the keys of a proposed entry as in flight.
     pub fn proposed<'a>(&mut self, ticket: Ticket, batches: impl IntoIterator<Item = &'a Batch>) {
         for batch in batches {
             if let Some(keys) = &batch.keys {
@@ -192,7 +193,7 @@ impl Dedupe {
         self.by_ticket.entry(ticket).or_default().push((at, keys));
     }
 
-    /// The proposal's fate is known: its keys are part of the applied state, or nowhere.
+    /// Forgets the keys of a proposal that was applied or discarded.
     pub fn settled(&mut self, ticket: Ticket) {
         for (at, keys) in self.by_ticket.remove(&ticket).unwrap_or_default() {
             let Some(of) = self.in_flight.get_mut(&at) else { continue };
@@ -211,14 +212,14 @@ impl Dedupe {
         }
     }
 
-    /// A term ended.
+    /// Clears everything at the end of a term.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 }
 
 impl Leader {
-    /// Takes the duplicates out of a plain batch that was admitted.
+    /// Removes duplicates from an admitted batch. Returns `Err` with the ack if nothing needs to be proposed.
     pub(super) fn sift(
         &mut self,
         turn: &Turn<'_>,
@@ -241,9 +242,10 @@ impl Leader {
         }
     }
 
-    /// Takes the duplicates out of what an EndTxn commits, and returns the keys that it stores.
+    /// Removes duplicates from a commit, and returns the keys that it stores.
     ///
-    /// A step cannot be changed any more. If another producer has stored one of its keys since, the duplicate is counted.
+    /// Logged steps cannot be changed. If another producer has stored one of their keys since, the duplicate is stored
+    /// and counted.
     pub(super) fn sift_commit(&mut self, turn: &Turn<'_>, id: &str, command: &mut Command) -> KeysAt {
         let (Command::TxnCommit(commit), Some(stage)) = (command, self.transactions.live(id)) else {
             return KeysAt::new();
@@ -256,20 +258,20 @@ impl Leader {
             let Some(topic) = deduplicated(turn.machine, *at) else { continue };
             let known = self.dedupe.known(turn.machine, turn.now.wall_ms, *at, topic);
             self.staging_stats.stored_duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
-            // Also the keys that another proposal has in flight: that one may be discarded.
+            // Include keys that another proposal has in flight, because that one may be discarded.
             stored.push((*at, keys.iter().copied().collect()));
         }
         stored
     }
 
-    /// Takes the duplicates out of batches that were acknowledged from memory, and returns the keys that are stored.
+    /// Removes duplicates from batches that were acknowledged from memory, and returns the remaining keys.
     pub(super) fn sift_staged(&mut self, turn: &Turn<'_>, batches: &mut [Batch]) -> KeysAt {
         let mut own = BTreeMap::new();
         self.stats.duplicates += sift_batches(turn, &self.dedupe.in_flight, batches, &mut own);
         own.into_iter().map(|(at, keys)| (at, keys.into_iter().collect())).collect()
     }
 
-    /// Notes the keys that an entry stores, if it is applied.
+    /// Records the keys of a proposed entry as in flight.
     pub(super) fn keys_proposed(&mut self, ticket: Ticket, keys: KeysAt) {
         keys.into_iter().for_each(|(at, keys)| self.dedupe.note(ticket, at, keys));
     }

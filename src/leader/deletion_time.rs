@@ -1,14 +1,14 @@
-//! The time by which data may be deleted: the wall clock, unless that has leapt.
+//! Guards retention and expiry against forward jumps of the wall clock.
 //!
-//! One node's clock decides for the whole cluster what has expired, and a log start never moves back. So a clock that goes ahead
-//! at once, by a wrong time server or a hand that slipped, is not believed at first: until an operator had time to see it, time goes
-//! on as it did before. Kafka has no such guard.
+//! The leader's clock decides what expires in the whole cluster, and deletion cannot be undone. So after a large jump,
+//! deletion uses the previous time plus the elapsed monotonic time. The new time is trusted only after
+//! [`CLOCK_DOUBT_MS`], which gives an operator time to correct it. Kafka has no such guard.
 
 use super::Leader;
 use crate::config::limits::{CLOCK_DOUBT_MS, CLOCK_LEAP_MS};
 use crate::types::Now;
 
-/// The wall clock, as far as it is believed.
+/// The wall clock, with recent forward jumps ignored.
 #[derive(Debug, Default)]
 pub(super) struct DeletionTime {
     last: Option<Last>,
@@ -17,14 +17,14 @@ pub(super) struct DeletionTime {
 #[derive(Clone, Copy, Debug)]
 struct Last {
     mono_ms: u64,
-    /// What was believed then.
+    /// The time that was returned then.
     wall_ms: i64,
-    /// When the wall clock was first found ahead of that, by the clock that does not leap; None while they agree.
+    /// When the jump was first seen (monotonic); `None` while the wall clock is trusted.
     leapt_ms: Option<u64>,
 }
 
 impl DeletionTime {
-    /// Milliseconds since the Unix epoch.
+    /// Returns the time to use for deletion, in milliseconds since the Unix epoch.
     pub fn at(&mut self, now: Now) -> i64 {
         let expected = self
             .last
@@ -39,8 +39,8 @@ impl DeletionTime {
 }
 
 impl Leader {
-    /// To be told from time to time on every node, whether it leads or not: by how many milliseconds the wall clock is ahead of what it
-    /// is believed to be, None if it is believed.
+    /// Returns how many milliseconds the wall clock is ahead of the trusted time, or `None` if it is trusted. Call this
+    /// periodically on every node, including followers.
     pub fn look_at_clock(&mut self, now: Now) -> Option<i64> {
         let ahead_ms = now.wall_ms - self.deletion_time.at(now);
         (ahead_ms > 0).then_some(ahead_ms)
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_leap_ahead_is_believed_after_a_while_and_one_that_is_undone_never() {
         let mut time = DeletionTime::default();
-        // (milliseconds gone by, what the wall clock says, what is believed)
+        // (elapsed milliseconds, wall clock, trusted time)
         let mut at = |mono: i64, wall| time.at(Now { mono_ms: mono as u64, wall_ms: wall });
         assert_eq!(at(0, 1_000), 1_000);
         assert_eq!(at(HOUR, HOUR + 1_500), HOUR + 1_500, "clocks drift");

@@ -1,4 +1,4 @@
-//! Which rule serves which request, and whom the fate of a proposal concerns.
+//! Routes each request to its handler, and each proposal result to the requests waiting for it.
 
 use super::proposals::Purpose;
 use super::request::{Caller, JoinGroup, MemberRef, Request, Response, Token};
@@ -8,7 +8,7 @@ use crate::state::command::{Command, Outcome};
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
-    /// A request, while this node leads.
+    /// Routes a request while this node leads.
     pub(super) fn dispatch(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: Request) {
         if self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX && may_propose(&request) {
             return match request {
@@ -71,7 +71,7 @@ impl Leader {
         self.follow_groups(turn);
     }
 
-    /// A proposal of this term was applied.
+    /// Handles a proposal of this term that was applied.
     pub(super) fn was_applied(
         &mut self,
         turn: &mut Turn<'_>,
@@ -125,7 +125,7 @@ impl Leader {
         self.log_groups(turn);
     }
 
-    /// A proposal of this term will never be applied.
+    /// Handles a proposal of this term that will never be applied.
     pub(super) fn was_discarded(&mut self, turn: &mut Turn<'_>, ticket: Ticket, purpose: Purpose) {
         self.dedupe.settled(ticket);
         match purpose {
@@ -161,7 +161,7 @@ impl Leader {
         self.log_groups(turn);
     }
 
-    /// A proposal's deadline passed. Where its fate still matters, it stays known.
+    /// Handles a proposal that timed out. Keeps tracking it if its result still matters.
     pub(super) fn is_unknown(&mut self, turn: &mut Turn<'_>, ticket: Ticket, purpose: Purpose) {
         match &purpose {
             Purpose::Produce(_) | Purpose::Expire => {}
@@ -216,7 +216,7 @@ impl Leader {
 }
 
 impl Purpose {
-    /// The one request that only waits for the outcome.
+    /// Returns the request that waits for this proposal, if the purpose itself holds its token.
     pub(super) fn waits(&self) -> Option<Token> {
         match self {
             Purpose::ProducerId(token)

@@ -1,8 +1,11 @@
-//! EndTxn, exactly (transactions.md §3). A commit is ONE entry; an abort drops the stage and proposes a small one.
+//! Handles EndTxn. A commit is one entry. An abort drops the stage and proposes a small entry.
 //!
-//! TV2 (v5) bumps the epoch with every EndTxn, so a retry is told by the previous pair. TV1 has one epoch for many
-//! transactions: what tells a retry is `last_end`, and what tells a lost transaction is its begin marker. Answers without
-//! an entry confirm leadership first: a deposed leader would otherwise answer for a commit it never saw (T1).
+//! TV2 (v5) bumps the epoch with every EndTxn, so a retry is recognised by its previous epoch. TV1 keeps one epoch for
+//! many transactions, so a retry is recognised by the replicated `last_end`, and a lost transaction by its begin
+//! marker.
+//!
+//! A response that needs no entry first confirms leadership with a quorum. Otherwise a deposed leader could mistake the
+//! commit of a newer transaction for a retry, and report success. See `docs/transactions.md`.
 
 use std::sync::Arc;
 
@@ -20,7 +23,7 @@ use crate::types::{ProducerIdAndEpoch, Refusal};
 /// EndTxn from this version on bumps the epoch (KIP-890).
 const END_TXN_TV2: i16 = 5;
 
-/// What is to be done with an EndTxn at the current pair.
+/// The decision on an EndTxn with the current producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     /// Propose it.
@@ -32,7 +35,7 @@ enum Verdict {
 }
 
 impl Leader {
-    /// EndTxn.
+    /// Handles EndTxn.
     pub(super) fn end_txn(
         &mut self,
         turn: &mut Turn<'_>,
@@ -141,7 +144,7 @@ impl Leader {
         self.transactions.entry(id).ending = Some(ending);
     }
 
-    /// An EndTxn or InitProducerId was applied.
+    /// Handles an applied EndTxn or InitProducerId.
     pub(super) fn ending_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket, outcome: &Outcome) {
         let Some(ending) = self.take_ending(id, ticket) else { return };
         match ending.kind {
@@ -169,7 +172,7 @@ impl Leader {
                 Response::Ended(pair)
             }
             Err(refusal) => {
-                // A no-op: nothing of it will ever be committed, and only an abort or InitProducerId ends it (T16).
+                // The entry changed nothing. Mark the stage abort-only, so that a retry gets an abortable error too.
                 self.abort_stage(turn, id, AbortCause::Refused);
                 self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
                 Response::Refused(refusal)
@@ -180,7 +183,7 @@ impl Leader {
         }
     }
 
-    /// An EndTxn or InitProducerId is certainly not in the log: its stage is as before.
+    /// Handles an EndTxn or InitProducerId that will never be applied. Its stage is unchanged.
     pub(super) fn ending_discarded(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
         let Some(ending) = self.take_ending(id, ticket) else { return };
         self.thaw(turn, id);
@@ -192,7 +195,8 @@ impl Leader {
         self.run_queue(turn, id);
     }
 
-    /// Its deadline passed: frozen until the fate is known or the term ends, and never proposed again (T5).
+    /// Handles an EndTxn or InitProducerId that timed out but may still be applied. Blocks the id until the result is
+    /// known or the term ends. It is never proposed again, because both entries could be applied.
     pub(super) fn ending_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
         let ending = self.transactions.entry(id).ending.as_mut().filter(|ending| ending.ticket == ticket);
         let Some(ending) = ending else { return };
@@ -204,7 +208,7 @@ impl Leader {
         self.answer_fetches(turn);
     }
 
-    /// An InitProducerId that never was leaves nothing behind: ids that nobody knows would add up.
+    /// Removes the state of an id whose first InitProducerId was discarded. Such ids would otherwise accumulate.
     fn forget_if_unknown(&mut self, turn: &Turn<'_>, id: &str) {
         let idle = |transaction: &super::transactions::Transaction| {
             transaction.stage.is_none() && transaction.queue.is_empty() && transaction.ending.is_none()
@@ -219,7 +223,7 @@ impl Leader {
         transaction.ending.take_if(|ending| ending.ticket == ticket)
     }
 
-    /// The fate is known: rebalances and OffsetFetches that waited for it go on.
+    /// Resumes the rebalances and OffsetFetches that waited for the result.
     fn release(&mut self, turn: &mut Turn<'_>, ending: &Ending) {
         for group in &ending.held {
             self.groups.release(turn.now, group, &mut turn.out);
@@ -235,12 +239,12 @@ fn result_of(commit: bool) -> TxnResult {
     if commit { TxnResult::Commit } else { TxnResult::Abort }
 }
 
-/// TV2: an EndTxn that does not name the current pair may be the retry of the one that made it.
+/// Handles a TV2 EndTxn with an outdated producer id or epoch. It may be a retry of the one that bumped the epoch.
 fn retry(state: Option<&TransactionalId>, request: &EndTxn) -> Result<ProducerIdAndEpoch, Refusal> {
     let state = state.ok_or(Refusal::InvalidProducerIdMapping)?;
     if state.previous == Some(request.producer) {
         let last = state.last_end.filter(|last| last.epoch == request.producer.epoch);
-        // Without a last end the pair was bumped by InitProducerId: its holder is fenced.
+        // If no EndTxn ended that epoch, InitProducerId bumped it, and the caller is fenced.
         let last = last.ok_or(Refusal::ProducerFenced)?;
         let same = last.result == result_of(request.commit);
         return if same { Ok(state.producer) } else { Err(Refusal::InvalidTxnState) };

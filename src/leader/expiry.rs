@@ -1,8 +1,12 @@
-//! Expiry: what nobody used for long leaves the replicated state, by an entry, so that replicas agree.
+//! Removes unused ids and offsets from the replicated state. The leader proposes each removal, so replicas agree.
 //!
-//! Producer ids idle for `producer.id.expiration.ms`, transactional ids for `transactional.id.expiration.ms` without a
-//! live stage (a marker or a doom does not count, T15), as do outbox workers without members, offsets for `offsets.retention.minutes` of groups without
-//! members, and of topics that a group's consumers no longer subscribe to. The entry names the time too: whatever was used meanwhile stays.
+//! - Producer ids expire after `producer.id.expiration.ms`.
+//! - Transactional ids expire after `transactional.id.expiration.ms`, unless they have a live stage. A begin marker or
+//!   an aborted stage does not keep an id, or the ids of crashed producers would stay forever. Outbox workers without
+//!   members expire after the same time.
+//! - Offsets expire after `offsets.retention.minutes` if their group is empty or does not subscribe to their topic.
+//!
+//! The entry carries the cutoff time, so anything used before the entry is applied stays.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,24 +18,24 @@ use crate::config::limits;
 use crate::state::command::{Command, Expire};
 use crate::types::TopicPartition;
 
-/// When expiry was last looked at, and what it must remember.
+/// The state of the periodic expiry check.
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
-    /// When to look next (monotonic ms); None outside a term.
+    /// When the next check is due (monotonic ms); `None` outside a term.
     pub next_ms: Option<u64>,
-    /// Before this time no committed offset expires. When a group lost its last member is not replicated, so a new leader
-    /// counts from its own beginning: late, never early (KIP-211 counts from when the group became empty).
+    /// No committed offset expires before this time. KIP-211 counts from when a group became empty, but that time is
+    /// not replicated. A new leader counts from the start of its term, so offsets may expire late but never early.
     offsets_from_ms: u64,
     /// When a group that has offsets last had members (wall clock). Bounded by the groups that have offsets.
     last_members_ms: BTreeMap<Arc<str>, i64>,
-    /// Entries in flight: the next look waits for them.
+    /// Expiry entries in flight. The next check waits for them.
     in_flight: usize,
-    /// Whose list was full.
+    /// The kinds that did not fit into one entry.
     more: BTreeSet<Kind>,
-    /// What the next look is for, a pass over all ids each; None for everything.
+    /// The kinds that the next check covers, each with a full scan; `None` means all.
     due: Option<BTreeSet<Kind>>,
-    /// Transactional ids in such an entry: none of them opens a stage meanwhile, for a stage leaves no trace in the log
-    /// that would keep the id (TV2). Their clients retry. At most one entry's worth.
+    /// Transactional ids in an expiry entry in flight. They get a retriable error instead of a new stage, because an
+    /// in-memory TV2 stage writes nothing that would stop the entry from removing the id.
     pub expiring: BTreeSet<Arc<str>>,
 }
 
@@ -41,11 +45,11 @@ enum Kind {
     Producers,
     TransactionalIds,
     Offsets,
-    /// Producer ids beyond the bound.
+    /// Producer ids over the limit.
     Excess,
 }
 
-/// How full the list of one entry is.
+/// The size of the list in one expiry entry.
 #[derive(Debug, Default)]
 struct List {
     len: usize,
@@ -54,7 +58,7 @@ struct List {
 }
 
 impl List {
-    /// Takes one more, with a name of so many bytes; false if the entry is full.
+    /// Counts one more item with a name of this length. Returns false if it does not fit.
     fn takes(&mut self, name_bytes: usize) -> bool {
         let fits =
             self.len < limits::EXPIRED_PER_ENTRY_MAX && self.name_bytes + name_bytes <= limits::EXPIRED_NAME_BYTES_MAX;
@@ -66,21 +70,21 @@ impl List {
 }
 
 impl Expiry {
-    /// A term started.
+    /// Returns the state for a new term.
     pub fn start(now_ms: u64, offsets_retention_ms: i64) -> Self {
         let next_ms = Some(now_ms + limits::EXPIRY_INTERVAL_MS);
         let offsets_from_ms = now_ms.saturating_add(u64::try_from(offsets_retention_ms).unwrap_or(0));
         Self { next_ms, offsets_from_ms, ..Self::default() }
     }
 
-    /// A group has members, or had until now. Those without offsets are forgotten with the next look.
+    /// Records that a group had members at this time. The next check forgets groups without offsets.
     pub fn saw_members(&mut self, group: &Arc<str>, now_ms: i64) {
         self.last_members_ms.insert(group.clone(), now_ms);
     }
 }
 
 impl Leader {
-    /// Looks for what has expired, if it is time to.
+    /// Proposes the removal of expired state, if the check is due.
     pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
         if self.expiry.next_ms.is_none_or(|next_ms| next_ms > turn.now.mono_ms) {
             return;
@@ -141,8 +145,8 @@ impl Leader {
         self.proposals.propose(turn, Command::Expire(expired), Purpose::Expire);
     }
 
-    /// Idle producer ids that nothing can write with any more, those without state included: wraps of the epoch leave
-    /// thousands a day behind.
+    /// Returns the idle producer ids that can no longer write. Includes ids without partition state, because epoch
+    /// wraparound can leave thousands of those behind each day.
     fn idle_producers(&self, turn: &Turn<'_>, since_ms: i64, list: &mut List) -> Vec<i64> {
         let (transactions, producers) = (turn.machine.transactions(), turn.machine.producers());
         let idle = producers.iter().filter(|(_, producer)| producer.last_used_ms < since_ms).map(|(id, _)| id);
@@ -161,8 +165,8 @@ impl Leader {
         idle.take_while(|(id, _)| list.takes(id.len())).map(|(id, _)| id.to_owned()).collect()
     }
 
-    /// Offsets of groups that had no members for the whole retention time, as far as this term knows; of the others those that nobody
-    /// subscribes to and nobody committed for as long (Kafka's `cleanupExpiredOffsets`).
+    /// Returns the expired offsets (Kafka's `cleanupExpiredOffsets`). An offset expires if it is older than the
+    /// retention time and its group either has been empty for that long or does not subscribe to its topic.
     fn idle_offsets(&mut self, turn: &Turn<'_>, since_ms: i64, list: &mut List) -> Vec<(String, TopicPartition)> {
         let mut last_members_ms = BTreeMap::new();
         let mut idle = Vec::new();
@@ -172,8 +176,8 @@ impl Leader {
                 last_members_ms.insert(name, turn.now.wall_ms);
                 let mut old =
                     state.offsets.iter().filter(|(_, committed)| committed.committed_ms < since_ms).peekable();
-                // What the members read is looked up only if it matters.
-                // At feature level 0, some may not have rejoined after a leader change.
+                // Subscriptions are parsed only if there are old offsets. At feature level 0, some members may not have
+                // rejoined yet after a leader change.
                 if old.peek().is_some()
                     && turn.now.mono_ms >= self.expiry.offsets_from_ms
                     && !self.transactions.by_group.contains_key(group)
@@ -203,7 +207,7 @@ impl Leader {
         idle
     }
 
-    /// More producer ids than the bounds allow, or more partitions with them: those idle longest leave first (ID04).
+    /// Proposes to remove the least recently used producer ids while there are too many ids or partition states.
     fn propose_excess_producers(&mut self, turn: &mut Turn<'_>) {
         let (transactions, producers) = (turn.machine.transactions(), turn.machine.producers());
         let partitions: usize = producers.iter().map(|(_, producer)| producer.partitions.len()).sum();
@@ -231,8 +235,8 @@ impl Leader {
         self.propose_expired(turn, Kind::Excess, last_ms + 1, |_, _, _, _| Expire { producers, ..Expire::default() });
     }
 
-    /// An expiry entry was applied, or (`again` false) will not be: forgets what is gone. If a list was full, the rest
-    /// follows at once.
+    /// Handles an expiry entry that was applied or, if `again` is false, discarded. Forgets the removed ids. If an
+    /// applied entry was full, schedules the next check at once.
     pub(super) fn expired(&mut self, turn: &Turn<'_>, again: bool) {
         if !again {
             self.expiry.more.clear();

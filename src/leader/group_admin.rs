@@ -1,12 +1,13 @@
-//! What operators ask of groups: ListGroups, DescribeGroups, ConsumerGroupDescribe, DeleteGroups, OffsetDelete (Kafka's
-//! `GroupMetadataManager` and `OffsetMetadataManager`).
+//! Handles ListGroups, DescribeGroups, ConsumerGroupDescribe, DeleteGroups and OffsetDelete, like Kafka's
+//! `GroupMetadataManager` and `OffsetMetadataManager`.
 //!
-//! A group is what has members, a generation to remember, or committed offsets. One that has only offsets is Empty, and
-//! its protocol type is the empty string until a client joins.
+//! A group exists if it has members, a generation or committed offsets. One that has only offsets is Empty, and its
+//! protocol type is the empty string until a client joins.
 //!
-//! One entry deletes a group and its offsets. An OffsetCommit decided before the deletion is
-//! in the log before it, so nothing is left of it. A group whose offsets an open transaction holds is not deleted (68): records and
-//! offsets of that one are one (Kafka drops the offsets and keeps the records). After OffsetDelete it puts back what it staged.
+//! One entry deletes a group and its offsets. An OffsetCommit decided earlier precedes it in the log, so none of its
+//! offsets survive. DeleteGroups returns NON_EMPTY_GROUP while an open transaction has staged offsets of the group,
+//! because a transaction's records and offsets are atomic (Kafka drops the offsets and keeps the records). OffsetDelete
+//! is not refused for that reason, and the transaction's commit then writes its offsets again.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ use crate::types::{Refusal, TopicPartition};
 const EMPTY: &str = "Empty";
 
 impl Leader {
-    /// One of these requests.
+    /// Routes a group administration request.
     pub(super) fn administer_groups(&mut self, turn: &mut Turn<'_>, token: Token, request: Request) {
         match request {
             Request::ListGroups => {
@@ -55,7 +56,7 @@ impl Leader {
             return Some(described(group));
         }
         if self.groups.consumer(id).is_some() {
-            // Its members say nothing in the words of this answer: ConsumerGroupDescribe tells of it.
+            // DescribeGroups covers classic groups only. Clients use ConsumerGroupDescribe for this one.
             return None;
         }
         machine.group_offsets().group(id)?;
@@ -107,8 +108,8 @@ impl Leader {
         self.propose_deletion(turn, token, deleted, results);
     }
 
-    /// Kafka's `ClassicGroup.validateOffsetDelete` and `isSubscribedToTopic`: what consumers read stays while they do, and
-    /// of others nobody knows what they read.
+    /// Validates an OffsetDelete like Kafka's `ClassicGroup.validateOffsetDelete` and `isSubscribedToTopic`. Offsets of
+    /// subscribed topics cannot be deleted, nor any offsets of a non-empty group of another protocol type.
     fn judge_offset_delete(
         &self,
         machine: &Machine,
@@ -161,7 +162,7 @@ fn listed_consumers(group: &ConsumerGroup) -> ListedGroup {
     ListedGroup { id: Arc::clone(&group.id), state: group.state(), protocol_type, of_consumers: true }
 }
 
-/// Protocol, metadata and assignments are told of a Stable group only, as Kafka does: until then they belong to no generation.
+/// Describes a classic group. As in Kafka, protocol, metadata and assignments are reported only while it is Stable.
 fn described(group: GroupView<'_>) -> DescribedGroup {
     let stable = group.is_stable();
     let member = |member: MemberView<'_>| DescribedMember {

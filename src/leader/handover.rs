@@ -1,10 +1,11 @@
-//! A planned stop or transfer: the leader leaves every open transaction to the next one.
+//! Prepares a planned stop or leadership transfer, so that open transactions continue under the next leader.
 //!
-//! While it drains, it promotes the transactions in its memory, revokes its grants and logs every new transaction. Clients
-//! are served throughout.
+//! While the leader drains, it promotes its in-memory transactions, revokes its grants and logs every new transaction.
+//! It keeps serving clients.
 //!
-//! With `memory` staging there are no grants, so at the hand-over the leader lists the transactions that it could not
-//! promote, and stages nothing more in its term. Every other id then counts as clean in the next term (`state/handover.rs`).
+//! `memory` staging has no grants. There the leader finally proposes a list of the transactions that it could not
+//! promote, and stages nothing more in its term. The next leader treats only the listed ones as lost
+//! (`state/handover.rs`).
 
 use std::sync::Arc;
 
@@ -21,15 +22,15 @@ use crate::types::{Now, Refusal};
 /// How often a draining leader checks for what it could not promote or revoke before.
 const DRAIN_EVERY_MS: u64 = 10;
 
-/// How far a leader is with a planned stop.
+/// The progress of a planned stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Parting {
-    /// It stays.
+    /// No stop is planned.
     #[default]
     No,
-    /// It keeps nothing new in memory, and checks what is left at that time.
+    /// New transactions are logged. The remaining work is checked at `check_ms`.
     Draining { check_ms: u64 },
-    /// The list is proposed: it serves no transactional request any more, even if the transfer fails.
+    /// The list is proposed. Transactional requests are refused for the rest of the term, even if the transfer fails.
     Handed,
 }
 
@@ -53,7 +54,7 @@ impl Leader {
         }
     }
 
-    /// Promotes and revokes what can be now.
+    /// Promotes every stage and revokes every grant for which that is possible now.
     pub(super) fn drain(&mut self, turn: &mut Turn<'_>) {
         self.parting = Parting::Draining { check_ms: turn.now.mono_ms + DRAIN_EVERY_MS };
         self.promote_all(turn);
@@ -71,7 +72,7 @@ impl Leader {
             && self.placement.granted.iter().all(is_aborted)
     }
 
-    /// Stops draining, because the transfer is off.
+    /// Stops draining, because the transfer was cancelled.
     pub fn end_drain(&mut self) -> Vec<Action> {
         if self.drain_ms().is_some() {
             self.parting = Parting::No;

@@ -1,5 +1,7 @@
-//! InitProducerId: one entry; id, epoch and wrap are computed when it is applied, so two racing requests get two epochs
-//! (transactions.md §1.1, KIP-360). For a transactional id it queues behind an EndTxn in flight and ends the open stage.
+//! Handles InitProducerId (KIP-360).
+//!
+//! Each request is one entry. The producer id and epoch are computed when it is applied, so two racing requests get
+//! different epochs. For a transactional id, the request waits for an EndTxn in flight and aborts the open transaction.
 
 use std::sync::Arc;
 
@@ -12,14 +14,14 @@ use crate::state::command::{self, Command, Outcome};
 use crate::types::Refusal;
 
 impl Leader {
-    /// InitProducerId of a producer that is only idempotent.
+    /// Handles InitProducerId without a transactional id.
     pub(super) fn init_idempotent(&mut self, turn: &mut Turn<'_>, token: Token, request: &InitProducerId) {
         let command =
             command::InitProducerId { transactional_id: None, timeout_ms: request.timeout_ms, given: request.given };
         self.proposals.propose(turn, Command::InitProducerId(command), Purpose::ProducerId(token));
     }
 
-    /// InitProducerId of a transactional producer.
+    /// Handles InitProducerId with a transactional id.
     pub(super) fn init_transactional(
         &mut self,
         turn: &mut Turn<'_>,
@@ -49,13 +51,13 @@ impl Leader {
         self.transactions.stop_clock(id);
     }
 
-    /// It was applied: another pair than the stage's ends the stage; the retry of an answered one touches nothing.
+    /// Handles an applied InitProducerId. A new producer id or epoch ends the open stage; a retry leaves it unchanged.
     pub(super) fn init_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ending: &Ending, outcome: &Outcome) {
         let Outcome::ProducerId(result) = outcome else { unreachable!("InitProducerId has a ProducerId outcome") };
         let stage = self.transactions.entry(id).stage.as_ref();
         match *result {
             Ok(pair) if stage.is_none_or(|stage| stage.producer != pair) => {
-                // As Kafka: the open transaction is aborted. One that timed out is counted already.
+                // As in Kafka, this aborts the open transaction. One that the broker aborted is already counted.
                 let aborted = self.close_stage(id).is_some_and(|stage| stage.is_live());
                 self.stats.aborted += u64::from(aborted);
                 self.transactions.entry(id).handled = Some(pair);

@@ -1,7 +1,7 @@
-//! Open and ended transactions as ListTransactions and DescribeTransactions tell of them.
+//! Handles ListTransactions and DescribeTransactions.
 //!
-//! What has ended is replicated, what is open is in the leader's memory. Both are taken at one moment: the replicated half as a
-//! snapshot, which costs nothing, so that a cluster with very many ids is listed without holding up anybody.
+//! The responses combine the replicated state with the leader's open stages, both taken at the same moment. Cloning the
+//! replicated part is cheap, so listing a very large number of ids does not block other requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,46 +12,45 @@ use super::{Leader, Turn};
 use crate::state::transactions::{Phase, TransactionalId, Transactions};
 use crate::types::{ProducerIdAndEpoch, TopicPartition};
 
-/// What the leader holds of one id.
+/// A summary of an id's stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Held {
     producer: ProducerIdAndEpoch,
-    /// When it was opened (wall clock); None where it can only be aborted.
+    /// When it was opened (wall clock); `None` if it is abort-only.
     opened_ms: Option<i64>,
 }
 
-/// Every transactional id at one moment.
+/// A snapshot of all transactional ids.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedTransactions {
     known: Transactions,
     held: BTreeMap<Arc<str>, Held>,
 }
 
-/// How one of them stands.
+/// The status of one transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// The pair that may write.
+    /// The current producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// Kafka's name for it.
+    /// The transaction state, as Kafka names it.
     pub phase: Phase,
-    /// Since when (wall clock, milliseconds): when an open transaction began, when an ended one ended; None for
-    /// [`Phase::Empty`].
+    /// When the open transaction began, or the last one ended (wall clock, ms); `None` for [`Phase::Empty`].
     pub since_ms: Option<i64>,
 }
 
-/// One transactional id in full.
+/// A transactional id in a DescribeTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedTransaction {
-    /// How it stands.
+    /// Its status.
     pub standing: Standing,
     /// The timeout of its transactions.
     pub timeout_ms: i32,
-    /// Where an open transaction may write.
+    /// The partitions of its open transaction.
     pub partitions: Vec<TopicPartition>,
 }
 
 impl ListedTransactions {
-    /// All of them, by id.
+    /// Iterates over all ids and their status.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Standing)> {
         self.known.iter().map(|(id, state)| (id, standing(state, self.held.get(id).copied())))
     }
@@ -75,7 +74,7 @@ fn held(stage: &Stage) -> Held {
 }
 
 impl Leader {
-    /// ListTransactions.
+    /// Handles ListTransactions.
     pub(super) fn list_transactions(&self, turn: &mut Turn<'_>, token: Token) {
         let staged = self.transactions.by_id.iter();
         let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_ref()?))));
@@ -83,7 +82,7 @@ impl Leader {
         turn.reply(token, Response::Transactions(Box::new(listed)));
     }
 
-    /// DescribeTransactions.
+    /// Handles DescribeTransactions.
     pub(super) fn describe_transactions(&self, turn: &mut Turn<'_>, token: Token, ids: &[Arc<str>]) {
         let one = |id: &Arc<str>| {
             let state = turn.machine.transactions().get(id)?;

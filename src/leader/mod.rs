@@ -1,23 +1,27 @@
-//! The leader's decisions and memory, PURE: open transactions, admission of producers, group members. The memory ends with
-//! the term; the next leader loads logged transactions and group members from the replicated state.
+//! Decides every request that needs the leader: transactions, produce, groups, offsets and cleanup.
 //!
-//! Events in, actions out (openraft's engine is the model): the sequencer calls [`Leader::handle`] for a request,
-//! [`Leader::applied`] / [`Leader::discarded`] / [`Leader::fate_unknown`] for a proposal it made,
-//! [`Leader::handle_timeout`] for the clock, and carries out the [`Action`]s in order, before the next event.
-//! Decision order is log order.
+//! The module is pure: it reads no clock, never blocks and does no I/O. It reads the replicated state ([`Machine`]) and
+//! changes it only by proposing entries. What the leader holds in memory ends with its term. The next leader loads
+//! logged transactions and group members from the replicated state.
 //!
-//! Nothing here reads a clock, blocks, or touches the network; the machine is read, never changed.
+//! The sequencer (in `log`) passes in one event at a time: a request ([`Leader::handle`]), the result of a proposal
+//! ([`Leader::applied`], [`Leader::discarded`], [`Leader::fate_unknown`]) or a timer ([`Leader::handle_timeout`]). It
+//! carries out the returned [`Action`]s in order before the next event, so decision order is log order. This module
+//! cannot know whether the node still leads, so each kind of [`Action`] says what must hold before its reply is sent.
 //!
-//! Where a request goes: `dispatch` → `produce` + `admission` + `dedupe` (plain), or `transactions` (one queue for each
-//! transactional id) → `staging`, `end_txn`, `init_producer_id`, with the data in `stage`. `placement` decides whether a
-//! transaction stays in memory (`begin`) or is logged (`steps`), `promotion` moves it to the log, `aborts` gives it up.
-//! Groups and their offsets are in `groups`, `offsets` and `staged_offsets`, what operators do to them in `group_admin`;
-//! outbox workers, whose records wait for their offsets, in `outbox`; unused ids in `expiry`, old records in `retention` and
-//! `compaction`, all by the time of `deletion_time`;
-//! `windows` tells operators how much longer it keeps what a group has not committed, `inspect` how transactions stand.
+//! `dispatch` routes each request:
 //!
-//! Whether this node still leads is not known here, and an answer may not presume it: the kind of [`Action`] says what must
-//! hold before it is sent. `handover` is how a leader goes as planned.
+//! - Produce outside transactions: `produce`, with `admission` for sequences and `dedupe` for duplicate records.
+//! - Transactions: `transactions` queues the requests of each transactional id for `staging`, `end_txn` and
+//!   `init_producer_id`. A `stage` holds the data of one open transaction. `placement` decides whether it stays in
+//!   memory (`begin`) or is logged (`steps`). `promotion` moves it to the log, `aborts` aborts it, and `inspect`
+//!   describes it. `handover` prepares a planned stop.
+//! - Groups: `groups`, `rebalance`, `offsets`, `staged_offsets` and `group_admin`.
+//! - Fused outbox, which commits a worker's records together with its offsets: `outbox`.
+//! - Cleanup: `expiry` for unused ids, `retention` and `compaction` for old records, and `deletion_time` to guard them
+//!   against clock jumps. `windows` reports how long retention still keeps a group's uncommitted records.
+//!
+//! `docs/architecture.md` has the glossary.
 
 mod aborts;
 mod admission;
@@ -66,35 +70,35 @@ use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub use retention::Kept;
 
-/// Names one proposal until its fate is known.
+/// Identifies a proposal until its result is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What the leader wants done. Carried out in order.
+/// An instruction to the sequencer. Actions are carried out in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Answer a request from what this node knows: only while no other can have been elected since it was decided (a lease,
-    /// transactions.md §2). Without a lease it waits for one; a response that claims nothing does not.
+    /// Replies from this node's own knowledge. The reply waits for the leader lease, which proves that no other leader
+    /// has been elected since the decision. A response that [claims nothing](Response::claims_nothing) does not wait.
     Reply(Token, Response),
-    /// Answer with the outcome of an entry that was applied: true whoever leads by now.
+    /// Replies with the outcome of an applied entry. This needs no lease, because the outcome holds under any leader.
     ReplyApplied(Token, Response),
-    /// Propose an entry under the current term.
+    /// Proposes an entry in the current term.
     Propose(Ticket, Entry),
-    /// Answer once leadership has been confirmed by a quorum after this point (read index); if it is lost instead,
-    /// answer with the refusal: EndTxn answered without an entry (transactions.md §2).
+    /// Replies once a quorum has confirmed leadership after this point (a Raft read index). If leadership is lost,
+    /// replies with the refusal instead. Used for an EndTxn that is answered without an entry.
     ReplyConfirmed(Token, Response, Refusal),
-    /// Something that an operator should find in the log.
+    /// Writes an outbox event to the server log.
     Note(OutboxNote),
 }
 
-/// The settings of the leader's rooms.
+/// The broker settings that the leader uses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaderSettings {
     /// `transaction.max.timeout.ms`.
     pub transaction_max_timeout_ms: i32,
-    /// Bytes staged in one transaction before it is logged: the entry cap.
+    /// The entry size limit. A transaction that stages more bytes than this is logged.
     pub entry_bytes_max: usize,
-    /// Bytes of all transactions in memory; a transaction that grows beyond it is logged.
+    /// The memory budget of all in-memory transactions. A transaction that grows beyond it is logged.
     pub staged_bytes_max: usize,
     /// Every open transaction is logged: `katomic.txn.staging=replicated`.
     pub replicated_staging: bool,
@@ -120,35 +124,35 @@ pub struct LeaderSettings {
     pub transactional_id_expiration_ms: i64,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
-    /// `log.retention.ms` (or `.minutes`, or `.hours`) where a topic does not say; −1 = for ever.
+    /// `log.retention.ms` (or `.minutes`, or `.hours`) for topics that set none; −1 means unlimited.
     pub log_retention_ms: i64,
-    /// `log.retention.bytes` where a topic does not say; −1 = unlimited.
+    /// `log.retention.bytes` for topics that set none; −1 means unlimited.
     pub log_retention_bytes: i64,
-    /// `message.max.bytes` where a topic does not say.
+    /// `message.max.bytes` for topics that set no limit of their own.
     pub message_max_bytes: u32,
-    /// Outbox workers whose records may be acknowledged before they are in the log.
+    /// Settings of the fused outbox.
     pub outbox: OutboxSettings,
 }
 
-/// What metrics tell of a group.
+/// The values that metrics report for one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCounts {
-    /// Its id.
+    /// The group id.
     pub id: Arc<str>,
-    /// How many members it has.
+    /// The number of members.
     pub members: usize,
-    /// Its generation, or its assignment's epoch: each rebalance that completes makes a new one.
+    /// The generation of a classic group, or the assignment epoch of a consumer group.
     pub generation: i32,
 }
 
-/// Counts for metrics; only ever grow, except the gauges.
+/// Counters and gauges for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderStats {
     /// Transactions whose commit was applied.
     pub committed: u64,
     /// Transactions that the client aborted.
     pub aborted: u64,
-    /// Transactions that ran into their timeout.
+    /// Transactions that timed out.
     pub timed_out: u64,
     /// Requests refused because the producer was fenced.
     pub fenced: u64,
@@ -158,16 +162,16 @@ pub struct LeaderStats {
     pub open: u64,
     /// Gauge: bytes of all open stages.
     pub staged_bytes: u64,
-    /// Gauge: when the oldest open stage was opened (monotonic ms), None without one.
+    /// Gauge: when the oldest open stage was opened (monotonic ms), if there is one.
     pub oldest_open_mono_ms: Option<u64>,
     /// Records of deduplicated topics that were dropped as duplicates.
     pub duplicates: u64,
 }
 
-/// Whether this node may answer.
+/// Whether this node serves requests as the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// Not yet: no term has started here.
+    /// No term has started on this node yet.
     Loading,
     /// The term's first entry is applied.
     Leading(Term),
@@ -175,7 +179,7 @@ enum Role {
     Following,
 }
 
-/// One event being handled: what it may read, and what is to be done in the end.
+/// The inputs of the event being handled, and the actions collected for it.
 #[derive(Debug)]
 struct Turn<'a> {
     machine: &'a Machine,
@@ -189,18 +193,18 @@ impl Turn<'_> {
         self.out.push(Action::Reply(token, response));
     }
 
-    /// Answers with what an entry came to.
+    /// Replies with the outcome of an applied entry.
     fn reply_applied(&mut self, token: Token, response: Response) {
         self.out.push(Action::ReplyApplied(token, response));
     }
 
-    /// Answers without an entry of its own: leadership is confirmed first.
+    /// Replies without an entry, after a quorum has confirmed leadership.
     fn reply_confirmed(&mut self, token: Token, response: Response) {
         self.out.push(Action::ReplyConfirmed(token, response, Refusal::NotLeader));
     }
 }
 
-/// All soft state of a leader.
+/// The leader's in-memory state. None of it is replicated.
 #[derive(Debug)]
 pub struct Leader {
     settings: LeaderSettings,
@@ -214,7 +218,7 @@ pub struct Leader {
     dedupe: dedupe::Dedupe,
     /// Plain Produce requests that wait for entries.
     calls: BTreeMap<Token, produce::ProduceCall>,
-    /// Produce proposals whose deadline passed: a retry of their batches is told so at once.
+    /// Produce proposals that timed out. A retry of their batches gets `FateUnknown` at once.
     unknown_produces: BTreeSet<Ticket>,
     /// OffsetFetches that wait for an EndTxn or an OffsetCommit.
     fetches: Vec<offsets::Fetching>,
@@ -231,7 +235,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// A leader that does not lead yet: everything is refused until [`Leader::start_term`].
+    /// Creates a leader that refuses every request until [`Leader::start_term`] is called.
     pub fn new(settings: LeaderSettings) -> Self {
         Self {
             groups: Groups::new(settings.clone()),
@@ -258,21 +262,22 @@ impl Leader {
         }
     }
 
-    /// Goes by other settings from now on.
+    /// Replaces the settings.
     pub fn change_settings(&mut self, settings: LeaderSettings) {
         self.groups.change_settings(settings.clone());
         self.settings = settings;
     }
 
-    /// What this node keeps of topics of which nobody says.
+    /// Returns this node's default retention limits for topics that set none.
     pub fn kept(&self) -> Kept {
         self.settings.kept()
     }
 
-    /// This node leads `term`, and its first entry has been applied: `machine` holds all that earlier terms committed.
+    /// Starts leading `term`. The term's first entry must be applied, so that `machine` holds everything that earlier
+    /// terms committed.
     ///
-    /// `newest` is the newest connection that this node has accepted: what comes on those until then may have been sent in
-    /// an earlier term.
+    /// `newest` is the last connection that this node has accepted. Requests on connections up to that one may have
+    /// been sent in an earlier term.
     pub fn start_term(&mut self, machine: &Machine, term: Term, now: Now, newest: ConnectionId) -> Vec<Action> {
         let out = self.end_term();
         self.earlier_terms.term_started(newest);
@@ -288,7 +293,8 @@ impl Leader {
         turn.out
     }
 
-    /// Leadership is lost: drops all soft state; everything waiting is answered (16, 6 or a close, never definitively).
+    /// Ends the term and drops its in-memory state. Every waiting request gets a retriable refusal, never a definitive
+    /// one.
     pub fn end_term(&mut self) -> Vec<Action> {
         let mut out = Vec::new();
         let mut tell = |token, refusal| out.push(Action::Reply(token, Response::Refused(refusal)));
@@ -324,7 +330,7 @@ impl Leader {
         out
     }
 
-    /// A request. It is answered by a [`Action::Reply`], now or later.
+    /// Handles a request. Its reply is among the returned actions, or among those of a later event.
     pub fn handle(
         &mut self,
         machine: &Machine,
@@ -346,7 +352,7 @@ impl Leader {
         vec![Action::Reply(token, Response::Refused(refusal))]
     }
 
-    /// The proposal was applied at `index`.
+    /// Handles a proposal that was applied at `index`.
     pub fn applied(
         &mut self,
         machine: &Machine,
@@ -360,17 +366,18 @@ impl Leader {
         })
     }
 
-    /// The proposal will certainly never be applied (not sent, discarded, forwarded).
+    /// Handles a proposal that will certainly never be applied.
     pub fn discarded(&mut self, machine: &Machine, now: Now, ticket: Ticket) -> Vec<Action> {
         self.fate(machine, now, ticket, |leader, turn, purpose| leader.was_discarded(turn, ticket, purpose))
     }
 
-    /// The proposal's deadline passed: it may still be applied. What waits for it is answered; its stage stays frozen.
+    /// Handles a proposal that timed out but may still be applied. Requests that wait for it are refused, and its
+    /// transactional id stays blocked.
     pub fn fate_unknown(&mut self, machine: &Machine, now: Now, ticket: Ticket) -> Vec<Action> {
         self.fate(machine, now, ticket, |leader, turn, purpose| leader.is_unknown(turn, ticket, purpose))
     }
 
-    /// News of a proposal of this term; that of an earlier one finds nothing.
+    /// Runs `handler` for a proposal of this term. Ignores proposals of earlier terms.
     fn fate(
         &mut self,
         machine: &Machine,
@@ -396,7 +403,8 @@ impl Leader {
         turn.out
     }
 
-    /// What became due: transaction timeouts, promotions, idle grants, group sessions, delayed joins, expiry.
+    /// Runs the timers that are due: transaction timeouts, promotions, idle grants, group timers, outbox flushes,
+    /// expiry.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut turn = Turn { machine, now, term, out: Vec::new() };
@@ -414,7 +422,7 @@ impl Leader {
         turn.out
     }
 
-    /// When [`Leader::handle_timeout`] wants to be called next (monotonic ms), None for never.
+    /// Returns when [`Leader::handle_timeout`] is due next (monotonic ms), if ever.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let Role::Leading(_) = self.role else { return None };
         let stage = self.transactions.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
@@ -423,7 +431,7 @@ impl Leader {
         [stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms].into_iter().chain(placement).flatten().min()
     }
 
-    /// The groups with a generation to remember.
+    /// Returns the metric values of every group that has members or a generation.
     pub fn group_counts(&self) -> impl Iterator<Item = GroupCounts> {
         let of = |id: &Arc<str>, members, generation| GroupCounts { id: Arc::clone(id), members, generation };
         let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
@@ -431,12 +439,12 @@ impl Leader {
         classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
     }
 
-    /// Whose member that is, if it is one.
+    /// Returns the client of a group member, or `None` if the member is unknown.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.groups.client_of(&member.group, &member.member_id)
     }
 
-    /// Counts for metrics.
+    /// Returns counters and gauges for metrics.
     pub fn stats(&self) -> LeaderStats {
         let oldest = self.transactions.by_number.values().next();
         let oldest = oldest.and_then(|id| self.transactions.by_id.get(id)).and_then(|oldest| oldest.stage.as_ref());

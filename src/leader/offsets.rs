@@ -1,8 +1,9 @@
-//! Committed offsets: OffsetCommit, OffsetFetch, and the groups' part of transactions (§6, KIP-447).
+//! Handles OffsetCommit and OffsetFetch, including their interaction with transactions (KIP-447).
 //!
-//! OffsetFetch of any version waits for EndTxns in flight on its partitions (T12): a new owner must not read the old
-//! offset an instant before the entry commits. With `require_stable` an open stage's offsets are 88. It waits for OffsetCommits that came
-//! before it, too: who had the partition may have sent one and given it up at once.
+//! An OffsetFetch of any version waits for earlier EndTxns in flight on its partitions, so that a new owner does not
+//! read an offset just before a commit replaces it. It also waits for the group's earlier OffsetCommits, because the
+//! previous owner may have given up the partition without waiting for the response. With `require_stable`, an offset
+//! that an open transaction has staged returns UNSTABLE_OFFSET_COMMIT.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,17 +23,17 @@ use crate::types::{Refusal, TopicId, TopicPartition};
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     in_flight: BTreeMap<Arc<str>, BTreeSet<Ticket>>,
-    /// Those of them whose deadline has passed: an OffsetFetch that would have to wait for one is refused instead.
+    /// The commits that timed out. An OffsetFetch that would have to wait for one is refused instead.
     unknown: BTreeSet<Ticket>,
 }
 
 impl Commits {
-    /// An OffsetCommit was proposed.
+    /// Records a proposed OffsetCommit.
     pub fn proposed(&mut self, group: &Arc<str>, ticket: Ticket) {
         self.in_flight.entry(group.clone()).or_default().insert(ticket);
     }
 
-    /// Notes that an OffsetCommit's deadline passed. It may still be applied.
+    /// Records that an OffsetCommit timed out. It may still be applied.
     pub fn timed_out(&mut self, ticket: Ticket) {
         self.unknown.insert(ticket);
     }
@@ -49,25 +50,25 @@ impl Commits {
     }
 }
 
-/// An OffsetCommit of which something may be proposed.
+/// A validated OffsetCommit with at least one offset to propose.
 pub(super) struct Judged {
     pub group: Arc<str>,
-    /// What may.
+    /// The valid offsets.
     pub offsets: Vec<OffsetWrite>,
-    /// By part of the request: why it may not.
+    /// The refusal, if any, for each part of the request.
     pub refused: Vec<Option<Refusal>>,
-    /// What they take in an entry.
+    /// The size of the valid offsets in an entry.
     pub bytes: usize,
 }
 
-/// What stands between an OffsetFetch and its answer.
+/// What keeps an OffsetFetch from being answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
     /// Nothing.
     None,
-    /// An EndTxn in flight, or an abort that the log must have first.
+    /// A commit in flight, or an abort that must be logged first.
     Waits,
-    /// One of unknown fate.
+    /// A proposal that timed out.
     Unknown,
 }
 
@@ -77,12 +78,12 @@ pub(super) struct Fetching {
     pub caller: Caller,
     pub token: Token,
     pub request: OffsetFetch,
-    /// The last proposal before it.
+    /// The last ticket issued before it arrived.
     pub after: Ticket,
 }
 
 impl Leader {
-    /// OffsetCommit.
+    /// Handles OffsetCommit.
     pub(super) fn offset_commit(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: OffsetCommit) {
         let Some(request) = self.outbox_commit(turn, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
@@ -98,7 +99,7 @@ impl Leader {
         self.commits.proposed(&group, ticket);
     }
 
-    /// What of an OffsetCommit may be proposed; answers it at once if that is nothing.
+    /// Validates the offsets of an OffsetCommit. If none can be proposed, replies and returns `None`.
     pub(super) fn judge_offsets(&self, turn: &mut Turn<'_>, token: Token, request: OffsetCommit) -> Option<Judged> {
         let metadata_max = self.settings.offset_metadata_max_bytes;
         let group = request.member.group;
@@ -113,7 +114,7 @@ impl Leader {
         }
         let bytes: usize = offsets.iter().map(|write| write.metadata.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         let bytes = bytes + group.len();
-        // It would be discarded before it is sent, as often as it is tried again.
+        // An entry this large would be discarded on every retry.
         if bytes > limits::ENTRY_BYTES_MAX {
             turn.reply(token, Response::Refused(Refusal::OffsetMetadataTooLarge));
             return None;
@@ -121,7 +122,7 @@ impl Leader {
         Some(Judged { group, offsets, refused, bytes })
     }
 
-    /// An OffsetCommit entry was applied: its outcome fills the parts that were not refused before.
+    /// Replies to an applied OffsetCommit, merging its outcome with the parts that were refused earlier.
     pub(super) fn offset_commit_applied(
         turn: &mut Turn<'_>,
         token: Token,
@@ -138,7 +139,7 @@ impl Leader {
         turn.reply_applied(token, Response::Parts(refused.into_iter().map(part).collect()));
     }
 
-    /// OffsetFetch.
+    /// Handles OffsetFetch.
     pub(super) fn offset_fetch(&mut self, turn: &mut Turn<'_>, caller: Caller, token: Token, request: OffsetFetch) {
         if let Err(refusal) = self.groups.check_offset_fetch(&request) {
             return turn.reply(token, Response::Refused(refusal));
@@ -168,15 +169,15 @@ impl Leader {
         }
     }
 
-    /// The fate of an EndTxn or OffsetCommit became known, or unknown: answers the OffsetFetches that waited for it.
+    /// Retries the waiting OffsetFetches after a proposal was applied, was discarded or timed out.
     pub(super) fn answer_fetches(&mut self, turn: &mut Turn<'_>) {
         for fetching in std::mem::take(&mut self.fetches) {
             self.answer_fetch(turn, fetching);
         }
     }
 
-    /// Whether a plain commit to that group came before the OffsetFetch and is still in flight. The member that had a partition may have
-    /// given it up since (Java's `commitAsync`, then a rebalance), and the one that has it now must not start from before that commit.
+    /// Checks for an earlier OffsetCommit of the group that is still in flight. Its member may have given up the
+    /// partition since (Java's `commitAsync`, then a rebalance), and the new owner must not start before that commit.
     fn commit_before(&self, fetching: &Fetching) -> Obstacle {
         let group = &fetching.request.group;
         let Some(in_flight) = self.commits.in_flight.get(group) else { return Obstacle::None };
@@ -185,15 +186,15 @@ impl Leader {
         before.map(how).max().unwrap_or(Obstacle::None)
     }
 
-    /// Stages of this group that may still commit offsets.
+    /// Returns the live stages with offsets of this group.
     fn stages_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (&'a Transaction, &'a Stage)> {
         let ids = self.transactions.by_group.get(group).into_iter().flatten();
         let transactions = ids.filter_map(|id| self.transactions.by_id.get(id));
         transactions.filter_map(|transaction| transaction.live().map(|stage| (transaction, stage)))
     }
 
-    /// What was proposed before the OffsetFetch and may still commit these offsets. What came after it is no business of its: where
-    /// somebody always commits, there would be no end to it.
+    /// Checks for earlier proposals that may still change these offsets. Later commits are ignored, or the OffsetFetch
+    /// could wait forever in a busy group.
     fn obstacle(&self, fetching: &Fetching) -> Obstacle {
         let Fetching { request, after, .. } = fetching;
         let asks_for = |stage: &Stage| {
@@ -246,20 +247,21 @@ impl Leader {
         Response::Offsets(partitions.into_iter().map(answer).collect())
     }
 
-    /// After every call that may change groups: aborts the transactions of expelled members.
+    /// Aborts the transactions of expelled members, updates outbox workers and logs group changes. Must follow every
+    /// call that may change a group.
     pub(super) fn follow_groups(&mut self, turn: &mut Turn<'_>) {
         for (group, member_id) in self.groups.drain_expelled() {
             self.abort_stages_of_member(turn, &group, &member_id);
         }
         for group in self.groups.drain_changed() {
-            // Its last member may have come and gone between two looks at what expires.
+            // Its last member may have joined and left between two expiry checks.
             self.expiry.saw_members(&group, turn.now.wall_ms);
             self.follow_lives(turn, &group);
         }
         self.log_groups(turn);
     }
 
-    /// Topics were made, grew or went: consumer groups that read them get another assignment.
+    /// Notifies consumer groups that topics were created, grown or deleted, so that they update their assignments.
     pub(super) fn follow_topics(&mut self, machine: &Machine, results: &[Result<TopicId, Refusal>]) {
         let changed = results.iter().flatten().filter_map(|id| machine.topics().get(*id));
         self.groups.topics_changed(changed.map(|topic| topic.name.as_str()));

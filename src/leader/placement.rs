@@ -1,10 +1,11 @@
-//! Decides where a transaction is kept: in the leader's memory, or in the log (`katomic.txn.staging`).
+//! Decides whether an open transaction is kept in the leader's memory or in the Raft log (`katomic.txn.staging`).
 //!
-//! Under `auto`, only a busy producer whose client can repeat a lost transaction gets memory. A TV2 producer needs a
-//! replicated grant for that (`state/grants.rs`), which its third short commit in a row brings. A TV1 producer needs the
-//! same record of commits and no grant, because each of its in-memory transactions writes a begin marker.
+//! Under `auto`, memory is only for *busy* producers: those with three short commits in a row, whose client can repeat
+//! a lost transaction. A TV2 producer also needs a *grant* (`state/grants.rs`), a replicated permission that comes with
+//! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
+//! because each of its in-memory transactions writes a begin marker.
 //!
-//! A grant is revoked by InitProducerId, by a promotion, when its id has been idle, and before a planned stop.
+//! A grant is revoked by InitProducerId, by a promotion, when its id is idle, and before a planned stop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,9 +24,9 @@ const BUSY_AFTER_COMMITS: u8 = 3;
 const IDLE_MS: u64 = 9_000;
 /// How often grants are checked for idle producers, and how soon a revocation that was not applied is repeated.
 const SWEEP_MS: u64 = 500;
-/// A transaction is short below this time, and a client is silent beyond it, while the log answers at once.
+/// The base threshold: a transaction is short below this time, and a client is silent beyond it.
 const PATIENCE_MS: u64 = 100;
-/// The same while the log is slow.
+/// The upper limit of that threshold, which grows with commit latency.
 const PATIENCE_MS_MAX: u64 = 2_000;
 /// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
 const TIMEOUT_MS_MAX: i32 = 60_000;
@@ -50,7 +51,7 @@ impl Default for StagingSettings {
     }
 }
 
-/// The value of `katomic.txn.staging` that a term goes by.
+/// The value of `katomic.txn.staging` for one term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mode {
     Auto,
@@ -81,12 +82,12 @@ pub(super) struct Activity {
     short_commits: u8,
     /// When its last EndTxn was proposed.
     ended_ms: u64,
-    /// Until then a revocation of its grant is not repeated.
+    /// A revocation of its grant is not repeated before this time.
     revoking_until_ms: u64,
 }
 
 impl Activity {
-    /// Makes the producer earn in-memory staging again.
+    /// Resets the count, so that the producer is no longer busy.
     pub fn reset(&mut self) {
         self.short_commits = 0;
     }
@@ -100,7 +101,7 @@ impl Activity {
     }
 }
 
-/// What a term knows about placement.
+/// The placement state of one term.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     /// Fixed when the term begins.
@@ -136,7 +137,7 @@ fn repeats_lost_transactions(caller: &Caller) -> bool {
 }
 
 impl Leader {
-    /// Goes by these staging settings. A change of the mode counts from the next term on.
+    /// Replaces the staging settings. A change of mode takes effect in the next term.
     pub fn change_staging(&mut self, staging: StagingSettings) {
         self.staging = staging;
     }
@@ -163,7 +164,7 @@ impl Leader {
         if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
     }
 
-    /// Proposes how this leader stages, unless the log says so already. A repeated entry changes nothing.
+    /// Proposes this leader's staging mode, unless the log has it already. A repeated entry changes nothing.
     pub(super) fn declare_staging(&mut self, turn: &mut Turn<'_>) {
         let replicated = self.mode(turn.machine) != Mode::Memory;
         if turn.machine.transactions().staging_is_replicated() != replicated {
@@ -226,8 +227,8 @@ impl Leader {
 
     /// Revokes the grants of idle ids, or of all ids before a planned stop.
     ///
-    /// An id with a stage keeps its grant: the stage may be live in memory, or aborted in memory alone. From the proposal on
-    /// the id's transactions are logged, so nothing is acknowledged from memory under a grant that may be gone.
+    /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
+    /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
     pub(super) fn revoke_grants(&mut self, turn: &mut Turn<'_>) {
         let (now_ms, draining) = (turn.now.mono_ms, self.is_draining());
         let (mut ids, mut bytes) = (Vec::new(), 0);

@@ -1,7 +1,7 @@
-//! Produce outside transactions: one entry for each request, several if it is larger than an entry may be.
+//! Handles Produce outside transactions. A request becomes one entry, or several if it exceeds the entry size limit.
 //!
-//! A request is answered once, when every part of it is decided. What a deduplicated topic has stored before is taken out
-//! (`dedupe`) after its sequence was judged: whatever is dropped, sequences go on.
+//! The response is sent when every batch has its result. Sequences are validated (`admission`) before duplicate records
+//! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
 
 use super::admission::Admitted;
 use super::outbox::Early;
@@ -18,21 +18,21 @@ use crate::types::{RecordBatch, Refusal, TopicPartition};
 pub(super) struct ProduceCall {
     parts: Vec<Option<Result<Acked, Refusal>>>,
     missing: usize,
-    /// A part was applied: this node led when it decided the others.
+    /// A batch of it was applied, which proves that this node was the leader when it decided the others.
     proved: bool,
 }
 
 /// One batch of a request that is to be proposed.
 struct Part {
-    /// Its number in the request.
+    /// Its index in the request.
     number: usize,
-    /// As it was sent, by which its producer will know it.
+    /// The batch as the producer sent it, for recognising retries.
     sent: RecordBatch,
-    /// As it is proposed.
+    /// The batch to propose, without duplicate records.
     batch: Batch,
 }
 
-/// Whether a batch can be stored at that partition at all. `node_max`: this node's `message.max.bytes`.
+/// Checks that the partition exists and accepts a batch of this size. `node_max` is this node's `message.max.bytes`.
 pub(super) fn check_size(
     machine: &Machine,
     at: TopicPartition,
@@ -43,13 +43,13 @@ pub(super) fn check_size(
     if usize::try_from(at.partition).map_or(true, |number| number >= topic.partitions.len()) {
         return Err(Refusal::UnknownTopicOrPartition);
     }
-    // A batch is one piece of an entry, so one over the entry cap can never be proposed, whatever the topic allows.
+    // A batch cannot be split across entries, so the entry size limit applies whatever the topic allows.
     let most = topic.message_bytes_max(machine.configs(), node_max) as usize;
     if batch.size_bytes() > most.min(limits::ENTRY_BYTES_MAX) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
 }
 
 impl Leader {
-    /// A Produce request without transactional id.
+    /// Handles a Produce without a transactional id.
     pub(super) fn produce(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, mut request: Produce) {
         if self.calls.len() >= limits::WAITING_PRODUCES_MAX {
             return self.produce_later(turn, token, &request);
@@ -75,7 +75,7 @@ impl Leader {
                     Err(stored) => parts[part] = Some(Ok(stored)),
                 },
                 Admitted::Written(outcome) => parts[part] = Some(Ok(Acked::Written(outcome))),
-                // Dropped for a worker, and this is none.
+                // These sequences were dropped for an outbox worker, but this request is not served as a worker's.
                 Admitted::Dropped => parts[part] = Some(Err(Refusal::OutOfOrderSequenceNumber)),
                 Admitted::Refused(refusal) => parts[part] = Some(Err(refusal)),
                 Admitted::InFlight(ticket, slot) => {
@@ -94,7 +94,7 @@ impl Leader {
         self.propose_split(turn, token, proposed);
     }
 
-    /// Refuses a Produce for a moment.
+    /// Refuses a Produce with a retriable error.
     pub(super) fn produce_later(&mut self, turn: &mut Turn<'_>, token: Token, request: &Produce) {
         for (at, batch) in &request.batches {
             self.admission.wait_for(turn.machine, turn.now.mono_ms, *at, batch);
@@ -112,7 +112,7 @@ impl Leader {
         self.admission.judge(machine, at, batch)
     }
 
-    /// Proposes batches in as few entries as the entry cap allows.
+    /// Proposes batches in as few entries as the entry size limit allows.
     fn propose_split(&mut self, turn: &mut Turn<'_>, token: Token, parts: Vec<Part>) {
         let mut entry: Vec<Part> = Vec::new();
         let mut entry_bytes = 0;
@@ -149,7 +149,7 @@ impl Leader {
         }
     }
 
-    /// A Produce entry was applied.
+    /// Handles an applied Produce entry.
     pub(super) fn produce_applied(
         &mut self,
         turn: &mut Turn<'_>,
@@ -160,7 +160,7 @@ impl Leader {
         let Outcome::Produced(mut results) = outcome else { unreachable!("a Produce entry has a Produced outcome") };
         let gap = Err(Refusal::OutOfOrderSequenceNumber);
         if results.contains(&gap) {
-            // The gap is ours: what is in it was acknowledged. Some idempotent producers end when they are told of one.
+            // If the broker dropped the missing batches, return a retriable error: a gap is fatal for some producers.
             let behind = self.admission.behind_dropped(turn.machine, ticket);
             let ours = results.iter_mut().enumerate().filter(|(slot, result)| **result == gap && behind.contains(slot));
             ours.for_each(|(_, result)| *result = Err(Refusal::Overloaded));
@@ -177,7 +177,7 @@ impl Leader {
         }
     }
 
-    /// A Produce entry will not be answered by its apply.
+    /// Refuses the requests that wait for a Produce entry that was discarded or timed out.
     pub(super) fn produce_failed(
         &mut self,
         turn: &mut Turn<'_>,
@@ -189,7 +189,7 @@ impl Leader {
         }
     }
 
-    /// A Produce entry's fate is known.
+    /// Stops tracking a Produce entry that was applied or discarded.
     pub(super) fn settle_produce(&mut self, machine: &Machine, ticket: Ticket) {
         self.unknown_produces.remove(&ticket);
         self.admission.settled(machine, ticket);
@@ -204,7 +204,7 @@ impl Leader {
             && let Some(call) = self.calls.remove(&token)
         {
             let response = Response::Produced(call.parts.into_iter().flatten().collect());
-            // A refusal that was decided here is true only of the leader, whatever became of the other parts.
+            // Unless an applied batch proves leadership, the response must wait for the lease.
             if call.proved { turn.reply_applied(token, response) } else { turn.reply(token, response) }
         }
     }

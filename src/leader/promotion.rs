@@ -1,8 +1,8 @@
-//! Promotion: moves a transaction from the leader's memory to the log.
+//! Promotion: moves an open transaction from the leader's memory to the Raft log.
 //!
-//! It happens when the transaction outgrows one entry, when the memory budget is full, before a planned stop, and under
-//! `auto` when its client falls silent or it stays open for long. What the stage holds becomes its first steps
-//! ([`super::steps`]). Acknowledgements wait behind them from then on.
+//! It happens when the transaction outgrows one entry, when the memory budget is full, and before a planned stop. Under
+//! `auto` it also happens when the client falls silent or the transaction stays open for long. The stage's content
+//! becomes its first steps ([`super::steps`]), and later acknowledgements wait until those are applied.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl Leader {
         (self.placement.mode == Mode::Auto && stage.steps.is_none()).then_some(due_ms)
     }
 
-    /// Promotes the stages whose client is silent, or that are old. Requests do not move the timer; this sets it again.
+    /// Promotes the stages that are old or whose client is silent. Requests do not move the timer, so it is reset here.
     pub(super) fn promote_silent(&mut self, turn: &mut Turn<'_>) {
         let now_ms = turn.now.mono_ms;
         while let Some(id) = self.transactions.take_due_promotion(now_ms) {
@@ -59,7 +59,7 @@ impl Leader {
         }
     }
 
-    /// Leaves half of the proposals to clients: a promotion that no request waits for can be tried again later.
+    /// Promotes only while under half of the proposal limit is in use. No request waits for this, so it can be retried.
     fn promote_if_room(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) -> bool {
         self.proposals.len() < limits::PROPOSALS_IN_FLIGHT_MAX / 2 && self.promote(turn, id)
     }

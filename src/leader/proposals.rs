@@ -1,6 +1,6 @@
-//! Proposals in flight: what each ticket was for, so that its fate reaches whom it concerns.
+//! Tracks the proposals in flight and their purposes, so that each result reaches the requests waiting for it.
 //!
-//! A ticket is never used twice, across terms included: news of an earlier term's proposal finds nothing here.
+//! Tickets are never reused, even across terms, so the result of an earlier term's proposal matches nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,31 +15,31 @@ use crate::types::{LogIndex, Refusal};
 /// What a proposal was made for.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// A plain Produce: for each batch of the entry, who waits for it (a retry waits for the original's).
+    /// A plain Produce. Lists the waiting (request, part) for each batch of the entry; a retry waits with the original.
     Produce(Vec<Vec<(Token, usize)>>),
     /// InitProducerId without a transactional id.
     ProducerId(Token),
-    /// EndTxn or InitProducerId of that transactional id; who waits stands in its `Ending`.
+    /// EndTxn or InitProducerId of that transactional id. The waiting requests are in its `PendingEndTxn`.
     Ending(Arc<str>),
     /// The begin marker of that id's stage.
     Begin(Arc<str>),
-    /// What that id's replicated stage took in.
+    /// A step of that id's logged transaction.
     Step(Arc<str>),
-    /// OffsetCommit of that group: which offsets were refused before.
+    /// OffsetCommit of that group, with the parts that were refused before the proposal.
     OffsetCommit(Token, Arc<str>, Vec<Option<Refusal>>),
-    /// OffsetCommit of that group whose deadline passed: OffsetFetch still has to know its result.
+    /// OffsetCommit of that group that timed out. OffsetFetch still depends on its result.
     LateOffsetCommit(Arc<str>),
-    /// CreateTopics or DeleteTopics.
+    /// CreateTopics, DeleteTopics or CreatePartitions.
     Topics(Token),
-    /// The same, whose deadline passed: groups still follow what became of the topics.
+    /// A topic change that timed out. If it is applied, consumer groups must still learn of it.
     LateTopics,
     /// DeleteRecords.
     Records(Token),
     /// AlterConfigs.
     Configs(Token),
-    /// DeleteGroups or OffsetDelete: what is said of each part.
+    /// DeleteGroups or OffsetDelete, with the result of each part.
     Deletion(Token, Vec<Result<(), Refusal>>),
-    /// Expiry: forget what is gone.
+    /// Removes expired ids or offsets.
     Expire,
     /// Arms that outbox worker.
     Arm(ClientKey),
@@ -49,11 +49,11 @@ pub(super) enum Purpose {
     Group(Arc<str>),
     /// Raises the feature level.
     FeatureLevel,
-    /// Nobody waits.
+    /// No request waits for the result.
     Nothing,
 }
 
-/// All proposals whose fate is unknown, by ticket.
+/// The proposals that are neither applied nor discarded yet, by ticket.
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
     last_ticket: u64,
@@ -61,11 +61,11 @@ pub(super) struct Proposals {
     in_flight: BTreeMap<Ticket, Purpose>,
 }
 
-/// The least stamp. It is above every log index, which is what offsets of feature level 0 have for a stamp.
+/// The lowest stamp. At feature level 0 offsets use their log index as a stamp, so this is above every log index.
 const STAMPS_FROM: u64 = 1 << 48;
 
 impl Proposals {
-    /// Continues behind the stamps of earlier terms. Those that did not reach the log are gone with their offsets.
+    /// Continues after the highest stamp in the replicated state. Other stamps were lost with their offsets.
     pub fn start_term(&mut self, machine: &Machine) {
         let committed = machine.group_offsets().iter().flat_map(|(_, group)| group.offsets.values());
         let logged = machine.transactions().replicated_stages().flat_map(|(_, stage)| &stage.offsets);
@@ -97,13 +97,13 @@ impl Proposals {
         ticket
     }
 
-    /// A ticket that no proposal will have.
+    /// Returns a ticket that no proposal will have.
     pub fn reserve(&mut self) -> Ticket {
         self.last_ticket += 1;
         Ticket(self.last_ticket)
     }
 
-    /// The last ticket given out: what is proposed from now on has a greater one.
+    /// Returns the last ticket issued. Later proposals have greater ones.
     pub fn last_ticket(&self) -> Ticket {
         Ticket(self.last_ticket)
     }
@@ -113,22 +113,22 @@ impl Proposals {
         self.in_flight.values().any(|purpose| matches!(purpose, Purpose::FeatureLevel))
     }
 
-    /// How many there are.
+    /// Returns the number of proposals in flight.
     pub fn len(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// A proposal's purpose, once its fate is known.
+    /// Removes a proposal and returns its purpose.
     pub fn take(&mut self, ticket: Ticket) -> Option<Purpose> {
         self.in_flight.remove(&ticket)
     }
 
-    /// Puts it back: the deadline passed, its fate will still be told.
+    /// Tracks a proposal again after it timed out, because its result will still arrive.
     pub fn put_back(&mut self, ticket: Ticket, purpose: Purpose) {
         self.in_flight.insert(ticket, purpose);
     }
 
-    /// One more who waits for a batch of a Produce in flight; false if nobody will tell.
+    /// Adds a waiter to a batch of a Produce in flight. Returns false if there is no such batch.
     pub fn join(&mut self, ticket: Ticket, slot: usize, waiter: (Token, usize)) -> bool {
         match self.in_flight.get_mut(&ticket) {
             Some(Purpose::Produce(slots)) => slots.get_mut(slot).map(|waiters| waiters.push(waiter)).is_some(),
@@ -136,7 +136,7 @@ impl Proposals {
         }
     }
 
-    /// A term ended: nothing proposed in it is ours any more.
+    /// Removes all proposals at the end of a term.
     pub fn drain(&mut self) -> impl Iterator<Item = Purpose> {
         std::mem::take(&mut self.in_flight).into_values()
     }

@@ -1,15 +1,15 @@
-//! How a group moves from one generation to the next (Kafka's `GroupMetadataManager`, the classic half).
+//! Moves a classic group from one generation to the next, like Kafka's `GroupMetadataManager`.
 //!
 //! ```text
-//!          first member                  all joined, or time is up            leader's SyncGroup
+//!          first member                  all joined, or timeout               leader's SyncGroup
 //!   Empty ─────────────► PreparingRebalance ─────────────► CompletingRebalance ─────────────► Stable
 //!     ▲                    │   ▲  ▲                                  │                          │
-//!     └── nobody is left ──┘   │  └─ a member comes, goes, changes ──┘                          │
-//!                              └──────────────── a member comes, goes, changes ─────────────────┘
+//!     └── no members left ─┘   │  └─ a member joins/leaves/changes ──┘                          │
+//!                              └──────────────── a member joins/leaves/changes ─────────────────┘
 //! ```
 //!
-//! Every function takes the group and a [`Context`]; what clients see is pushed to `Context::out`, in order. A parked
-//! request is taken before it is answered, so none is answered twice.
+//! Responses are pushed to the [`Context`] in order. A *parked* request is one that waits for the rebalance. It is
+//! removed from its member before it is answered, so none is answered twice.
 //!
 //! A new generation, its assignment and the removal of a member are written to the log. The start of a rebalance alone
 //! is not: the member that caused it repeats its JoinGroup at the next leader.
@@ -25,14 +25,14 @@ use super::request::{Joined, Response, Synced};
 use crate::config::limits;
 use crate::types::Refusal;
 
-/// Changes the state, and the group's place among the empty ones.
+/// Changes the group's state and updates the list of empty groups.
 fn transition(group: &mut Group, state: State, cx: &mut Context<'_>) {
     group.state = state;
     group.state_since_ms = cx.now.wall_ms;
     cx.track_empty(group);
 }
 
-/// A member came, left or changed: starts a rebalance, or sees whether the one that runs is complete.
+/// Starts a rebalance after a membership change, or checks whether the running one is complete.
 pub(super) fn start_or_continue(group: &mut Group, cx: &mut Context<'_>) {
     if group.state == State::PreparingRebalance {
         continue_join(group, cx);
@@ -66,7 +66,7 @@ pub(super) fn prepare(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// The first members of a group usually start together: wait for them, so that they rebalance once and not one by one.
+/// Waits for more members. The first ones usually start together, and should cause only one rebalance.
 fn wait_initially(group: &mut Group, delay_ms: u64, remaining_ms: u64, cx: &mut Context<'_>) {
     group.join_wait = JoinWait::Initial { delay_ms, remaining_ms };
     if delay_ms == 0 {
@@ -76,7 +76,7 @@ fn wait_initially(group: &mut Group, delay_ms: u64, remaining_ms: u64, cx: &mut 
     }
 }
 
-/// Completes the join phase if everyone is there. The initial delay always runs to its end.
+/// Completes the join phase if all members have joined. The initial delay always runs to its end.
 pub(super) fn continue_join(group: &mut Group, cx: &mut Context<'_>) {
     let initial = matches!(group.join_wait, JoinWait::Initial { .. });
     if group.state == State::PreparingRebalance && !initial && group.all_joined() {
@@ -84,7 +84,7 @@ pub(super) fn continue_join(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// The timer of the join phase: extends the initial delay while members keep coming, else goes on without the missing.
+/// Handles the join timer. Extends the initial delay while members keep joining, or else completes the join phase.
 pub(super) fn join_time_is_up(group: &mut Group, cx: &mut Context<'_>) {
     if group.state != State::PreparingRebalance {
         return;
@@ -100,7 +100,7 @@ pub(super) fn join_time_is_up(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// An EndTxn has its outcome: completes a join phase that waited for nothing else.
+/// Counts one finished EndTxn, and completes the join phase if it waited only for that one.
 pub(super) fn released(group: &mut Group, cx: &mut Context<'_>) {
     if group.state == State::PreparingRebalance
         && let JoinWait::EndTxns(left) = &mut group.join_wait
@@ -110,12 +110,12 @@ pub(super) fn released(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// Ends the join phase: those who did not come are out (static members stay until their session ends), the rest gets
-/// the next generation.
+/// Ends the join phase and starts the next generation. Members that did not rejoin are expelled, except static members,
+/// which stay until their session expires.
 ///
-/// It waits for the EndTxns with offsets of this group that are in flight: the next owner of a partition must not start
-/// from the offset before them (transactions.md §6). Members of cooperative clients go on meanwhile. What they begin is not waited for, or there
-/// would be no end to it: an OffsetFetch waits for those.
+/// It first waits for the commits in flight with offsets of this group, so that a partition's next owner does not start
+/// before them. Cooperative members keep committing meanwhile. Those later commits could delay the rebalance forever,
+/// so only OffsetFetch waits for them.
 fn complete_join(group: &mut Group, cx: &mut Context<'_>) {
     cx.shared.timers.cancel(Timer::Join(Arc::clone(&group.id)));
     let left = match group.join_wait {
@@ -132,7 +132,7 @@ fn complete_join(group: &mut Group, cx: &mut Context<'_>) {
         expel(group, &member_id, cx);
     }
     if !group.elect_joined_leader() && !group.members.is_empty() {
-        // Only static members are left and none of them came: ask again rather than hand out a generation nobody leads.
+        // Only static members are left and none has rejoined. Keep waiting, because a generation needs a leader.
         group.join_wait = JoinWait::Members;
         let due_ms = cx.now.mono_ms + group.rebalance_timeout_ms();
         cx.shared.timers.set(Timer::Join(Arc::clone(&group.id)), due_ms);
@@ -155,7 +155,7 @@ fn complete_join(group: &mut Group, cx: &mut Context<'_>) {
     cx.shared.timers.set(Timer::Sync(Arc::clone(&group.id)), due_ms);
 }
 
-/// Tells every member that waits its new generation, and starts all sessions anew.
+/// Answers the parked JoinGroups with the new generation, and restarts all session timers.
 fn answer_joins(group: &mut Group, cx: &mut Context<'_>) {
     let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
     for member_id in member_ids {
@@ -171,7 +171,7 @@ fn answer_joins(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// The current generation as a join answer; members and their metadata go to the leader only.
+/// Builds a JoinGroup response for the current generation. Only the group leader gets the member list.
 pub(super) fn current_generation(group: &Group, member_id: &Arc<str>) -> Joined {
     let protocol_name = group.protocol_name.clone().unwrap_or_default();
     let members = if group.is_leader(member_id) { members_for_leader(group) } else { Vec::new() };
@@ -186,21 +186,21 @@ pub(super) fn current_generation(group: &Group, member_id: &Arc<str>) -> Joined 
     }
 }
 
-/// What the leader needs for an assignment: (member id, instance id, metadata for the protocol chosen).
+/// Returns (member id, instance id, metadata for the selected protocol) of each member, for the group leader.
 pub(super) fn members_for_leader(group: &Group) -> Vec<(Arc<str>, Option<Arc<str>>, Bytes)> {
     let protocol = group.protocol_name.as_deref().unwrap_or_default();
     let entry = |member: &Member| (Arc::clone(&member.id), member.instance_id.clone(), member.metadata(protocol));
     group.members.values().map(entry).collect()
 }
 
-/// The leader's assignment: everyone who waits gets its part, who is not named gets nothing (empty bytes).
+/// Stores the group leader's assignment and answers the parked SyncGroups. Members that it omits get empty bytes.
 pub(super) fn assign(group: &mut Group, assignments: &[(Arc<str>, Bytes)], cx: &mut Context<'_>) {
     let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
     for member_id in &member_ids {
         group.set_assignment(member_id, Bytes::new());
     }
     for (member_id, assignment) in assignments {
-        // A copy: what is kept must not hold the whole request.
+        // Copy the bytes, so that they do not keep the whole request buffer alive.
         group.set_assignment(member_id, Bytes::copy_from_slice(assignment));
     }
     group.assigned_generation = group.generation;
@@ -215,7 +215,7 @@ pub(super) fn assign(group: &mut Group, assignments: &[(Arc<str>, Bytes)], cx: &
     }
 }
 
-/// A member's assignment as a sync answer.
+/// Builds a SyncGroup response with the member's assignment.
 pub(super) fn current_assignment(group: &Group, member_id: &str) -> Synced {
     Synced {
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
@@ -224,7 +224,7 @@ pub(super) fn current_assignment(group: &Group, member_id: &str) -> Synced {
     }
 }
 
-/// A rebalance begins while members wait for an assignment: they have to join again.
+/// Answers the parked SyncGroups with REBALANCE_IN_PROGRESS, so that their members rejoin.
 fn refuse_syncs(group: &mut Group, cx: &mut Context<'_>) {
     let member_ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
     for member_id in member_ids {
@@ -235,14 +235,14 @@ fn refuse_syncs(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// Notes that a member asked for its assignment; the last one stops the clock for it.
+/// Records a member's SyncGroup. The last one cancels the sync timer.
 pub(super) fn synced(group: &mut Group, member_id: &str, cx: &mut Context<'_>) {
     if group.pending_sync.remove(member_id) && group.pending_sync.is_empty() {
         cx.shared.timers.cancel(Timer::Sync(Arc::clone(&group.id)));
     }
 }
 
-/// Members that took a generation and never asked for its assignment are out (Kafka's `expirePendingSync`).
+/// Expels the members that sent no SyncGroup in time (Kafka's `expirePendingSync`).
 pub(super) fn sync_time_is_up(group: &mut Group, cx: &mut Context<'_>) {
     let waits = matches!(group.state, State::CompletingRebalance | State::Stable);
     if !waits || group.pending_sync.is_empty() {
@@ -262,7 +262,7 @@ pub(super) fn expel(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_
     remove_member(group, member_id, cx);
 }
 
-/// Lets a member go: what it waits for is answered (25: it may join again), its session ends, its stages are looked at.
+/// Removes a member, cancels its session timer, and answers its parked requests with UNKNOWN_MEMBER_ID.
 pub(super) fn remove_member(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)));
     let Some((member, joining)) = group.remove(member_id) else { return };
@@ -274,7 +274,7 @@ pub(super) fn remove_member(group: &mut Group, member_id: &Arc<str>, cx: &mut Co
     cx.shared.changed.insert(Arc::clone(&group.id));
 }
 
-/// The group after some members left.
+/// Starts or continues a rebalance after members were removed.
 pub(super) fn members_left(group: &mut Group, cx: &mut Context<'_>) {
     match group.state {
         State::Empty => {}
@@ -283,8 +283,8 @@ pub(super) fn members_left(group: &mut Group, cx: &mut Context<'_>) {
     }
 }
 
-/// A session timer: an unused id is forgotten, a silent member is out. One whose request is parked is not silent,
-/// unless it is the first join of a member (see [`limits::GROUP_NEW_MEMBER_JOIN_MS`]).
+/// Handles a session timer: forgets an unused member id, or expels the member. A member with a parked request stays,
+/// unless that is its first join (see [`limits::GROUP_NEW_MEMBER_JOIN_MS`]).
 pub(super) fn session_is_up(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     if group.take_back(member_id) {
         return;

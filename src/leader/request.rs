@@ -1,7 +1,8 @@
-//! What may be asked of the leader, and what it answers: plain data, no Kafka structs.
+//! The leader's requests and responses, as plain data without Kafka's wire structs.
 //!
-//! `api` resolves topic names to ids, checks batches ([`RecordBatch::check`](crate::types::RecordBatch::check)) and authorises;
-//! what arrives here is well-formed. One request, one response; parts keep the order of the request.
+//! Requests arrive well-formed: `api` has resolved topic names to ids and validated the batches
+//! ([`RecordBatch::check`](crate::types::RecordBatch::check)). Each request gets one response, whose parts are in the
+//! order of the request's parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,27 +17,27 @@ pub use super::inspect::{DescribedTransaction, ListedTransactions};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
 use crate::types::{ConnectionId, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 
-/// Names one request until it is answered.
+/// Identifies a request until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The connection, by accept order.
+    /// The connection. Connections are numbered in accept order.
     pub connection: ConnectionId,
     /// `client_software_name` of ApiVersions v3+, empty if none was sent.
     pub software: Arc<str>,
     /// `client_id` of the request header, empty if null.
     pub client_id: Arc<str>,
-    /// Who it was authenticated as, in Kafka's form.
+    /// The principal, in Kafka's notation.
     pub principal: Arc<str>,
     /// The peer's address, as Kafka shows it: `/127.0.0.1`.
     pub host: Arc<str>,
 }
 
 impl Caller {
-    /// This node itself: no client is behind the request.
+    /// Returns the caller of a request that this node makes itself.
     pub fn this_node() -> Self {
         let nobody: Arc<str> = "".into();
         Self {
@@ -49,30 +50,30 @@ impl Caller {
     }
 }
 
-/// Who is behind several connections, as far as a node can tell.
+/// Identifies a client across its connections, as far as a broker can.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
-    /// As a [`Caller`]'s.
+    /// See [`Caller::principal`].
     pub principal: Arc<str>,
-    /// As a [`Caller`]'s.
+    /// See [`Caller::client_id`].
     pub client_id: Arc<str>,
-    /// As a [`Caller`]'s.
+    /// See [`Caller::host`].
     pub host: Arc<str>,
 }
 
 impl Client {
-    /// The one that asks.
+    /// Returns the client that sent a request.
     pub fn of(caller: &Caller) -> Self {
         Self { principal: caller.principal.clone(), client_id: caller.client_id.clone(), host: caller.host.clone() }
     }
 
-    /// Whether it is the one that asks.
+    /// Returns whether this client sent the request.
     pub fn is(&self, caller: &Caller) -> bool {
         self.client_id == caller.client_id && self.principal == caller.principal && self.host == caller.host
     }
 }
 
-/// Everything that goes through the leader.
+/// A request that the leader decides.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// Produce, plain or transactional.
@@ -101,7 +102,7 @@ pub enum Request {
     OffsetCommit(OffsetCommit),
     /// OffsetFetch of one group.
     OffsetFetch(OffsetFetch),
-    /// ListGroups: those with members or a generation to remember. Who only has offsets is in the state.
+    /// ListGroups, for groups with members or a generation. Groups that only have offsets are in the replicated state.
     ListGroups,
     /// DescribeGroups.
     DescribeGroups(Vec<Arc<str>>),
@@ -111,15 +112,15 @@ pub enum Request {
     DeleteGroups(Vec<Arc<str>>),
     /// OffsetDelete.
     DeleteOffsets(DeleteOffsets),
-    /// CreateTopics; each was checked (name, counts, configs).
+    /// CreateTopics. `api` has validated names, counts and configs.
     CreateTopics(Vec<NewTopic>),
     /// DeleteTopics.
     DeleteTopics(Vec<TopicId>),
-    /// CreatePartitions; each was checked.
+    /// CreatePartitions, validated by `api`.
     CreatePartitions(Vec<NewPartitions>),
     /// DeleteRecords.
     DeleteRecords(Vec<Trim>),
-    /// AlterConfigs and IncrementalAlterConfigs, already worked out into changes.
+    /// AlterConfigs and IncrementalAlterConfigs, converted to a list of changes.
     AlterConfigs(Vec<ConfigChange>),
     /// ListTransactions.
     ListTransactions,
@@ -130,16 +131,16 @@ pub enum Request {
 /// Produce.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Produce {
-    /// Request version: ≤ 11 is TV1 where transactional.
+    /// Request version. A transactional Produce up to v11 is TV1 (transactions before KIP-890).
     pub version: i16,
     /// `transactional_id` of the request.
     pub transactional_id: Option<Arc<str>>,
-    /// Batches, one per partition at the most.
+    /// At most one batch per partition.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
-    /// By number of a batch, its keys: of those that go to deduplicated topics and have some.
+    /// Deduplication keys by batch index, for batches that go to deduplicated topics and have keys.
     pub keys: BTreeMap<usize, SentKeys>,
-    /// The pair in the header of a transactional batch that `api` refused: it opens the transaction all the same, as
-    /// Kafka adds the partition before it looks at the records.
+    /// Producer id and epoch of a transactional batch that `api` refused. Such a batch still opens the transaction,
+    /// because Kafka adds the partition before it validates the records.
     pub refused: Option<ProducerIdAndEpoch>,
 }
 
@@ -152,7 +153,7 @@ pub struct InitProducerId {
     pub transactional_id: Option<Arc<str>>,
     /// `transaction_timeout_ms`.
     pub timeout_ms: i32,
-    /// The pair the client holds (v3+), None for −1.
+    /// The client's current producer id and epoch (v3+); `None` for −1.
     pub given: Option<ProducerIdAndEpoch>,
 }
 
@@ -161,11 +162,11 @@ pub struct InitProducerId {
 pub struct AddPartitionsToTxn {
     /// Request version.
     pub version: i16,
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The pair the client holds.
+    /// The client's producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// Partitions to add; unknown topics were taken out by `api`.
+    /// Partitions to add. `api` has removed those of unknown topics.
     pub partitions: Vec<TopicPartition>,
 }
 
@@ -174,9 +175,9 @@ pub struct AddPartitionsToTxn {
 pub struct AddOffsetsToTxn {
     /// Request version.
     pub version: i16,
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The pair the client holds.
+    /// The client's producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// The group whose offsets will follow.
     pub group: Arc<str>,
@@ -187,11 +188,11 @@ pub struct AddOffsetsToTxn {
 pub struct TxnOffsetCommit {
     /// Request version: ≥ 5 is TV2.
     pub version: i16,
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The pair the client holds.
+    /// The client's producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// The member on whose behalf (v3+); generation −1 and an empty member id: no check.
+    /// The member that consumed the records (v3+). With generation −1 and an empty member id it is not validated.
     pub member: MemberRef,
     /// The offsets.
     pub offsets: Vec<OffsetWrite>,
@@ -202,15 +203,15 @@ pub struct TxnOffsetCommit {
 pub struct EndTxn {
     /// Request version: 5 is TV2.
     pub version: i16,
-    /// Whose transaction.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The pair the client holds.
+    /// The client's producer id and epoch.
     pub producer: ProducerIdAndEpoch,
-    /// Commit, or abort.
+    /// True to commit, false to abort.
     pub commit: bool,
 }
 
-/// A member as the group requests name it.
+/// A member as group requests identify it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRef {
     /// The group.
@@ -226,21 +227,21 @@ pub struct MemberRef {
 /// JoinGroup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroup {
-    /// Request version: from 4 on a new member is asked to join again with an id (KIP-394).
+    /// Request version. From v4 on, a new member gets MEMBER_ID_REQUIRED and must join again (KIP-394).
     pub version: i16,
     /// Group, member id (empty for a new one), instance id; the generation is −1.
     pub member: MemberRef,
-    /// Milliseconds without a heartbeat after which the member is gone.
+    /// Milliseconds without a heartbeat after which the member is removed.
     pub session_timeout_ms: i32,
-    /// Milliseconds a rebalance waits for members to rejoin; ≤ 0 (v0, or absent) means the session timeout (GR01).
+    /// Milliseconds that a rebalance waits for members to rejoin. If absent (v0) or ≤ 0, the session timeout applies.
     pub rebalance_timeout_ms: i32,
     /// `consumer`, `connect`, …
     pub protocol_type: Arc<str>,
     /// (name, metadata) in the member's order of preference.
     pub protocols: Vec<(Arc<str>, Bytes)>,
-    /// Why it joins (v8+), for the log.
+    /// The reason for joining (v8+), for the server log.
     pub reason: Option<Arc<str>>,
-    /// The id that a new member gets, chosen at random by `api`: `<client id or instance id>-<uuid>`, as Kafka's.
+    /// The id for a new member, generated by `api` in Kafka's format: `<client id or instance id>-<uuid>`.
     pub fresh_member_id: Arc<str>,
 }
 
@@ -253,7 +254,7 @@ pub struct SyncGroup {
     pub protocol_type: Option<Arc<str>>,
     /// `protocol_name` (v5+), to be compared with the group's.
     pub protocol_name: Option<Arc<str>>,
-    /// From the leader: (member id, assignment).
+    /// (member id, assignment) for each member. Only the group leader sends these.
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
@@ -269,7 +270,7 @@ pub struct LeaveGroup {
 /// OffsetCommit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommit {
-    /// The member that commits; generation −1 and an empty member id: a group that only stores offsets.
+    /// The committing member. Generation −1 and an empty member id mean a group that only stores offsets.
     pub member: MemberRef,
     /// The offsets.
     pub offsets: Vec<OffsetWrite>,
@@ -280,11 +281,11 @@ pub struct OffsetCommit {
 pub struct OffsetFetch {
     /// The group.
     pub group: Arc<str>,
-    /// Which partitions; None = all that have an offset.
+    /// The requested partitions; `None` means all that have an offset.
     pub partitions: Option<Vec<TopicPartition>>,
-    /// `require_stable`: 88 where an open transaction holds an offset.
+    /// `require_stable`: return UNSTABLE_OFFSET_COMMIT where an open transaction has staged an offset.
     pub require_stable: bool,
-    /// Member id and epoch of a member of a consumer group, where it says them (v9+).
+    /// Member id and member epoch, if a member of a consumer group sends them (v9+).
     pub member: Option<(Arc<str>, i32)>,
 }
 
@@ -297,12 +298,12 @@ pub struct DeleteOffsets {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// One answer per request.
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
     /// The whole request is refused.
     Refused(Refusal),
-    /// The connection must be closed without an answer: a late request that may not be executed, or an unknown fate.
+    /// Close the connection without a response. Used for a stale request that must not be executed.
     Close,
     /// Produce: per batch, in order.
     Produced(Vec<Result<Acked, Refusal>>),
@@ -312,11 +313,11 @@ pub enum Response {
     Parts(Vec<Result<(), Refusal>>),
     /// AddOffsetsToTxn, Heartbeat, AlterConfigs: done.
     Done,
-    /// EndTxn: the pair to use from now on (v5 returns it).
+    /// EndTxn: the producer id and epoch for the next transaction (v5 returns them).
     Ended(ProducerIdAndEpoch),
     /// JoinGroup.
     Joined(Joined),
-    /// JoinGroup of a new member: 79, join again with this id.
+    /// JoinGroup of a new member: MEMBER_ID_REQUIRED, with the id to join with.
     MemberIdRequired(Arc<str>),
     /// SyncGroup.
     Synced(Synced),
@@ -324,7 +325,7 @@ pub enum Response {
     Left(Vec<Result<(), Refusal>>),
     /// ConsumerGroupHeartbeat.
     Standing(ConsumerGroupStanding),
-    /// OffsetFetch: per partition asked for (or that has one).
+    /// OffsetFetch: per requested partition.
     Offsets(Vec<(TopicPartition, Result<Option<FetchedOffset>, Refusal>)>),
     /// ListGroups, in the order of their ids.
     Groups(Vec<ListedGroup>),
@@ -334,16 +335,17 @@ pub enum Response {
     DescribedConsumers(Vec<Option<DescribedConsumerGroup>>),
     /// CreateTopics, DeleteTopics, CreatePartitions: per topic, in order.
     Topics(Vec<Result<TopicId, Refusal>>),
-    /// DeleteRecords: per partition, in order, where its log starts now.
+    /// DeleteRecords: the new log start offset per partition, in order.
     Trimmed(Vec<Result<Offset, Refusal>>),
     /// ListTransactions.
     Transactions(Box<ListedTransactions>),
-    /// DescribeTransactions: per id, in order; None where nobody knows it.
+    /// DescribeTransactions: per id, in order; None for an unknown id.
     DescribedTransactions(Vec<Option<DescribedTransaction>>),
 }
 
 impl Response {
-    /// Whether it says nothing about the state that another leader could contradict: ask elsewhere, ask later, ask again.
+    /// Returns whether the response only makes the client retry. Another leader cannot contradict such a response, so
+    /// it needs no lease.
     pub fn claims_nothing(&self) -> bool {
         let nothing = |refusal: &Refusal| {
             matches!(
@@ -386,18 +388,18 @@ impl Response {
 pub enum Acked {
     /// It is in the log.
     Written(ProduceOutcome),
-    /// It is staged in an open transaction: no offset yet (transactions.md, «Staged produce acknowledgement»).
+    /// It is staged and has no offset yet. Offsets are assigned when the commit is applied.
     Staged {
-        /// First offset that the partition has.
+        /// The partition's log start offset.
         log_start_offset: Offset,
-        /// Records of the batch: some clients add the index to the base offset.
+        /// Records in the batch. Some clients add a record's index to the base offset, so they get minus this count.
         record_count: i32,
-        /// The first record's will not be less; None if it may be dropped.
+        /// A lower bound for the first record's offset; `None` if records may be dropped.
         least_offset: Option<Offset>,
     },
 }
 
-/// A completed join.
+/// A successful JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The new generation.
@@ -406,17 +408,17 @@ pub struct Joined {
     pub protocol_type: Arc<str>,
     /// The protocol chosen.
     pub protocol_name: Arc<str>,
-    /// The leader's member id.
+    /// The group leader's member id.
     pub leader: Arc<str>,
     /// This member's id.
     pub member_id: Arc<str>,
-    /// A static member that came back to an unchanged group: the leader need not assign anew (v9).
+    /// True if a static group leader rejoined an unchanged group and need not compute an assignment (v9).
     pub skip_assignment: bool,
-    /// To the leader only: (member id, instance id, metadata).
+    /// (member id, instance id, metadata) of each member. Empty except for the group leader.
     pub members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
 }
 
-/// An assignment.
+/// A successful SyncGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synced {
     /// Protocol type of the group.
@@ -427,7 +429,7 @@ pub struct Synced {
     pub assignment: Bytes,
 }
 
-/// A group, as ListGroups tells it.
+/// A group in a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
     /// Its id.
@@ -436,24 +438,24 @@ pub struct ListedGroup {
     pub state: &'static str,
     /// `consumer`, `connect`, …; empty before the first member.
     pub protocol_type: Arc<str>,
-    /// Whether it is a consumer group, and not a classic one.
+    /// True for a consumer group (KIP-848), false for a classic one.
     pub of_consumers: bool,
 }
 
-/// A group, as DescribeGroups tells it.
+/// A group in a DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedGroup {
     /// Kafka's name of its state.
     pub state: &'static str,
     /// `consumer`, `connect`, …; empty before the first member.
     pub protocol_type: Arc<str>,
-    /// The protocol chosen, once it is Stable.
+    /// The selected protocol; empty unless the group is Stable.
     pub protocol_name: Arc<str>,
     /// Its members, in the order of their ids.
     pub members: Vec<DescribedMember>,
 }
 
-/// A member, as DescribeGroups tells it.
+/// A member in a DescribeGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
     /// Its id.
@@ -464,19 +466,19 @@ pub struct DescribedMember {
     pub client_id: Arc<str>,
     /// Its address.
     pub host: Arc<str>,
-    /// What it said of itself for the protocol chosen, once the group is Stable.
+    /// Its metadata for the selected protocol; empty unless the group is Stable.
     pub metadata: Bytes,
-    /// What it is to read, likewise.
+    /// Its assignment; empty unless the group is Stable.
     pub assignment: Bytes,
 }
 
-/// A committed offset, as OffsetFetch tells it.
+/// A committed offset in an OffsetFetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedOffset {
     /// The next offset to read.
     pub offset: Offset,
     /// Leader epoch, −1 if unknown.
     pub leader_epoch: i32,
-    /// Free text of the client.
+    /// The client's metadata string.
     pub metadata: String,
 }

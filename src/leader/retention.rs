@@ -1,8 +1,8 @@
-//! Retention by size and time: which segments are too many or too old, as Kafka's `UnifiedLog.deleteOldSegments` finds them.
+//! Decides which segments retention deletes, by size and by age, like Kafka's `UnifiedLog.deleteOldSegments`.
 //!
-//! What segments there are comes from this node's own files, which are a product of the log and so the same on every
-//! replica; what the entry says is an offset. Whole segments only, oldest first; the last one too once it is expired and
-//! holds everything that was written. A segment with a timestamp in the future is as young as that timestamp says.
+//! The leader reads its own segment list, which is derived from the log and so is the same on every replica. It then
+//! proposes a new log start offset. Only whole segments are deleted, oldest first. The active segment is deleted too
+//! once it has expired and no records are still to be written to it. Timestamps in the future delay deletion.
 
 use super::proposals::Purpose;
 use super::{Action, Leader, LeaderSettings, Role, Turn};
@@ -14,7 +14,7 @@ use crate::types::{Now, Offset, PartitionFacts, SegmentFacts};
 
 const MINUTE_MS: i64 = 60_000;
 
-/// What a topic's segments are kept by; negative: no limit.
+/// The retention limits of a topic. A negative value means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kept {
     /// `retention.ms`.
@@ -24,10 +24,10 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// For ever.
+    /// No limits.
     pub const ALL: Self = Self { ms: -1, bytes: -1 };
 
-    /// The topic's word, else that of all brokers together, else this node's: `node`.
+    /// Returns a topic's limits: its own config, else the cluster-wide broker config, else this node's defaults `node`.
     pub fn by(node: Self, machine: &Machine, topic: &Topic) -> Self {
         if !topic.settings.delete {
             return Self::ALL;
@@ -54,16 +54,16 @@ impl Kept {
 }
 
 impl LeaderSettings {
-    /// What a node keeps where nobody says otherwise.
+    /// Returns this node's default retention limits.
     pub fn kept(&self) -> Kept {
         Kept { ms: self.log_retention_ms, bytes: self.log_retention_bytes }
     }
 }
 
 impl Leader {
-    /// Proposes to remove what retention no longer keeps of these partitions, in entries of a bounded size.
+    /// Proposes to delete the expired segments of these partitions, in entries of bounded size.
     ///
-    /// Proposing something twice does no harm: a log start only moves up.
+    /// A repeated proposal is harmless, because a log start offset only increases.
     pub fn retain(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut turn = Turn { machine, now, term, out: Vec::new() };
@@ -71,7 +71,7 @@ impl Leader {
         let trims: Vec<Trim> = facts.iter().filter_map(|of| self.no_longer_kept(machine, now_ms, of)).collect();
         for part in trims.chunks(TRIMS_PER_ENTRY_MAX) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {
-                // The next look finds the rest.
+                // The next check finds the rest.
                 break;
             }
             self.proposals.propose(&mut turn, Command::TrimPartitions(part.to_vec()), Purpose::Nothing);
@@ -88,10 +88,10 @@ impl Leader {
     }
 }
 
-/// The offset behind the segments that are not kept, None if all are. First by size, then the rest by time.
+/// Returns the offset after the last segment to delete, if there is one. Applies the size limit, then the age limit.
 pub(super) fn expired_to(segments: &[SegmentFacts], kept: Kept, now_ms: i64, end: Offset) -> Option<Offset> {
     let mut rest = segments;
-    // What is still on its way to the last segment would be lost to it.
+    // The active segment must stay while records are still to be written to it.
     let may_go = |first: &SegmentFacts, more: &[SegmentFacts]| !more.is_empty() || first.next == end;
     if let Ok(bytes) = u64::try_from(kept.bytes) {
         let all: u64 = segments.iter().map(|segment| segment.bytes).sum();
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(expired_to(&[], all, 1_000, Offset(20)), None);
     }
 
-    /// Topic `a` with those settings and 20 records, a leader, and what it proposes at 10 s.
+    /// Returns what a leader proposes at 10 s for topic `a` with these settings and 20 records.
     fn proposed(
         configs: &[(&str, &str)],
         brokers: &[(&str, &str)],

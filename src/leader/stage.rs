@@ -1,7 +1,7 @@
-//! One open transaction as the leader holds it: its batches by partition, and its group offsets.
+//! A stage: the batches and group offsets of one open transaction on the leader.
 //!
-//! An in-memory stage holds the record bytes until its commit. A logged stage passes them to its [`Steps`] and keeps only
-//! what recognises retries and gaps. Nothing here proposes.
+//! An in-memory stage holds the record bytes until its commit. A logged stage passes them to its [`Steps`], which write
+//! them to the Raft log, and keeps only what it needs to detect retries and sequence gaps. This file proposes nothing.
 
 mod partition;
 mod taken_up;
@@ -21,16 +21,16 @@ use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentK
 pub(super) use partition::Inserted;
 use partition::StagedPartition;
 
-/// How far the begin marker of a TV1 transaction is.
+/// The state of a TV1 transaction's begin marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Begin {
     /// Not proposed: the transaction is TV2, logged, or was aborted from the start.
     Absent,
     /// Proposed: every acknowledgement waits.
     Proposed(Ticket),
-    /// Proposed, and its deadline passed.
+    /// Proposed and timed out. It may still be applied.
     Unknown(Ticket),
-    /// Applied: its index names the transaction.
+    /// Applied. Its log index identifies the transaction.
     Applied(LogIndex),
 }
 
@@ -39,18 +39,18 @@ pub(super) enum Begin {
 pub(super) struct StagedOffset {
     /// What to commit.
     pub write: OffsetWrite,
-    /// The group, and the member on whose behalf it was staged, as it was then.
+    /// The group and the member that staged it, with the member's generation at that time.
     pub member: MemberRef,
     /// Orders it among the other commits of its partition.
     pub stamp: LogIndex,
 }
 
-/// What a staged offset takes, in memory and in its entry; the group's name may stand before each.
+/// Returns the bytes that a staged offset takes in memory and in its entry. The group name may be stored with each one.
 pub(super) fn offset_cost(group: &str, write: &OffsetWrite) -> usize {
     group.len() + write.metadata.len() + limits::STAGED_OVERHEAD_BYTES
 }
 
-/// What stages take, for the limits.
+/// The memory that stages use, for enforcing limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     /// Bytes of in-memory stages.
@@ -75,21 +75,21 @@ impl Usage {
 pub(super) struct Stage {
     /// The producer id and epoch that opened it.
     pub producer: ProducerIdAndEpoch,
-    /// A TV1 request belongs to it, so in memory it needs a begin marker.
+    /// It contains a TV1 request, so it needs a begin marker while it is in memory.
     pub gated: bool,
-    /// How far that marker is.
+    /// The state of that marker.
     pub begin: Begin,
-    /// Set: it must never commit, and it holds no data any more.
+    /// If set, the transaction is abort-only and its data has been freed.
     pub aborted: Option<AbortCause>,
     /// The group expelled a member that staged offsets in it.
     pub member_expelled: bool,
-    /// It acknowledged sequences that it does not know (any more).
+    /// It may have acknowledged sequences that it has no record of.
     pub skips_unknown: bool,
     /// Order of opening.
     pub number: u64,
     /// When it was opened (monotonic).
     pub opened_ms: u64,
-    /// The same by the wall clock, for people.
+    /// When it was opened (wall clock), for DescribeTransactions.
     pub opened_wall_ms: i64,
     /// When it times out (monotonic).
     pub deadline_ms: u64,
@@ -97,7 +97,7 @@ pub(super) struct Stage {
     pub active_ms: u64,
     /// When it is checked for promotion next (monotonic).
     pub promotion_check_ms: Option<u64>,
-    /// Whether anything of it was acknowledged from memory.
+    /// Whether any of its requests was acknowledged from memory.
     pub acknowledged: bool,
     /// Partitions added by AddPartitionsToTxn.
     pub added_partitions: BTreeSet<TopicPartition>,
@@ -106,24 +106,24 @@ pub(super) struct Stage {
     partitions: BTreeMap<TopicPartition, StagedPartition>,
     /// Offsets by group.
     pub offsets: BTreeMap<Arc<str>, BTreeMap<TopicPartition, StagedOffset>>,
-    /// Everything that it has taken in.
+    /// Bytes of everything staged, including overhead.
     pub bytes: usize,
-    /// Memory that keeps track of its batches once they are logged.
+    /// Memory needed to index its batches once they are logged.
     pub index_bytes: usize,
     /// Record bytes and metadata that its commit entry carries if it stays in memory.
     pub entry_bytes: usize,
-    /// The offsets' part of that, which every commit entry carries.
+    /// The part of `entry_bytes` that is offsets. The commit of a logged stage carries these too.
     pub offset_bytes: usize,
-    /// Keys of the records that its steps store, where topics are deduplicated.
+    /// Deduplication keys of the records in its steps.
     pub logged_keys: BTreeMap<TopicPartition, KeySet>,
-    /// Answers that wait for the begin marker, or for the step in flight.
+    /// Responses that wait for the begin marker or for the step in flight.
     pub acks: Vec<(Token, Response)>,
-    /// Set: it is logged, or being promoted.
+    /// Present if the stage is logged or being promoted.
     pub steps: Option<Steps>,
 }
 
 impl Stage {
-    /// An empty one.
+    /// Creates an empty stage.
     pub fn new(producer: ProducerIdAndEpoch, number: u64, opened: Now, deadline_ms: u64) -> Self {
         Self {
             producer,
@@ -153,17 +153,17 @@ impl Stage {
         }
     }
 
-    /// Whether it may still commit.
+    /// Returns whether it may still commit.
     pub fn is_live(&self) -> bool {
         self.aborted.is_none()
     }
 
-    /// Returns whether the log has everything that its client was acknowledged.
+    /// Returns whether the log has everything that was acknowledged to the client.
     pub fn is_logged(&self) -> bool {
         self.steps.as_ref().is_some_and(|steps| !steps.promoting)
     }
 
-    /// Returns its share of the limits.
+    /// Returns its memory usage.
     pub fn usage(&self) -> Usage {
         match self.steps {
             Some(_) => Usage { memory_bytes: 0, logged_bytes: self.bytes, index_bytes: self.index_bytes },
@@ -171,7 +171,7 @@ impl Stage {
         }
     }
 
-    /// Whether it names more than one entry may list.
+    /// Returns whether it has more partitions, groups and offsets than one entry may list.
     pub fn is_too_wide(&self) -> bool {
         let offsets: usize = self.offsets.values().map(BTreeMap::len).sum();
         let names = self.added_partitions.len() + self.added_groups.len() + self.partitions.len() + offsets;
@@ -220,25 +220,25 @@ impl Stage {
         }
     }
 
-    /// Returns whether a batch would be the first at its partition, not where the committed ones end, and may be that only
-    /// because an aborted transaction used unknown sequences. Then others may have been refused in front of it.
+    /// Returns whether a batch would be the first for its partition, does not continue the committed sequences, and is
+    /// allowed only because an aborted transaction used unknown sequences. Earlier batches may then have been refused.
     pub fn begins_in_the_unknown(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> bool {
         self.is_live()
             && !self.partitions.contains_key(&at)
             && StagedPartition::new(machine, self.producer, at).begins_in_the_unknown(batch)
     }
 
-    /// Returns the least offset that an inserted batch can get: the partition's end plus what this transaction writes there
-    /// before it. None if it is not stored, or some of that may be dropped as duplicates.
+    /// Returns a lower bound for the offset of an inserted batch: the partition's end offset plus the records that this
+    /// transaction writes there before it. Returns `None` if the batch is not stored or the topic is deduplicated.
     ///
-    /// Kafka Streams notes how much of a store is in its changelog, and mirrors map offsets. A lower bound serves both.
+    /// Kafka Streams checkpoints changelog offsets, and mirroring tools map offsets. A lower bound is safe for both.
     pub fn least_offset(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Offset> {
         let staged = self.partitions.get(&at).filter(|_| self.is_live())?;
         let topic = machine.topics().get(at.topic).filter(|topic| topic.settings.dedupe_header.is_none())?;
         staged.offset_from(topic.partitions.get(usize::try_from(at.partition).ok()?)?.next_offset, batch)
     }
 
-    /// Notes partitions that AddPartitionsToTxn names. An aborted stage notes nothing.
+    /// Records the partitions of an AddPartitionsToTxn, unless the stage is aborted.
     pub fn add_partitions(&mut self, partitions: impl Iterator<Item = TopicPartition>) {
         for at in partitions {
             if self.is_live() && self.added_partitions.insert(at) {
@@ -248,12 +248,12 @@ impl Stage {
         }
     }
 
-    /// The partitions it may write to, each once: those that were added, and those that were just written to (KIP-890).
+    /// Returns its partitions, added either by AddPartitionsToTxn or implicitly by a Produce (KIP-890).
     pub fn partitions(&self) -> BTreeSet<TopicPartition> {
         self.added_partitions.iter().chain(self.partitions.keys()).copied().collect()
     }
 
-    /// Notes a group that AddOffsetsToTxn names. An aborted stage notes nothing.
+    /// Records the group of an AddOffsetsToTxn, unless the stage is aborted.
     pub fn add_group(&mut self, group: &Arc<str>) {
         if self.is_live() && self.added_groups.insert(group.clone()) {
             self.bytes += group.len() + limits::STAGED_OVERHEAD_BYTES;
@@ -273,7 +273,7 @@ impl Stage {
         self.offset_bytes = self.offset_bytes + cost - freed;
     }
 
-    /// Whether no sequence is missing in any partition.
+    /// Returns whether no sequence is missing in any partition.
     pub fn is_whole(&self) -> bool {
         self.partitions.values().all(StagedPartition::is_whole)
     }
@@ -287,7 +287,7 @@ impl Stage {
         self.steps = Some(Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch))));
     }
 
-    /// Frees what it holds and notes why it can never commit. The first cause stays.
+    /// Marks the transaction abort-only and frees its data. The first cause is kept.
     pub fn abort(&mut self, cause: AbortCause) {
         self.aborted.get_or_insert(cause);
         self.steps.iter_mut().for_each(Steps::abort);
@@ -303,26 +303,26 @@ impl Stage {
         (self.bytes, self.index_bytes, self.entry_bytes, self.offset_bytes) = (0, 0, 0, 0);
     }
 
-    /// How many answers wait until the log has what they acknowledge.
+    /// Counts the responses that wait for a step to be applied.
     pub fn awaits_steps(&self) -> usize {
         self.steps.as_ref().map_or(0, |steps| steps.acks() + self.acks.len())
     }
 
-    /// Takes all answers that wait.
+    /// Takes all waiting responses.
     pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
         let mut acks = std::mem::take(&mut self.acks);
         acks.extend(self.steps.iter_mut().flat_map(Steps::take_acks));
         acks
     }
 
-    /// The sequences it acknowledged, for the entry that aborts it.
+    /// Returns the acknowledged sequence range of each partition, for the abort entry.
     pub fn skipped(&self) -> Vec<(TopicPartition, i32, i32)> {
         let ranges = self.partitions.iter();
         ranges.filter_map(|(at, staged)| staged.skipped().map(|(first, last)| (*at, first, last))).collect()
     }
 
-    /// Returns the entry that commits it. For a logged stage it names the steps, and takes the offsets from the log, which
-    /// has their stamps at every feature level.
+    /// Returns the commit entry. For a logged stage it refers to the steps, and takes the offsets from the replicated
+    /// state, which has their stamps at every feature level.
     pub fn commit(&self, machine: &Machine, transactional_id: &str, bump: bool) -> TxnCommit {
         let fence = match (self.begin, &self.steps) {
             (Begin::Applied(index), None) => TxnFence::Begin(index),

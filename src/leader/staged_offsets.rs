@@ -1,8 +1,8 @@
-//! What a change in a group means for the offsets that open transactions have staged (KIP-447).
+//! Aborts transactions whose staged offsets are invalidated by a change in their group (KIP-447).
 //!
-//! Offsets that a valid member staged stay valid when it leaves or the partition moves. The next owner gets
-//! UNSTABLE_OFFSET_COMMIT until the transaction ends, as in Kafka. The transaction is aborted in two cases: the group expels
-//! the member, or the next owner reads the offset without `require_stable`. So two members never commit one partition.
+//! Offsets staged by a valid member stay valid when it leaves or loses the partition. As in Kafka, the next owner gets
+//! UNSTABLE_OFFSET_COMMIT until the transaction ends. The transaction is aborted in two cases: the group expels the
+//! member, or the next owner reads the offset without `require_stable`. So two members never commit the same partition.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Leader {
         }
     }
 
-    /// Resumes a stage that an EndTxn or InitProducerId left as it was. Nothing could abort it meanwhile.
+    /// Resumes a stage that an EndTxn or InitProducerId left unchanged. Aborts it if its member was expelled meanwhile.
     pub(super) fn thaw(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
         self.transactions.start_clock(id);
         if self.transactions.live(id).is_some_and(|stage| stage.member_expelled) {
@@ -28,10 +28,10 @@ impl Leader {
         }
     }
 
-    /// Aborts the transactions of former owners whose offsets a member is about to read past. Returns the ids that could
-    /// not be aborted because their EndTxn or InitProducerId is in flight.
+    /// Aborts the transactions in which former owners staged offsets that a member is about to fetch. Returns the ids
+    /// that could not be aborted because their EndTxn or InitProducerId is in flight.
     ///
-    /// A client that is no member of the group, such as a lag monitor, aborts nothing.
+    /// A client that is not a member of the group, such as a lag monitor, aborts nothing.
     pub(super) fn abort_former_owners(
         &mut self,
         turn: &mut Turn<'_>,
@@ -56,7 +56,7 @@ impl Leader {
         ids
     }
 
-    /// Returns the ids whose live stage has such an offset of the group.
+    /// Returns the ids whose live stage has an offset of the group that matches the predicate.
     fn ids_with_offset(&self, group: &str, such: impl Fn(&StagedOffset) -> bool) -> Vec<Arc<str>> {
         let ids = self.transactions.by_group.get(group).into_iter().flatten();
         let has_one = |id: &&Arc<str>| {

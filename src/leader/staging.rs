@@ -1,9 +1,10 @@
-//! Requests that add to an open transaction: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and transactional Produce.
+//! Handles the requests that add to an open transaction: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and
+//! transactional Produce.
 //!
-//! An aborted transaction acknowledges everything and stores nothing. EndTxn is the only gate, because some clients restart
-//! their sequences and commit after an earlier error. For the same reason a transactional Produce never answers
-//! UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The size limit is the exception: it also refuses the Produce, so
-//! that the client stops sending.
+//! A transaction that the broker has aborted acknowledges everything and stores nothing. Only its EndTxn fails, because
+//! some clients reset their sequences after a failed Produce and then commit. For the same reason a transactional
+//! Produce never returns UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The exception is a transaction over the
+//! size limit: its Produce is refused too, so that the client stops sending.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ const PRODUCE_TV1_MAX: i16 = 11;
 const TXN_OFFSET_COMMIT_TV1_MAX: i16 = 4;
 
 impl Leader {
-    /// AddPartitionsToTxn.
+    /// Handles AddPartitionsToTxn.
     pub(super) fn add_partitions(
         &mut self,
         turn: &mut Turn<'_>,
@@ -47,7 +48,7 @@ impl Leader {
         self.acknowledge(turn, id, token, response);
     }
 
-    /// AddOffsetsToTxn.
+    /// Handles AddOffsetsToTxn.
     pub(super) fn add_offsets(
         &mut self,
         turn: &mut Turn<'_>,
@@ -65,7 +66,7 @@ impl Leader {
         self.acknowledge(turn, id, token, Response::Done);
     }
 
-    /// TxnOffsetCommit (KIP-447).
+    /// Handles TxnOffsetCommit (KIP-447).
     pub(super) fn stage_offsets(
         &mut self,
         turn: &mut Turn<'_>,
@@ -101,7 +102,7 @@ impl Leader {
         let metadata_max = self.settings.offset_metadata_max_bytes;
         let asked_bytes: usize = request.offsets.iter().map(|write| offset_cost(&group, write)).sum();
         if staged_bytes + asked_bytes > self.settings.entry_bytes_max {
-            // The commit entry carries all offsets: this transaction could never commit them.
+            // All offsets must fit into the commit entry, and these would not.
             let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
             return self.acknowledge(turn, id, token, Response::Parts(parts));
         }
@@ -119,7 +120,7 @@ impl Leader {
         self.acknowledge(turn, id, token, Response::Parts(parts));
     }
 
-    /// Produce of a transactional producer.
+    /// Handles a transactional Produce.
     pub(super) fn stage_produce(
         &mut self,
         turn: &mut Turn<'_>,
@@ -152,17 +153,17 @@ impl Leader {
         self.acknowledge(turn, id, token, Response::Produced(parts));
     }
 
-    /// TV2: a Produce of which nothing may be written opens the transaction, so that its EndTxn finds one.
+    /// Opens the transaction for a TV2 Produce whose batches were all refused, so that its EndTxn finds one.
     fn open_empty(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
         let asked = Asked { producer, tv1: false, class: Class::Produce, connection: caller.connection };
         if judge_pair(turn.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, asked) {
-            // Refused, there is no transaction; the batches are answered as they are.
+            // If this fails there is no transaction, and the batches keep their own errors.
             let _opened = self.open_stage(turn, id, asked);
         }
     }
 
-    /// Answers a request of which nothing was staged, though it may have opened its transaction: if the log is to have that, it
-    /// has it first.
+    /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
+    /// response waits until the log shows it as open.
     fn answer_opened(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
         if stage.is_some_and(|stage| stage.steps.is_some()) {
@@ -189,7 +190,7 @@ impl Leader {
         self.open_stage(turn, id, asked)?;
         check_size(turn.machine, at, batch, self.settings.message_max_bytes)?;
         let Some(stage) = self.transactions.entry(id).stage.as_mut() else { unreachable!("opened above") };
-        // librdkafka takes the acknowledgement of a batch for one of all in front of it, and would commit without them.
+        // librdkafka treats an ack as covering all earlier batches, and would commit without any that were refused.
         if stage.begins_in_the_unknown(turn.machine, at, batch)
             && !self.admission.may_begin_staged(turn.now.mono_ms, at, batch)
         {
@@ -211,8 +212,8 @@ impl Leader {
 
     /// Returns whether a stage that has just grown is over a size limit.
     ///
-    /// The limits that all stages share apply only to a stage that holds a large part itself, so that one large transaction
-    /// aborts no small one. At feature level 0 every node keeps logged batches in memory.
+    /// The limits shared by all stages apply only to a stage that is large itself, so that one large transaction aborts
+    /// no small one. At feature level 0 every node keeps logged batches in memory.
     fn is_too_large(&self, machine: &Machine, id: &str) -> bool {
         let Some(stage) = self.transactions.live(id) else { return false };
         let is_over = |own: usize, all: usize, max: usize| all > max && own > max / limits::LARGE_SHARE;
@@ -224,7 +225,7 @@ impl Leader {
                 && is_over(stage.bytes, all.logged_bytes, self.settings.staged_bytes_max)
     }
 
-    /// Judges the pair and the connection and opens the stage; false if the request has been answered.
+    /// Validates the producer and the connection, and opens the stage. Returns false if the request was refused.
     fn enter(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, asked: Asked) -> bool {
         if let Err(refusal) = judge_pair(turn.machine.transactions().get(id), asked.producer) {
             self.refuse_pair(turn, token, refusal);
@@ -246,16 +247,17 @@ impl Leader {
         turn.reply(token, Response::Refused(refusal));
     }
 
-    /// Whether a TV1 data request belongs to no transaction that is open (T3): this term has ended one at this pair, and
-    /// what the request is about was not added since.
+    /// Returns whether a TV1 Produce or TxnOffsetCommit arrived after its transaction ended. That is so if this term
+    /// has handled an EndTxn or InitProducerId for this epoch, and the request's partition or group was not added
+    /// since.
     fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&Stage) -> bool) -> bool {
         let Some(transaction) = self.transactions.by_id.get(id) else { return false };
-        // An aborted stage remembers no names, and stores nothing either.
+        // An aborted stage has forgotten what was added. It stores nothing, so any request may join it.
         let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
         transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
     }
 
-    /// Keeps a stage that has grown within its bounds.
+    /// Aborts or promotes a stage that has grown beyond a limit.
     fn bound_staged(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
         if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
             self.abort_stage(turn, id, AbortCause::TooWide);
@@ -268,7 +270,7 @@ fn coordinator(caller: &Caller, producer: ProducerIdAndEpoch, tv1: bool) -> Aske
     Asked { producer, tv1, class: Class::Coordinator, connection: caller.connection }
 }
 
-/// Whether this offset may be committed at all.
+/// Validates one offset of a commit.
 pub(super) fn check_offset(
     machine: &Machine,
     metadata_bytes_max: usize,
@@ -287,7 +289,7 @@ pub(super) fn check_offset(
     }
 }
 
-/// The pair of a transactional batch, if it is the id's current one (§4: exact epoch).
+/// Returns the producer id and epoch of a transactional batch, if they are exactly the id's current ones.
 fn judge_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<ProducerIdAndEpoch, Refusal> {
     let state = machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
     let pair = batch.producer().filter(|_| batch.is_transactional()).ok_or(Refusal::InvalidTxnState)?;
@@ -300,13 +302,13 @@ fn judge_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<Produ
     Err(if fenced { Refusal::InvalidProducerEpoch } else { Refusal::InvalidProducerIdMapping })
 }
 
-/// A late retry of a batch that an earlier transaction of this epoch has committed.
+/// Returns the original ack if the batch is a late retry of one that an earlier transaction of this epoch committed.
 fn committed_before(machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Acked> {
     let written = machine.producers().at(batch.producer_id(), at)?.find(batch)?;
     Some(Acked::Written(super::admission::duplicate(machine, at, batch, written.base_offset)))
 }
 
-/// The acknowledgement of a batch that is in no entry yet.
+/// Returns the ack for a staged batch.
 pub(super) fn staged(
     machine: &Machine,
     at: TopicPartition,

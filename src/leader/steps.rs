@@ -1,10 +1,13 @@
-//! Steps: writes a logged transaction to the log (`state/stages.rs`), so that it outlives this leader.
+//! Writes a logged transaction to the Raft log in steps, so that it survives this leader (see `state/stages.rs`).
 //!
-//! Every acknowledgement waits until what it acknowledges is applied. One step of a stage is in flight at a time, and what
-//! arrives meanwhile shares the next. An abort is a step too. Nothing is acknowledged and dropped before the log has the
-//! abort, or the next leader would commit the rest.
+//! A step is an entry with everything that the transaction staged since the previous step. Each acknowledgement waits
+//! until its step is applied. A stage has one step in flight at a time, and requests that arrive meanwhile share the
+//! next.
 //!
-//! A new leader resumes every stage that the log has, whatever its own `katomic.txn.staging` says.
+//! An abort by the broker is a step too. Until it is applied, no batch is acknowledged and dropped, because the next
+//! leader could commit the transaction without that batch.
+//!
+//! A new leader resumes every stage in the log, regardless of its own `katomic.txn.staging`.
 
 mod queue;
 
@@ -36,7 +39,8 @@ impl Transactions {
         }
     }
 
-    /// Notes that the log has the abort, or that the transaction has ended. Returns whether an OffsetFetch may wait for that.
+    /// Unlists the aborted offsets once the abort is logged or the transaction has ended. Returns whether an
+    /// OffsetFetch may be waiting for that.
     pub fn free_aborted_offsets(&mut self, id: &str) -> bool {
         let steps = self.stage_mut(id).and_then(|stage| stage.steps.as_mut());
         let groups = steps.map(|steps| std::mem::take(&mut steps.aborted_groups)).unwrap_or_default();
@@ -54,7 +58,7 @@ impl Transactions {
     }
 }
 
-/// Returns the entry for a step. At feature level 0 nothing is promoted, and offsets have their step's index for a stamp.
+/// Returns the entry for a step. At feature level 0 nothing is promoted, and the step's log index stamps its offsets.
 fn step_command(level: FeatureLevel, stamped: StampedStep) -> Command {
     if level >= FeatureLevel::RESTARTS {
         return Command::StampedStep(stamped);
@@ -73,7 +77,7 @@ impl Leader {
         }
     }
 
-    /// Replaces the id's stage by what the log has of it, or by none.
+    /// Rebuilds the id's stage from the replicated state, or removes it if the log has none.
     fn take_up(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, deadline_ms: Option<u64>) {
         self.close_stage(id);
         let transactions = turn.machine.transactions();
@@ -86,14 +90,14 @@ impl Leader {
         self.transactions.list(id);
     }
 
-    /// Answers once the log has what is acknowledged.
+    /// Sends a response once everything staged before it is applied.
     pub(super) fn acknowledge_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, response: Response) {
         let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.steps.as_mut()) else { return };
         steps.arrive(Arrival::Ack(token, response));
         self.write_step(turn, id);
     }
 
-    /// Proposes what a logged stage has taken in, unless a step of it is in flight.
+    /// Proposes the next step of a logged stage, unless one is in flight.
     pub(super) fn write_step(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
         let Some(stage) = self.transactions.stage_mut(id) else { return };
         let Some(steps) = stage.steps.as_mut().filter(|steps| steps.in_flight.is_none()) else { return };
@@ -135,11 +139,11 @@ impl Leader {
         self.run_queue(turn, id);
     }
 
-    /// Handles a step that is certainly not in the log.
+    /// Handles a step that was discarded or refused.
     ///
-    /// An ordinary step was not acknowledged: the stage falls back to what the log has, and the client sends the rest again.
-    /// A step of a promotion held acknowledged data, so the transaction is aborted. An abort that the log lacks is written
-    /// with the next request, or after a while.
+    /// An ordinary step was not acknowledged yet, so the stage reverts to the logged state and the client retries. A
+    /// step of a promotion held acknowledged data, so the transaction is aborted. The abort is written with the next
+    /// request, or by the periodic expiry check.
     pub(super) fn step_lost(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket, refusal: Refusal) {
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         for (token, _) in stage.take_acks() {
@@ -166,7 +170,7 @@ impl Leader {
         self.refuse_queue(turn, id, refusal);
     }
 
-    /// Handles a step whose deadline passed. Its id is blocked until the result is known or the term ends.
+    /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
     pub(super) fn step_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
@@ -184,8 +188,8 @@ impl Leader {
         ids.iter().for_each(|id| self.write_step(turn, id));
     }
 
-    /// Proposes again what was lost on its way to the log and no request waits for: the staging mode, and aborts. If the
-    /// client is gone, the log would otherwise keep its batches.
+    /// Repeats lost proposals that no request waits for: the staging mode, and aborts. Without the abort, the log would
+    /// keep the batches of a client that is gone.
     pub(super) fn write_again(&mut self, turn: &mut Turn<'_>) {
         self.declare_staging(turn);
         let is_lost = |transaction: &Transaction| {
@@ -198,7 +202,7 @@ impl Leader {
         ids.iter().for_each(|id| self.write_step(turn, id));
     }
 
-    /// Returns whether an abort with offsets of this group is on its way to the log, and whether one may never arrive.
+    /// Returns whether an abort with offsets of this group is not logged yet, and whether one was lost or timed out.
     pub(super) fn abort_in_flight(&self, group: &str) -> (bool, bool) {
         let lost = self.transactions.aborting(group).map(|(.., steps)| steps.unknown || steps.in_flight.is_none());
         lost.fold((false, false), |(_, unknown), lost| (true, unknown || lost))

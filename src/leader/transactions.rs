@@ -1,9 +1,9 @@
-//! What the leader knows of each transactional id in this term: its open stage, the EndTxn or InitProducerId in flight, and
-//! the requests that wait behind it.
+//! The leader's state for each transactional id in this term: its open stage, the EndTxn or InitProducerId in flight,
+//! and the queued requests.
 //!
-//! While an EndTxn or InitProducerId is in flight, every other request of that id queues and is validated against the state
-//! after apply. An EndTxn or InitProducerId also waits for a begin marker or step in flight, so that its entry can name them.
-//! A proposal whose deadline has passed blocks the id until its result is known or the term ends.
+//! While an EndTxn or InitProducerId is in flight, every other request of that id is queued and later validated against
+//! the applied state. An EndTxn or InitProducerId also waits for a begin marker or step in flight, so that its entry
+//! can refer to them. A proposal that timed out blocks the id until its result is known or the term ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,37 +25,37 @@ use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal};
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
 pub(super) struct Ending {
-    /// Its proposal.
+    /// The proposal's ticket.
     pub ticket: Ticket,
-    /// Which of both.
+    /// The request that was proposed.
     pub kind: EndingKind,
-    /// Who is told the outcome.
+    /// The requests that wait for the outcome.
     pub waiters: Vec<Token>,
-    /// Groups held until the fate is known.
+    /// Groups whose rebalances wait for the result.
     pub held: Vec<Arc<str>>,
     /// When it was proposed (monotonic).
     pub proposed_ms: u64,
-    /// The deadline passed: frozen.
+    /// The proposal timed out, so the id is blocked.
     pub unknown: bool,
 }
 
-/// What is in flight for an id.
+/// The request behind a [`PendingEndTxn`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EndingKind {
     /// EndTxn.
     End {
-        /// The pair it named.
+        /// The producer id and epoch in the request.
         producer: ProducerIdAndEpoch,
-        /// Commit, or abort.
+        /// True to commit, false to abort.
         commit: bool,
-        /// TV2.
+        /// Whether it bumps the epoch (TV2).
         bump: bool,
     },
     /// InitProducerId.
     Init,
 }
 
-/// A request that waits.
+/// A queued request.
 #[derive(Debug)]
 pub(super) struct Queued {
     pub caller: Caller,
@@ -68,11 +68,12 @@ pub(super) struct Queued {
 pub(super) struct Transaction {
     /// The open transaction, live or aborted.
     pub stage: Option<Stage>,
-    /// What is in flight.
+    /// The EndTxn or InitProducerId in flight.
     pub ending: Option<Ending>,
-    /// What waits, in order.
+    /// Requests that wait for a proposal, in arrival order.
     pub queue: VecDeque<Queued>,
-    /// The pair that the last EndTxn or InitProducerId of this term left current (T3).
+    /// The producer id and epoch after the last EndTxn or InitProducerId of this term. Used to detect late TV1
+    /// requests.
     pub handled: Option<ProducerIdAndEpoch>,
     /// Its recent transactions.
     pub activity: Activity,
@@ -81,7 +82,7 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Whether something of unknown fate stands before every request.
+    /// Returns whether a proposal of this id timed out and its result is still unknown.
     pub fn is_frozen(&self) -> bool {
         let is_unknown = |stage: &Stage| {
             matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(|steps| steps.unknown)
@@ -89,7 +90,7 @@ impl Transaction {
         self.ending.as_ref().is_some_and(|ending| ending.unknown) || self.stage.as_ref().is_some_and(is_unknown)
     }
 
-    /// Whether this request must wait for a proposal in flight.
+    /// Returns whether this request must wait for a proposal in flight.
     fn must_wait(&self, request: &Request) -> bool {
         let ends = matches!(request, Request::EndTxn(_) | Request::InitProducerId(_));
         let is_writing = |stage: &Stage| {
@@ -98,28 +99,28 @@ impl Transaction {
         self.ending.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
     }
 
-    /// Requests that wait for their answer: in the queue, for the EndTxn in flight, or for a step.
+    /// Counts the requests that wait in the queue, for the EndTxn in flight, or for a step.
     fn waiting(&self) -> usize {
         let end = self.ending.as_ref().map_or(0, |end| end.waiters.len());
         self.queue.len() + end + self.stage.as_ref().map_or(0, Stage::awaits_steps)
     }
 
-    /// The stage, if it may still commit.
+    /// Returns the stage, if it may still commit.
     pub fn live(&self) -> Option<&Stage> {
         self.stage.as_ref().filter(|stage| stage.is_live())
     }
 }
 
-/// All of them. One entry for each id used in this term; bounded by the ids in the replicated state.
+/// The transactional ids used in this term. Bounded by the ids in the replicated state.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// By transactional id.
     pub by_id: BTreeMap<Arc<str>, Transaction>,
     /// Live stages by order of opening.
     pub by_number: BTreeMap<u64, Arc<str>>,
-    /// Live stages by the time they run out; not those whose EndTxn is in flight.
+    /// (deadline, number) of the live stages, except those whose EndTxn is in flight.
     pub deadlines: BTreeSet<(u64, u64)>,
-    /// Which ids have a live stage with offsets of a group, or one whose abort the log does not have yet.
+    /// By group, the ids that have staged its offsets, in a live stage or in one whose abort is not logged yet.
     pub by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// In-memory stages by the time at which they are checked for promotion.
     promotions: BTreeSet<(u64, u64)>,
@@ -129,13 +130,13 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Numbers a new stage.
+    /// Returns the number for a new stage.
     pub fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
-    /// The id's soft state, created if need be.
+    /// Returns the id's state, creating it if necessary.
     pub fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
         self.by_id.entry(id.clone()).or_default()
     }
@@ -150,7 +151,7 @@ impl Transactions {
         self.by_id.get_mut(id)?.stage.as_mut()
     }
 
-    /// Changes the id's stage, and keeps the sum of all usage right.
+    /// Changes the id's stage and updates the total usage.
     pub fn update<T>(&mut self, id: &str, change: impl FnOnce(&mut Stage) -> T) -> Option<T> {
         let stage = self.by_id.get_mut(id)?.stage.as_mut()?;
         let before = stage.usage();
@@ -178,7 +179,7 @@ impl Transactions {
         self.by_number.get(&number).cloned()
     }
 
-    /// Its EndTxn or InitProducerId is in flight: it cannot run out of time (TX03).
+    /// Suspends the timeout while an EndTxn or InitProducerId is in flight, so that it cannot race with a commit.
     pub fn stop_clock(&mut self, id: &str) {
         let stage = self.by_id.get(id).and_then(Transaction::live);
         if let Some(deadline) = stage.map(|stage| (stage.deadline_ms, stage.number)) {
@@ -186,7 +187,7 @@ impl Transactions {
         }
     }
 
-    /// That proposal changed nothing: its time runs again.
+    /// Resumes the timeout after such a proposal left the stage unchanged.
     pub fn start_clock(&mut self, id: &str) {
         let stage = self.by_id.get(id).and_then(Transaction::live);
         self.deadlines.extend(stage.map(|stage| (stage.deadline_ms, stage.number)));
@@ -203,7 +204,7 @@ impl Transactions {
         }
     }
 
-    /// Takes a stage out of every index; its data is about to go.
+    /// Removes a stage from every index. Call this before its data is dropped.
     pub fn unlist(&mut self, id: &str) {
         let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref()) else { return };
         self.by_number.remove(&stage.number);
@@ -216,7 +217,7 @@ impl Transactions {
         self.leave_groups(id, &groups);
     }
 
-    /// The id has nothing staged for these groups any more.
+    /// Removes the id from the index of these groups.
     pub fn leave_groups(&mut self, id: &str, groups: &[Arc<str>]) {
         for group in groups {
             if let Some(ids) = self.by_group.get_mut(group) {
@@ -229,20 +230,20 @@ impl Transactions {
     }
 }
 
-/// What a transactional request has in common with all others.
+/// The producer and connection of a transactional request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
-    /// The pair it names.
+    /// The producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
-    /// Whether its version says TV1.
+    /// Whether the request's version is TV1.
     pub tv1: bool,
-    /// Which connection it belongs on.
+    /// The request's connection class.
     pub class: Class,
-    /// The connection it came on.
+    /// The connection on which it arrived.
     pub connection: ConnectionId,
 }
 
-/// The replicated state of an id if `producer` is its current pair.
+/// Returns the id's replicated state if `producer` is its current producer id and epoch.
 pub(super) fn judge_pair(
     state: Option<&TransactionalId>,
     producer: ProducerIdAndEpoch,
@@ -254,7 +255,8 @@ pub(super) fn judge_pair(
     }
 }
 
-/// Returns whether an earlier leader may have acknowledged a part of the id's transaction from memory. The id has no stage.
+/// For an id without a stage, returns whether an earlier leader may have acknowledged part of its transaction from
+/// memory.
 pub(super) fn is_lost(turn: &Turn<'_>, id: &str, state: &TransactionalId, tv1: bool) -> bool {
     let transactions = turn.machine.transactions();
     state.open_begin.is_some()
@@ -293,7 +295,7 @@ fn transactional_id(request: &Request) -> Option<&Arc<str>> {
 }
 
 impl Leader {
-    /// A request of a transactional producer: runs it now, or lets it wait for its turn.
+    /// Runs a request of a transactional producer, or queues it.
     pub(super) fn transactional(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: Request) {
         let Some(id) = transactional_id(&request).cloned() else { unreachable!("dispatched as transactional") };
         if !self.earlier_terms.note(caller.connection) {
@@ -309,7 +311,7 @@ impl Leader {
             if transaction.waiting() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
                 return turn.reply(token, Response::Refused(Refusal::Overloaded));
             }
-            // Behind other requests it may be the EndTxn of the next TV1 transaction, which looks the same.
+            // With other requests queued, an identical EndTxn may belong to the next TV1 transaction.
             let ending = transaction.ending.as_mut().filter(|_| transaction.queue.is_empty());
             if let Some(ending) = ending.filter(|ending| ending.is_same(&request)) {
                 return ending.waiters.push(token);
@@ -322,14 +324,14 @@ impl Leader {
         self.run(turn, &id, caller, token, request);
     }
 
-    /// Runs what waited for this id, as far as it may go now.
+    /// Runs the id's queued requests until one has to wait.
     pub(super) fn run_queue(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
         while let Some(transaction) = self.transactions.by_id.get_mut(id) {
             if transaction.is_frozen() {
                 return self.refuse_queue(turn, id, Refusal::FateUnknown);
             }
             let Some(next) = transaction.queue.pop_front() else { return };
-            // A retry that had queued behind something else joins what its twin has just proposed.
+            // A queued retry joins the identical EndTxn that was just proposed.
             if let Some(ending) = transaction.ending.as_mut().filter(|ending| ending.is_same(&next.request)) {
                 ending.waiters.push(next.token);
                 continue;
@@ -341,7 +343,7 @@ impl Leader {
         }
     }
 
-    /// Answers everything that waits for this id.
+    /// Refuses all queued requests of the id.
     pub(super) fn refuse_queue(&mut self, turn: &mut Turn<'_>, id: &str, refusal: Refusal) {
         let Some(transaction) = self.transactions.by_id.get_mut(id) else { return };
         for queued in std::mem::take(&mut transaction.queue) {
@@ -379,13 +381,14 @@ impl Leader {
         }
     }
 
-    /// Notes the connection of a request at the current pair; false if it is a late one that must not be executed.
+    /// Records the connection of a validated request. Returns false for a stale TV1 request, which must not be
+    /// executed.
     pub(super) fn is_in_time(&mut self, id: &Arc<str>, asked: Asked) -> bool {
         let newest = self.transactions.entry(id).connections.note(asked.producer, asked.class, asked.connection);
         newest || !asked.tv1
     }
 
-    /// Opens the stage of a request at the current pair, or finds it open. A TV1 request makes it a TV1 transaction.
+    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction.
     pub(super) fn open_stage(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, asked: Asked) -> Result<(), Refusal> {
         let state = turn.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
         let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
@@ -393,7 +396,7 @@ impl Leader {
             if self.expiry.expiring.contains(id) {
                 return Err(Refusal::Overloaded);
             }
-            // A stage ends with its pair; who waited for it is told nothing definite.
+            // Close the stage of an older epoch. Its waiting requests get a retriable error.
             for (token, _) in self.close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default() {
                 turn.reply(token, Response::Refused(Refusal::FateUnknown));
             }
@@ -420,7 +423,7 @@ impl Leader {
         let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
         if asked.tv1 && !stage.gated {
             stage.gated = true;
-            // In the log the stage itself tells that it was open.
+            // A logged stage needs no begin marker: its steps show that it was open.
             if stage.is_live() && stage.steps.is_none() {
                 let begin = TxnBegin { transactional_id: id.to_string(), producer: asked.producer };
                 let ticket = self.proposals.propose(turn, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
@@ -449,7 +452,7 @@ impl Leader {
         }
     }
 
-    /// Removes the stage: its transaction has ended, or never was.
+    /// Removes the stage of a transaction that has ended or never began.
     pub(super) fn close_stage(&mut self, id: &str) -> Option<Stage> {
         if self.transactions.by_id.get(id)?.live().is_some() {
             self.transactions.unlist(id);
@@ -462,7 +465,7 @@ impl Leader {
 }
 
 impl Ending {
-    /// Whether that request is the one in flight, sent again.
+    /// Returns whether `request` is a retry of the EndTxn in flight.
     fn is_same(&self, request: &Request) -> bool {
         let Request::EndTxn(end) = request else { return false };
         let same = EndingKind::End { producer: end.producer, commit: end.commit, bump: end.version >= 5 };

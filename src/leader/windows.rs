@@ -1,13 +1,14 @@
-//! How much longer retention keeps what a group has not committed yet. Only tells; nothing is decided by it.
+//! Computes the retention window: how much longer retention keeps the oldest record that a group has not committed. It
+//! is only reported, and affects no decision (`docs/retention.md`).
 //!
-//! Retention removes whole segments, oldest first (`retention`), so the oldest record not committed goes with its
-//! segment. By age that is when this segment *and all in front of it* are older than `retention.ms`, each by its greatest
-//! timestamp. Where `retention.bytes` may remove those in front first, the own segment's timestamp alone counts.
-//! By size it is when the segments behind it hold `retention.bytes`.
+//! Retention deletes whole segments, oldest first, so the record is deleted with its segment. By age, that happens when
+//! the maximum timestamps of this segment *and all earlier ones* are older than `retention.ms`. If `retention.bytes`
+//! may delete the earlier ones first, only this segment's timestamp counts. By size, it happens when the later segments
+//! hold `retention.bytes`. A record that is not in a segment yet counts by its batch's timestamp.
 //!
-//! Both are lower bounds: the record is not removed earlier as long as nobody changes settings or deletes records, and clocks run
-//! evenly. It may stay longer: retention looks from time to time only, and a segment that still grows may become younger.
-//! A record that no segment holds yet (it was produced a moment ago) counts by its batch.
+//! Both values are lower bounds, provided that settings do not change, DeleteRecords is not used and the clock does not
+//! jump. The record may stay longer, because retention runs periodically and the active segment can get newer
+//! timestamps.
 
 mod unstarted;
 
@@ -21,26 +22,26 @@ use crate::state::partitions::Partition;
 use crate::state::topics::Topic;
 use crate::types::{Offset, PartitionFacts, PartitionId, SegmentFacts, TopicPartition};
 
-/// How a group's committed offset stands with retention.
+/// The retention window of one committed offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     /// Offsets between the committed one and the log's end.
     pub lag_records: i64,
-    /// Those of them that are in front of the log's start: deleted before the group committed them.
+    /// The part of the lag that is below the log start offset, and so was deleted before the group committed it.
     pub lost_records: i64,
-    /// What the partition is kept by.
+    /// The partition's retention limits.
     pub kept: Kept,
-    /// The timestamp that age is counted from; None if nothing is waited for, nothing limits it, or it is lost.
+    /// The timestamp from which age is counted; `None` if there is no lag, no limit, or the record is already deleted.
     pub newest_ms: Option<i64>,
-    /// Time until age may remove the oldest record not committed; 0 if the next look does, or something is lost. None: never.
+    /// Time until the oldest uncommitted record may be deleted by age. 0 if it is due or deleted; `None` for never.
     pub left_ms: Option<i64>,
-    /// Bytes that must be written behind it until size may remove it; likewise.
+    /// Bytes to be written until it may be deleted by size. 0 and `None` as for `left_ms`.
     pub left_bytes: Option<i64>,
 }
 
 impl Window {
-    /// The part of the window that is left, the smaller one of age and size: 0 when the record goes. More than 1 where
-    /// timestamps lie in the future. None: it stays.
+    /// Returns the remaining fraction of the window, by age or by size, whichever is smaller. It is 0 when the record
+    /// is due, and above 1 if timestamps are in the future. Returns `None` if the record is never deleted.
     pub fn left_ratio(&self) -> Option<f64> {
         let of = |left: Option<i64>, kept: i64| {
             left.map(|left| if left > 0 { left as f64 / kept.max(1) as f64 } else { 0.0 })
@@ -50,17 +51,17 @@ impl Window {
     }
 }
 
-/// One segment, and what is around it.
+/// A segment with totals over its neighbours.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     of: SegmentFacts,
-    /// Greatest timestamp of it and of those in front of it.
+    /// The maximum timestamp of this segment and all earlier ones.
     greatest_ms: i64,
-    /// Bytes of those behind it.
+    /// Bytes of all later segments.
     bytes_behind: i64,
 }
 
-/// A partition as retention sees it: each offset of it is then found by bisection.
+/// A partition's segments, prepared for finding the window of an offset by binary search.
 #[derive(Debug)]
 struct Standing<'a> {
     kept: Kept,
@@ -87,7 +88,7 @@ impl<'a> Standing<'a> {
         Self { kept, partition, now_ms, steps, compacted: false }
     }
 
-    /// `unwritten_ms`: the time of the batch that holds the record, should no segment hold it.
+    /// Returns the window of an offset. `unwritten_ms` is its batch's timestamp, used if it is not in a segment yet.
     fn window(&self, committed: Offset, unwritten_ms: Option<i64>) -> Window {
         let all = kept_all(self.kept, self.partition, committed);
         if !is_at_risk(self.kept, self.partition, committed) {
@@ -96,7 +97,7 @@ impl<'a> Standing<'a> {
         let by_size_too = self.kept.bytes >= 0;
         let at = self.steps.partition_point(|step| step.of.next <= committed);
         let found = match (self.steps.get(at), unwritten_ms) {
-            // Compaction may have left nothing at the committed offset: the next record is meant then.
+            // If compaction removed the record at the committed offset, the next record counts.
             (Some(step), _) if step.of.base <= committed || self.compacted => {
                 Some((if by_size_too { step.of.greatest_ms } else { step.greatest_ms }, step.bytes_behind))
             }
@@ -104,7 +105,7 @@ impl<'a> Standing<'a> {
                 let in_front = self.steps.last().filter(|_| !by_size_too);
                 Some((in_front.map_or(own_ms, |step| step.greatest_ms.max(own_ms)), 0))
             }
-            // It was removed since the state was looked at.
+            // The segment was deleted after the state was read.
             _ => None,
         };
         let (newest_ms, bytes_behind) = found.unzip();
@@ -119,12 +120,12 @@ impl<'a> Standing<'a> {
     }
 }
 
-/// Whether segments must be looked at: something is waited for, is still there, and does not stay for ever.
+/// Returns whether the record at `committed` exists and retention can delete it. Only then are segments needed.
 fn is_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> bool {
     (partition.log_start_offset..partition.next_offset).contains(&committed) && (kept.ms >= 0 || kept.bytes >= 0)
 }
 
-/// The window where they need not.
+/// Returns the window of an offset that is not at risk.
 fn kept_all(kept: Kept, partition: &Partition, committed: Offset) -> Window {
     let lost_records = (partition.log_start_offset.0 - committed.0).max(0);
     let left = (lost_records > 0).then_some(0);
@@ -138,12 +139,12 @@ fn kept_all(kept: Kept, partition: &Partition, committed: Offset) -> Window {
     }
 }
 
-/// Which committed offsets to look at; None: all.
+/// A filter for committed offsets. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Only {
-    /// Of this group.
+    /// Only this group.
     pub group: Option<String>,
-    /// Of this topic.
+    /// Only this topic.
     pub topic: Option<String>,
 }
 
@@ -152,7 +153,7 @@ impl Only {
         machine.group_offsets().iter().filter(|(name, _)| self.group.as_ref().is_none_or(|of| of == name))
     }
 
-    /// None if the partition is gone, or its topic is not meant.
+    /// Returns the partition, unless it was deleted or its topic is filtered out.
     fn partition<'a>(&self, machine: &'a Machine, of: TopicPartition) -> Option<(&'a Topic, &'a Partition)> {
         let topic = machine.topics().get(of.topic)?;
         let partition = machine.topics().partition(of)?;
@@ -160,32 +161,32 @@ impl Only {
     }
 }
 
-/// One committed offset and its window; or that of a partition where the group has none ([`each_unstarted`]).
+/// A group's window in one partition. [`each_unstarted`] reports those without a committed offset.
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
-    /// Whose.
+    /// The group id.
     pub group: &'a str,
-    /// Of which topic.
+    /// The topic.
     pub topic: &'a Topic,
-    /// Of which of its partitions.
+    /// The partition number.
     pub partition: PartitionId,
-    /// The offset; None: the window is that of the oldest record there is.
+    /// The committed offset. If `None`, the window is that of the partition's oldest record.
     pub committed: Option<Offset>,
-    /// Where the log starts.
+    /// The partition's log start offset.
     pub log_start_offset: Offset,
-    /// Where it ends.
+    /// The partition's high watermark.
     pub high_watermark: Offset,
-    /// How it stands.
+    /// The retention window.
     pub window: Window,
 }
 
-/// What `segments` tells of a partition: its segments, and the times of batches with these offsets that none may hold.
+/// Returns a partition's segments and, for each given offset that may not be in a segment yet, its batch's timestamp.
 pub type FactsAt<'a> = &'a dyn Fn(TopicPartition, &[Offset]) -> Option<(PartitionFacts, Vec<Option<i64>>)>;
 
-/// Looks at committed offsets, in no particular order. `node`: what is kept where neither topic nor brokers say.
+/// Calls `visit` for each committed offset, in no particular order. `node` holds this node's default retention limits.
 ///
-/// No record is read. Each partition's segments are looked at once for all groups
-/// ([`RETENTION_LOOK_OFFSETS_MAX`] offsets at a time), and only where one of them waits for something.
+/// No records are read. A partition's segments are examined only if a group lags there, and once for all groups (per
+/// [`RETENTION_LOOK_OFFSETS_MAX`] offsets).
 pub fn each<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
@@ -212,7 +213,7 @@ pub fn each<'a>(
     judge((machine, node), now_ms, &mut at_risk, facts_at, &mut look);
 }
 
-/// Looks at the segments of these offsets, and takes them off the list.
+/// Computes and visits the windows of these offsets, then clears the list.
 fn judge<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
@@ -236,7 +237,7 @@ fn judge<'a>(
     at_risk.clear();
 }
 
-/// A partition by its segments, and the times of batches with these offsets that none may hold.
+/// Loads a partition's segments, and the batch timestamps of those offsets that may not be in a segment yet.
 fn standing<'a>(
     kept: Kept,
     (topic, partition): (&Topic, &'a Partition),
@@ -244,7 +245,7 @@ fn standing<'a>(
     now_ms: i64,
     facts_at: FactsAt<'_>,
 ) -> (Standing<'a>, Vec<Option<i64>>) {
-    // A topic that is gone since has neither segments nor times.
+    // A topic that was deleted meanwhile has neither segments nor timestamps.
     let (segments, times) =
         facts_at(of, offsets).map_or_else(Default::default, |(facts, times)| (facts.segments, times));
     let standing = Standing::new(kept, partition, &segments, now_ms);

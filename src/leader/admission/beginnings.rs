@@ -1,13 +1,13 @@
-//! Producers of which nothing is remembered at a partition, and whose first batch there is not numbered 0.
+//! Handles a producer's first batch in a partition when it does not start at sequence 0.
 //!
-//! Kafka takes such a batch: the producer may have been idle until it was forgotten (KIP-360). But it may also be new, with the
-//! batches in front of this one refused a moment ago, because no leader served yet; a producer has several on their way. Were
-//! this one stored, those in front of it could never be: they are no duplicates and no longer follow. Java then waits until
-//! `delivery.timeout.ms`, or writes them behind it under a new epoch, out of order.
+//! Kafka accepts such a batch, because the producer's state may have expired (KIP-360). But the producer may also be
+//! new, with several batches in flight of which the first were just refused, for example during a leader change. If
+//! this batch were stored, those could never be. The Java client would then retry until `delivery.timeout.ms`, or write
+//! them out of order under a new epoch.
 //!
-//! So it is refused once as overload, which every client answers by sending all that is not acknowledged again, in order. If it
-//! is still the first to come, there was nothing in front of it. What this node refused for a moment is in front of it, though, and
-//! is waited for: librdkafka takes the acknowledgement of a batch for one of all before it, and would never send those again.
+//! So the batch is refused once with a retriable error, which makes every client resend all unacknowledged batches in
+//! order. If it comes first again, it is accepted. If this node itself refused an earlier batch, it waits for that one,
+//! because librdkafka treats an ack as covering all earlier batches and would never resend them.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,25 @@ use crate::config::limits::{BEGINNINGS_MAX, BEGINNINGS_MS};
 use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
 use crate::types::{RecordBatch, TopicId, TopicPartition};
 
-/// The first batches that were refused, by producer and partition. Soft, and forgotten every [`BEGINNINGS_MS`]: that costs another refusal at most.
+/// The refused first batches, by producer and partition. Cleared every [`BEGINNINGS_MS`], which costs at most one more
+/// refusal.
 #[derive(Debug, Default)]
 pub(super) struct Beginnings {
-    /// Epoch and sequence of the one that may come again.
+    /// Epoch and base sequence of the batch whose retry is expected.
     refused: BTreeMap<(i64, TopicPartition), (i16, i32)>,
     since_ms: u64,
 }
 
 impl Beginnings {
-    /// Whether a batch of a producer without state may begin it. Where too many are noted, it may, as in Kafka.
+    /// Returns whether a batch may be the producer's first. If the table is full it may, as in Kafka.
     pub(super) fn may_begin(&mut self, now_ms: u64, at: TopicPartition, batch: &RecordBatch) -> bool {
         let Some(producer) = batch.producer().filter(|_| batch.base_sequence() != 0) else { return true };
         self.forget_old(now_ms);
         let (key, first) = ((producer.producer_id, at), batch.base_sequence());
         match self.refused.get(&key) {
-            // It stays noted: the batch may be asked about again before it is in flight.
+            // Keep the record: the batch may be validated again before it is in flight.
             Some(noted) if *noted == (producer.epoch, first) => return true,
-            // Behind one that is waited for.
+            // An earlier batch is still expected.
             Some((epoch, noted)) if *epoch == producer.epoch && sequences_between(*noted, first) < SEQUENCE_WINDOW => {
                 return false;
             }
@@ -43,7 +44,7 @@ impl Beginnings {
         false
     }
 
-    /// A batch of a producer without state was refused for another reason, and will come again: those behind it wait.
+    /// Records a batch that was refused for another reason and will be retried. Later batches must wait for it.
     pub(super) fn wait_for(&mut self, now_ms: u64, at: TopicPartition, batch: &RecordBatch) {
         let Some(producer) = batch.producer() else { return };
         self.forget_old(now_ms);
@@ -57,7 +58,7 @@ impl Beginnings {
         self.refused.insert(key, (producer.epoch, first));
     }
 
-    /// A transaction ended: what was refused in it is not waited for in the next one.
+    /// Forgets a producer's refused batches, so that its next transaction does not wait for them.
     pub(super) fn forget(&mut self, producer_id: i64) {
         let at = |topic, partition| (producer_id, TopicPartition { topic: TopicId([topic; 16]), partition });
         let noted: Vec<_> = self.refused.range(at(0, 0)..=at(u8::MAX, i32::MAX)).map(|(key, _)| *key).collect();

@@ -1,8 +1,8 @@
-//! Sequences that were acknowledged early and are in no entry (outbox.md, «Fused», guard 6): the producer goes on behind them.
+//! Sequence gaps left by batches that were acknowledged to an outbox worker and then dropped (`docs/outbox.md`).
 //!
-//! The next entry with a batch of that producer and partition carries the gap, so that apply stays a pure function of
-//! the log. Soft: a new leader knows no gaps; what the one before it may have acknowledged it presumes from the first batch it
-//! sees ([`Admission::presume_lost`]).
+//! The idempotent producer continues after the gap. The next entry with a batch of that producer and partition carries
+//! the gap, so that apply remains a pure function of the log. Until then a gap exists only in memory. A new leader
+//! infers it from the first batch that it sees ([`Admission::presume_lost`]).
 
 use std::collections::BTreeSet;
 
@@ -15,23 +15,24 @@ use crate::state::producers::{PartitionProducer, SEQUENCE_WINDOW, sequences_betw
 use crate::types::record_batch::sequence_plus;
 use crate::types::{RecordBatch, Refusal, Term, TopicPartition};
 
-/// A gap behind what is written.
+/// A range of dropped sequences that follows the written ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dropped {
     pub(super) epoch: i16,
     first: i32,
     last: i32,
-    /// From here on this leader acknowledged what it dropped; before, an earlier one may have.
+    /// The first sequence that this leader acknowledged and dropped. Earlier ones are presumed lost with another
+    /// leader.
     told_from: i32,
 }
 
-/// Whether `to` is not behind `from`.
+/// Returns whether `to` is at or after `from`, allowing for wraparound.
 fn reaches(from: i32, to: i32) -> bool {
     sequences_between(from, to) < SEQUENCE_WINDOW
 }
 
 impl Dropped {
-    /// A batch that begins in the gap was dropped; or it is late, and has no place any more.
+    /// Decides on a batch that starts inside the gap: it is either a retry of a dropped batch, or out of order.
     pub(super) fn judge(&self, batch: &RecordBatch) -> Option<Admitted> {
         let first = batch.base_sequence();
         if !(reaches(self.first, first) && reaches(first, self.last)) {
@@ -41,7 +42,7 @@ impl Dropped {
         Some(if told { Admitted::Dropped } else { Admitted::Refused(Refusal::OutOfOrderSequenceNumber) })
     }
 
-    /// What is written, or in flight, in front of it is no part of it.
+    /// Shrinks the gap so that it starts after the batches that are written or in flight.
     pub(super) fn begin_behind(&mut self, known: Option<&PartitionProducer>) {
         let expected = known.and_then(|known| known.expected(self.epoch));
         if let Some(expected) = expected.filter(|at| reaches(self.first, *at) && reaches(*at, self.last)) {
@@ -49,7 +50,7 @@ impl Dropped {
         }
     }
 
-    /// Whether something behind the gap is written.
+    /// Returns whether a batch after the gap has been written.
     pub(super) fn is_passed(&self, applied: Option<&PartitionProducer>) -> bool {
         applied.is_some_and(|applied| {
             applied.epoch > self.epoch
@@ -60,7 +61,7 @@ impl Dropped {
 }
 
 impl Admission {
-    /// What a producer has written to a partition, with what is in flight on top.
+    /// Returns a producer's state in a partition, including the batches in flight.
     pub(super) fn known<'a>(
         &'a self,
         machine: &'a Machine,
@@ -71,7 +72,7 @@ impl Admission {
         overlay.map(|overlay| &overlay.state).or_else(|| machine.producers().at(producer_id, at))
     }
 
-    /// The gap that a batch is right behind: its entry has to carry it.
+    /// Returns the gap that ends right before this batch. The batch's entry must carry it.
     pub fn gap_before(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Gap> {
         let producer = batch.producer()?;
         let gap = self.in_flight.get(&(producer.producer_id, at))?.gap;
@@ -81,17 +82,19 @@ impl Admission {
         behind.then_some(Gap { at, producer, first: gap.first, last: gap.last })
     }
 
-    /// Whether what a worker's producer sent right before this batch was acknowledged and is in no entry.
+    /// Returns whether the batch before this one, from a worker's producer, was acknowledged and lost.
     pub fn is_behind_lost(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> bool {
         let Some(producer) = batch.producer() else { return false };
-        // Nothing is known of it, and it did not begin with this one.
+        // The producer has no state here, yet this is not its first batch.
         let began_lost = batch.base_sequence() > 0 && self.known(machine, producer.producer_id, at).is_none();
         began_lost || self.gap_before(machine, at, batch).is_some()
     }
 
-    /// A batch of a worker that an earlier leader armed: the first one of its producer at that partition in this term
-    /// may lie ahead of what is written, and what is between was lost with that leader. Or it was refused a moment ago, and comes again:
-    /// false until this batch has been refused once itself (see [`beginnings`](super::beginnings)).
+    /// Infers a gap for a worker that an earlier leader armed. If its producer's first batch in this term is ahead of
+    /// the written sequences, the batches between were lost with that leader.
+    ///
+    /// They may instead have just been refused and be about to be retried. So this returns false until the batch itself
+    /// has been refused once (see [`beginnings`](super::beginnings)).
     pub fn presume_lost(
         &mut self,
         machine: &Machine,
@@ -119,7 +122,7 @@ impl Admission {
         true
     }
 
-    /// A batch was acknowledged and is in no entry. False if there is no room to note it.
+    /// Records a batch that is acknowledged and dropped. Returns false if the limit on gaps is reached.
     pub fn drop_batch(&mut self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> bool {
         let Some(producer) = batch.producer() else { return true };
         let key = (producer.producer_id, at);
@@ -134,14 +137,14 @@ impl Admission {
         true
     }
 
-    /// What was staged under this ticket is in no entry, and never will be: its producers go on behind it.
+    /// Turns the batches staged under this ticket, which will never be written, into gaps.
     pub fn dropped(&mut self, machine: &Machine, ticket: Ticket) {
         let mut keys = self.by_ticket.get(&ticket).cloned().unwrap_or_default();
         keys.dedup();
         for key in keys {
             let Some(overlay) = self.in_flight.get(&key) else { continue };
             let of_it = || overlay.pending.iter().filter(|pending| pending.ticket == ticket);
-            // Behind those of an epoch that has ended since nothing will come.
+            // Only the latest epoch needs a gap. No more batches of earlier epochs will come.
             let Some((epoch, last)) = of_it().next_back().map(|back| (back.epoch, back.batch.last_sequence)) else {
                 continue;
             };
@@ -154,8 +157,8 @@ impl Admission {
         self.settled(machine, ticket);
     }
 
-    /// Which batches of that proposal are right behind what was dropped since it was made: it could not say so, and the next one with
-    /// them will.
+    /// Returns the indexes of the proposal's batches that directly follow a gap that arose after the proposal. Their
+    /// entry does not carry the gap, but the entry of their retry will.
     pub fn behind_dropped(&self, machine: &Machine, ticket: Ticket) -> BTreeSet<usize> {
         let keys = self.by_ticket.get(&ticket).into_iter().flatten();
         let overlays = keys.filter_map(|key| Some((self.in_flight.get(key)?, machine.producers().at(key.0, key.1)?)));
@@ -173,8 +176,8 @@ impl Admission {
         behind.map(|pending| pending.slot).collect()
     }
 
-    /// Forgets the gaps of producers that have written nothing there that is remembered: any sequence is taken from them. They may have
-    /// died with their workers.
+    /// Forgets the gaps of producers without replicated state in the partition. Any sequence is accepted from those,
+    /// and they may have exited with their workers.
     pub fn forget_gaps(&mut self, machine: &Machine) {
         let gone = |(id, at): &(i64, TopicPartition)| machine.producers().at(*id, *at).is_none();
         let before = self.in_flight.len();
@@ -182,7 +185,8 @@ impl Admission {
         self.gaps -= before - self.in_flight.len();
     }
 
-    /// Notes a gap; what is known of one grows by it, on whichever side: an entry may be lost after what follows it was dropped.
+    /// Records a gap, or extends the existing one in either direction. An entry can be lost after later batches were
+    /// dropped.
     fn widen(&mut self, machine: &Machine, key: (i64, TopicPartition), dropped: Dropped) {
         let gap = self.in_flight.get(&key).and_then(|overlay| overlay.gap);
         let widened = match gap.filter(|gap| gap.epoch == dropped.epoch) {
@@ -218,7 +222,7 @@ impl Admission {
     }
 }
 
-/// Whether the newest batch was written in this term: then this leader has judged it, and knows what followed.
+/// Returns whether the producer's latest batch was written in this term, so that this leader saw all that followed.
 fn written_in(machine: &Machine, term: Term, at: TopicPartition, applied: &PartitionProducer) -> bool {
     let last_term = machine.topics().partition(at).and_then(|partition| partition.leader_epochs.last());
     let newest = applied.batches.back().map(|batch| batch.base_offset);

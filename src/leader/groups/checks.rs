@@ -1,5 +1,6 @@
-//! Requests that a member makes between rebalances: may it? (Kafka's `validateClassicGroupHeartbeat`,
-//! `ClassicGroup.validateOffsetCommit`), and what became of what it staged (transactions.md §6).
+//! Validates heartbeats, offset commits and offset fetches against group membership, like Kafka's
+//! `validateClassicGroupHeartbeat` and `ClassicGroup.validateOffsetCommit`. Also checks whether a member still owns the
+//! partitions whose offsets it staged in a transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +14,11 @@ use crate::state::Machine;
 use crate::types::{ConnectionId, Now, Refusal, TopicPartition};
 
 impl Groups {
-    /// Heartbeat.
+    /// Handles Heartbeat.
     ///
     /// # Errors
-    /// 25, 22, 27, 82 as Kafka; 24 for an empty group id.
+    /// UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS or FENCED_INSTANCE_ID, as in Kafka.
+    /// INVALID_GROUP_ID for an empty group id.
     pub fn heartbeat(&mut self, now: Now, member: &MemberRef) -> Result<(), Refusal> {
         if member.group.is_empty() {
             return Err(Refusal::InvalidGroupId);
@@ -36,7 +38,7 @@ impl Groups {
         }
     }
 
-    /// Whether another member has taken over this one's `group.instance.id`.
+    /// Returns whether another member has taken over this one's `group.instance.id`.
     pub fn is_fenced(&self, member: &MemberRef) -> bool {
         let Some(group) = self.table.get(&member.group).filter(|_| !member.member_id.is_empty()) else { return false };
         group
@@ -44,10 +46,11 @@ impl Groups {
             .is_err_and(|why| why == Refusal::FencedInstanceId)
     }
 
-    /// Whether this member may commit offsets of these partitions now (OffsetCommit); in a classic group it counts as a heartbeat.
+    /// Checks that the member may commit offsets of these partitions. In a classic group this counts as a heartbeat.
     ///
     /// # Errors
-    /// 25, 22, 27, 82, 113 as Kafka's `validateOffsetCommit`: generation −1 without a member is allowed only to a group without members.
+    /// UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION, REBALANCE_IN_PROGRESS, FENCED_INSTANCE_ID or STALE_MEMBER_EPOCH, as in
+    /// Kafka's `validateOffsetCommit`. Only an empty group accepts generation −1 without a member id.
     pub fn check_offset_commit(
         &mut self,
         now: Now,
@@ -82,10 +85,10 @@ impl Groups {
         })
     }
 
-    /// Whether this member may stage offsets in a transaction (transactions.md §6): empty member and generation −1: no check.
+    /// Checks that the member may stage offsets in a transaction. Generation −1 with an empty member id always passes.
     ///
     /// # Errors
-    /// 25 unknown member, 22 wrong generation or stale epoch, 82 fenced instance.
+    /// UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, or ILLEGAL_GENERATION for a wrong generation or a stale member epoch.
     pub fn check_txn_offset_commit(
         &self,
         member: &MemberRef,
@@ -100,13 +103,13 @@ impl Groups {
         }
     }
 
-    /// Whether a member of a consumer group asks for offsets under its epoch.
+    /// Checks the member epoch in an OffsetFetch of a consumer group.
     ///
-    /// An unknown member is answered too, because clients pass Kafka's UNKNOWN_MEMBER_ID on to the application. Its next
+    /// An unknown member passes, because clients hand Kafka's UNKNOWN_MEMBER_ID on to the application. Its next
     /// heartbeat makes it rejoin.
     ///
     /// # Errors
-    /// 113.
+    /// STALE_MEMBER_EPOCH if the epoch is not the member's current one.
     pub fn check_offset_fetch(&self, request: &OffsetFetch) -> Result<(), Refusal> {
         let Some((member_id, epoch)) = &request.member else { return Ok(()) };
         let member = self.consumers.get(&request.group).and_then(|group| group.members.get(member_id));
@@ -114,12 +117,12 @@ impl Groups {
         if stale { Err(Refusal::StaleMemberEpoch) } else { Ok(()) }
     }
 
-    /// Whether a stage of that member (as it was when it staged) may still commit offsets of all these partitions.
+    /// Returns whether a member, given with the generation in which it staged offsets, still owns all these partitions.
     ///
-    /// Ownership is compared, not the generation; where the assignment is not in ConsumerProtocol form, an older
-    /// generation owns nothing. A member that is gone (a static member's old id counts as gone) owns nothing. Until the
-    /// next assignment is made, a member that is still there keeps what it had. One of a consumer group owns what it reads or
-    /// has to give up, if it had it already when it staged.
+    /// A classic member owns its last assignment until the next is made, whatever the generation. If the assignment is
+    /// not in ConsumerProtocol form, an older generation owns nothing. A removed member, including a static member's
+    /// old id, owns nothing. A member of a consumer group owns its assigned and revoking partitions, if it already had
+    /// them when it staged.
     pub fn still_owns(&self, machine: &Machine, member: &MemberRef, partitions: &[TopicPartition]) -> bool {
         if member.generation < 0 {
             return true;
@@ -154,13 +157,13 @@ impl Groups {
     }
 }
 
-/// A commit to a group nobody joined: allowed to those who do not claim a generation of it.
+/// Validates a commit to a group that no member has joined. It must not claim a generation.
 fn without_group(member: &MemberRef) -> Result<(), Refusal> {
     if member.generation < 0 { Ok(()) } else { Err(Refusal::GenerationForgotten) }
 }
 
-/// Kafka's `ClassicGroup.validateOffsetCommit`. In PreparingRebalance the generation still owns its partitions; in
-/// CompletingRebalance a member that knows the new generation is told to finish joining (GR09).
+/// Validates a commit like Kafka's `ClassicGroup.validateOffsetCommit`. In PreparingRebalance the old generation still
+/// owns its partitions. In CompletingRebalance a member of the new generation gets REBALANCE_IN_PROGRESS.
 fn validate_commit(group: &Group, member: &MemberRef, transactional: bool) -> Result<(), Refusal> {
     let empty = group.state == State::Empty;
     if member.generation < 0 && empty {

@@ -1,7 +1,7 @@
-//! Which members a client has: `client.id` and principal name an outbox worker, and the worker is served early only while
-//! it is one live member (outbox.md, «Fused», guard 1).
+//! Indexes group members by principal and `client.id`, which together identify an outbox worker.
 //!
-//! A member is live from its JoinGroup on until it is removed; an id that was given out and not used is none.
+//! A worker is armed only while it has exactly one live member. A member is live from its JoinGroup until it is
+//! removed. A member id that was issued but not used does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,17 +50,17 @@ pub(in crate::leader) struct Synced {
     pub(in crate::leader) host: Arc<str>,
     pub(in crate::leader) session_timeout_ms: u64,
     pub(in crate::leader) assigned: Assigned,
-    /// Whether it may be armed: not in a consumer group, whose members keep their ids when they begin anew.
+    /// False in a consumer group (KIP-848), whose members keep their ids when they rejoin.
     pub(in crate::leader) may_be_armed: bool,
 }
 
 impl Groups {
-    /// The live members of a client: (group, member id).
+    /// Returns the live members of a client as (group, member id).
     pub(in crate::leader) fn live(&self, key: &ClientKey) -> impl Iterator<Item = &Membership> {
         self.shared.clients.live.get(key).into_iter().flatten()
     }
 
-    /// Whose member that is, if it is one.
+    /// Returns the client of a member, or `None` if the member is unknown.
     pub(in crate::leader) fn client_of(&self, group: &str, member_id: &str) -> Option<Client> {
         let ((principal, client_id), host) = match self.consumers.get(group) {
             Some(group) => group.members.get(member_id).map(|member| (member.client(), &member.host))?,
@@ -69,8 +69,8 @@ impl Groups {
         Some(Client { principal, client_id, host: Arc::clone(host) })
     }
 
-    /// What the member was assigned in the generation that is stable; None while there is none, or the assignment is not
-    /// in ConsumerProtocol form. A member of a consumer group always has what it has.
+    /// Returns a member's current assignment. For a classic group, returns `None` unless the group is Stable and the
+    /// assignment is in ConsumerProtocol form.
     pub(in crate::leader) fn assigned(&self, machine: &Machine, group: &str, member_id: &str) -> Option<Assigned> {
         if let Some(group) = self.consumers.get(group) {
             return Some(named(machine, group.members.get(member_id)?));
@@ -79,8 +79,8 @@ impl Groups {
         assigned(group, group.members.get(member_id)?)
     }
 
-    /// The member, if it has an assignment. Whether a rebalance has begun meanwhile makes no difference to what it knows (with
-    /// several workers that come back one after the other one always has).
+    /// Returns the member if it has received an assignment, even if another rebalance has begun. When several workers
+    /// rejoin one after the other, a rebalance is nearly always running.
     pub(in crate::leader) fn synced(&self, machine: &Machine, group: &str, member_id: &str) -> Option<Synced> {
         if let Some(group) = self.consumers.get(group) {
             let member = group.members.get(member_id)?;
@@ -98,7 +98,7 @@ impl Groups {
         })
     }
 
-    /// Puts members out: their next Heartbeat is answered 25, and they join anew.
+    /// Expels members. Their next heartbeat gets UNKNOWN_MEMBER_ID, and they rejoin.
     pub(in crate::leader) fn evict(
         &mut self,
         machine: &Machine,

@@ -1,11 +1,11 @@
-//! One group and its members (Kafka's `ClassicGroup`, `ClassicGroupMember`): data, and the questions asked of it.
+//! The data of a classic group and its members (Kafka's `ClassicGroup` and `ClassicGroupMember`).
 //!
-//! Nothing here answers a request or sets a timer; that is `leader/rebalance` and `join`. Members are kept in the order
-//! of their ids, so that every choice among them is the same each time.
+//! Responses and timers are handled in `join` and `leader/rebalance.rs`. A *parked* request is one that waits for a
+//! rebalance. Members are ordered by id, so every choice among them is deterministic.
 //!
-//! Invariants: `awaiting_join` counts the members with a parked join; `supported` counts, per protocol, the members that
-//! offer it; `static_members` maps each instance id to a member that exists; with members there is a leader, and at least
-//! one protocol that all of them offer.
+//! Invariants: `awaiting_join` counts the members with a parked join. `supported` counts, per protocol, the members
+//! that offer it. `static_members` maps each instance id to an existing member. A group with members has a leader, and
+//! at least one protocol that all of them offer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::ClientKey;
 use crate::leader::request::{Caller, MemberRef, Token};
 use crate::types::{ConnectionId, Refusal};
 
-/// State of a group. Kafka's fifth, Dead, is a group that is not in the table.
+/// The state of a group. Kafka's fifth state, Dead, corresponds to a group that is not in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::leader) enum State {
     /// No members; the generation is remembered.
@@ -25,12 +25,12 @@ pub(in crate::leader) enum State {
     PreparingRebalance,
     /// Waits for the leader's assignment.
     CompletingRebalance,
-    /// Everyone has, or may fetch, its assignment.
+    /// Every member has, or can fetch, its assignment.
     Stable,
 }
 
 impl State {
-    /// Kafka's name for it, as DescribeGroups shows it.
+    /// Returns Kafka's name for it, as DescribeGroups shows it.
     pub(in crate::leader) fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -44,16 +44,16 @@ impl State {
 /// What the join phase waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::leader) enum JoinWait {
-    /// More first members, for a while (`group.initial.rebalance.delay.ms`): the phase does not end before its timer.
+    /// The end of `group.initial.rebalance.delay.ms`, during which more members may join a new group.
     Initial {
-        /// The delay that runs now.
+        /// The current delay.
         delay_ms: u64,
         /// By how much it may still be extended.
         remaining_ms: u64,
     },
     /// All members, at most for the rebalance timeout.
     Members,
-    /// So many EndTxns in flight, those that were when all else was there.
+    /// This many commits, which were in flight when the join phase could otherwise have completed.
     EndTxns(u32),
 }
 
@@ -69,11 +69,11 @@ pub(in crate::leader) struct Member {
     pub(in crate::leader) rebalance_timeout_ms: u64,
     /// (name, metadata), in order of preference; each name once.
     pub(in crate::leader) protocols: Vec<(Arc<str>, Bytes)>,
-    /// Of the generation that was stable last; empty before the first.
+    /// Its assignment in the last stable generation; empty before the first.
     pub(in crate::leader) assignment: Bytes,
     /// Its first join is not answered yet.
     pub(in crate::leader) is_new: bool,
-    /// A parked JoinGroup. Changed only by [`Group::park_join`] and [`Group::take_join`], which count.
+    /// A parked JoinGroup. Only [`Group::park_join`] and [`Group::take_join`] change it, because they keep the count.
     joining: Option<Token>,
     /// A parked SyncGroup.
     pub(in crate::leader) syncing: Option<Token>,
@@ -82,7 +82,7 @@ pub(in crate::leader) struct Member {
 }
 
 impl Member {
-    /// A member whose first join is about to be parked.
+    /// Creates a member whose first join is about to be parked.
     pub(in crate::leader) fn new(
         id: Arc<str>,
         instance_id: Option<Arc<str>>,
@@ -106,17 +106,17 @@ impl Member {
         }
     }
 
-    /// Whose member it is.
+    /// Returns its principal and client id.
     pub(in crate::leader) fn client(&self) -> ClientKey {
         (Arc::clone(&self.principal), Arc::clone(&self.client_id))
     }
 
-    /// Whether its JoinGroup is parked.
+    /// Returns whether its JoinGroup is parked.
     pub(in crate::leader) fn is_joining(&self) -> bool {
         self.joining.is_some()
     }
 
-    /// Its metadata for a protocol.
+    /// Returns its metadata for a protocol.
     pub(in crate::leader) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols.iter().find(|(name, _)| &**name == protocol).map(|(_, bytes)| bytes.clone()).unwrap_or_default()
     }
@@ -127,15 +127,14 @@ impl Member {
     }
 }
 
-/// What a member costs besides its metadata and names: host, timers, places in maps. A rounded guess; it bounds members
-/// without metadata.
+/// An estimate of a member's fixed memory: host, timers and map entries. It limits members that have no metadata.
 const MEMBER_BYTES: usize = 512;
-/// What an id costs that was given out and not used yet: its place and its timer.
+/// The memory of a pending member id: its queue entry and its timer.
 const PENDING_BYTES: usize = 256;
-/// What a group costs besides its members, its name aside.
+/// The fixed memory of a group, without its members and its name.
 pub(in crate::leader) const GROUP_BYTES: usize = 512;
 
-/// Bytes of a protocol list.
+/// Returns the size of a protocol list in bytes.
 pub(in crate::leader) fn protocols_bytes(protocols: &[(Arc<str>, Bytes)]) -> usize {
     protocols.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()
 }
@@ -155,23 +154,23 @@ pub(in crate::leader) struct Group {
     pub(in crate::leader) leader: Option<Arc<str>>,
     pub(in crate::leader) members: BTreeMap<Arc<str>, Member>,
     pub(in crate::leader) static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Ids given out (79) and not used yet, oldest first. They hold up nothing (GR02).
+    /// Member ids issued with MEMBER_ID_REQUIRED and not used yet, oldest first. They do not delay a rebalance.
     pub(in crate::leader) pending: VecDeque<Arc<str>>,
-    /// Members that have the new generation and did not ask for its assignment yet.
+    /// Members of the new generation that have not sent SyncGroup yet.
     pub(in crate::leader) pending_sync: BTreeSet<Arc<str>>,
     pub(in crate::leader) join_wait: JoinWait,
-    /// A member came during the initial delay: it is extended once more.
+    /// A member joined during the initial delay, so the delay is extended once more.
     pub(in crate::leader) new_member_added: bool,
-    /// When it became empty, the key of its place in the order in which empty groups are forgotten.
+    /// When it became empty. This is its key in the list of empty groups.
     pub(in crate::leader) empty_since_ms: Option<u64>,
-    /// What it takes in memory: metadata, assignments and names of all members, and its own.
+    /// Its estimated memory usage, including its members.
     pub(in crate::leader) bytes: usize,
     supported: BTreeMap<Arc<str>, usize>,
     awaiting_join: usize,
 }
 
 impl Group {
-    /// A group nobody has joined.
+    /// Creates an empty group.
     pub(in crate::leader) fn new(id: Arc<str>, wall_ms: i64) -> Self {
         Self {
             bytes: GROUP_BYTES + id.len(),
@@ -195,39 +194,39 @@ impl Group {
         }
     }
 
-    /// Whether it says nothing that a group not in the table would not say.
+    /// Returns whether it has no members, pending ids or generation, so that it need not be kept.
     pub(in crate::leader) fn is_blank(&self) -> bool {
         self.state == State::Empty && self.generation == 0 && self.members.is_empty() && self.pending.is_empty()
     }
 
-    /// Members with a parked join.
+    /// Counts the members with a parked join.
     pub(in crate::leader) fn awaiting_join(&self) -> usize {
         self.awaiting_join
     }
 
-    /// Whether every member has a parked join. Kafka also waits for pending ids; a client that asked twice and uses the
-    /// second would stop the group for a session timeout (GR02).
+    /// Returns whether every member has a parked join. Unlike in Kafka, pending ids do not count: a client that
+    /// requests two ids and uses the second would block the group for a session timeout.
     pub(in crate::leader) fn all_joined(&self) -> bool {
         self.awaiting_join == self.members.len()
     }
 
-    /// Whether a member id is the leader's.
+    /// Returns whether this member is the group leader.
     pub(in crate::leader) fn is_leader(&self, member_id: &str) -> bool {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// Whether a member id was given out and not used yet.
+    /// Returns whether a member id was issued and not used yet.
     pub(in crate::leader) fn is_pending(&self, member_id: &str) -> bool {
         self.pending.iter().any(|id| &**id == member_id)
     }
 
-    /// The longest rebalance timeout of the members.
+    /// Returns the longest rebalance timeout among the members.
     pub(in crate::leader) fn rebalance_timeout_ms(&self) -> u64 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(1)
     }
 
-    /// Whether a member with these protocols fits (Kafka's `supportsProtocols`): type as the group's, and one protocol
-    /// that every member offers. An empty group takes any type and any protocol, but some.
+    /// Returns whether a member with these protocols may join (Kafka's `supportsProtocols`). It needs the group's
+    /// protocol type and one protocol that every member offers. An empty group accepts any non-empty type and list.
     pub(in crate::leader) fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -239,7 +238,7 @@ impl Group {
             && protocols.iter().any(|(name, _)| self.supported.get(name) == Some(&self.members.len()))
     }
 
-    /// The protocol most members prefer among those that all offer; a tie goes to the leader's order.
+    /// Returns the protocol that most members prefer among those that all offer. The leader's order breaks a tie.
     pub(in crate::leader) fn select_protocol(&self) -> Option<Arc<str>> {
         let offered_by_all = |name: &Arc<str>| self.supported.get(name) == Some(&self.members.len());
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
@@ -254,10 +253,11 @@ impl Group {
         preferred.cloned()
     }
 
-    /// Who a member is: its id must be known and, for a static one, be the one its instance id has now.
+    /// Returns the member with this id (Kafka's `validateMember`). For a static member, the id must be the current one
+    /// of its instance id.
     ///
     /// # Errors
-    /// 82 if another member took over the instance id, 25 if the member is unknown (Kafka's `validateMember`).
+    /// FENCED_INSTANCE_ID if another member took over the instance id; UNKNOWN_MEMBER_ID if the member is unknown.
     pub(in crate::leader) fn validate(
         &self,
         member_id: &str,
@@ -273,22 +273,22 @@ impl Group {
         self.members.get(member_id).ok_or(Refusal::UnknownMemberId)
     }
 
-    /// The same, for a request that names a generation.
+    /// Validates a member and its generation.
     ///
     /// # Errors
-    /// As [`Group::validate`], and 22 for another generation.
+    /// Those of [`Group::validate`], and ILLEGAL_GENERATION.
     pub(in crate::leader) fn validate_generation(&self, member: &MemberRef) -> Result<&Member, Refusal> {
         let found = self.validate(&member.member_id, member.instance_id.as_ref())?;
         if member.generation == self.generation { Ok(found) } else { Err(Refusal::IllegalGeneration) }
     }
 
-    /// Notes an id that is given out.
+    /// Records a member id issued with MEMBER_ID_REQUIRED.
     pub(in crate::leader) fn give_out(&mut self, member_id: Arc<str>) {
         self.bytes += member_id.len() + PENDING_BYTES;
         self.pending.push_back(member_id);
     }
 
-    /// Forgets an id that was given out; whether there was one.
+    /// Forgets a pending member id. Returns whether it was pending.
     pub(in crate::leader) fn take_back(&mut self, member_id: &str) -> bool {
         let Some(at) = self.pending.iter().position(|id| &**id == member_id) else { return false };
         self.pending.remove(at);
@@ -296,7 +296,7 @@ impl Group {
         true
     }
 
-    /// Takes in a member. The first one leads and gives the group its type.
+    /// Adds a member. The first one becomes the leader and sets the protocol type.
     pub(in crate::leader) fn add(&mut self, member: Member, protocol_type: &Arc<str>) {
         if self.members.is_empty() {
             self.protocol_type = Some(Arc::clone(protocol_type));
@@ -311,7 +311,7 @@ impl Group {
         self.members.insert(Arc::clone(&member.id), member);
     }
 
-    /// Lets a member go; leadership passes to the next. What it waited for is the caller's to answer.
+    /// Removes a member, and picks a new leader if necessary. The caller must answer its parked requests.
     pub(in crate::leader) fn remove(&mut self, member_id: &str) -> Option<(Member, Option<Token>)> {
         let joining = self.take_join(member_id);
         let member = self.members.remove(member_id)?;
@@ -327,15 +327,14 @@ impl Group {
         Some((member, joining))
     }
 
-    /// A static member came back under a new id (KIP-345): it takes over everything, the parked requests excepted, which are
-    /// returned: (join, sync).
+    /// Moves a restarted static member to its new id (KIP-345). Returns the old id's parked (JoinGroup, SyncGroup).
     pub(in crate::leader) fn replace(&mut self, old_id: &str, new_id: &Arc<str>) -> (Option<Token>, Option<Token>) {
         let joining = self.take_join(old_id);
         let Some(mut member) = self.members.remove(old_id) else { return (joining, None) };
         let syncing = member.syncing.take();
         self.bytes = self.bytes - old_id.len() + new_id.len();
         member.id = Arc::clone(new_id);
-        // Its session has begun: a parked join is a sign of life.
+        // From here on it is an established member, whose session does not expire while its join is parked.
         member.is_new = false;
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(Arc::clone(instance_id), Arc::clone(new_id));
@@ -350,7 +349,7 @@ impl Group {
         (joining, syncing)
     }
 
-    /// A member restarted, perhaps elsewhere.
+    /// Updates the member's client id, principal and host, which may change when it restarts.
     pub(in crate::leader) fn is_now(&mut self, member_id: &str, caller: &Caller) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         self.bytes = self.bytes - member.client_id.len() + caller.client_id.len();
@@ -359,7 +358,7 @@ impl Group {
         member.host = Arc::clone(&caller.host);
     }
 
-    /// A member's protocols as of its latest join.
+    /// Replaces a member's protocols.
     pub(in crate::leader) fn set_protocols(&mut self, member_id: &str, protocols: Vec<(Arc<str>, Bytes)>) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         let (old, new) = (protocols_bytes(&member.protocols), protocols_bytes(&protocols));
@@ -369,14 +368,14 @@ impl Group {
         self.count(&protocols);
     }
 
-    /// A member's assignment of the current generation.
+    /// Sets a member's assignment for the current generation.
     pub(in crate::leader) fn set_assignment(&mut self, member_id: &str, assignment: Bytes) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         self.bytes = self.bytes - member.assignment.len() + assignment.len();
         member.assignment = assignment;
     }
 
-    /// Parks a join; an earlier one of the same member that was parked is returned.
+    /// Parks a join. Returns the member's previously parked join, if any.
     pub(in crate::leader) fn park_join(&mut self, member_id: &str, token: Token) -> Option<Token> {
         let member = self.members.get_mut(member_id)?;
         let before = member.joining.replace(token);
@@ -393,7 +392,8 @@ impl Group {
         Some(token)
     }
 
-    /// A leader that joined (Kafka's `maybeElectNewJoinedLeader`); false if nobody did.
+    /// Ensures that the leader is a member that has rejoined (Kafka's `maybeElectNewJoinedLeader`). Returns false if
+    /// none has.
     pub(in crate::leader) fn elect_joined_leader(&mut self) -> bool {
         let joined = |id: &Arc<str>| self.members.get(id).is_some_and(Member::is_joining);
         if self.leader.as_ref().is_some_and(joined) {
@@ -408,7 +408,7 @@ impl Group {
         }
     }
 
-    /// Tokens of everything parked.
+    /// Returns the tokens of all parked requests.
     pub(in crate::leader) fn waiting(&self) -> impl Iterator<Item = Token> {
         self.members.values().flat_map(|member| member.joining.into_iter().chain(member.syncing))
     }

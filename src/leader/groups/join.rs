@@ -1,8 +1,8 @@
-//! JoinGroup, SyncGroup and LeaveGroup of one group: who may, and what it starts (Kafka's `classicGroupJoinToClassicGroup`,
-//! `classicGroupSyncToClassicGroup`, `classicGroupLeaveToClassicGroup`).
+//! Handles JoinGroup, SyncGroup and LeaveGroup for a classic group (Kafka's `classicGroupJoinToClassicGroup`,
+//! `classicGroupSyncToClassicGroup` and `classicGroupLeaveToClassicGroup`).
 //!
-//! A request that replaces a parked one of the same member answers the earlier with 27: its client has given it up,
-//! or asks again after that answer; 25 would make a live client throw its member id away.
+//! When a request replaces a parked one of the same member, the earlier one gets REBALANCE_IN_PROGRESS. Its client has
+//! either abandoned it or will retry. UNKNOWN_MEMBER_ID would make a live client discard its member id.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::leader::rebalance;
 use crate::leader::request::{Caller, JoinGroup, Response, SyncGroup, Token};
 use crate::types::Refusal;
 
-/// JoinGroup to a group that exists (by now).
+/// Handles a JoinGroup to an existing group.
 pub(super) fn join(group: &mut Group, caller: &Caller, token: Token, request: JoinGroup, cx: &mut Context<'_>) {
     let member_id = Arc::clone(&request.member.member_id);
     if !accepts(group, &member_id, cx.settings.group_max_size) {
@@ -39,8 +39,8 @@ pub(super) fn join(group: &mut Group, caller: &Caller, token: Token, request: Jo
     }
 }
 
-/// Room for this member (Kafka's `acceptJoiningMember`). While members join, those who wait are counted: the last to
-/// rejoin are left out of a group that became too large.
+/// Returns whether the group size limit admits this member (Kafka's `acceptJoiningMember`). During the join phase only
+/// parked joins count, so a group that is too large loses the members that rejoin last.
 fn accepts(group: &Group, member_id: &str, size_max: usize) -> bool {
     match group.state {
         State::Empty => true,
@@ -53,7 +53,7 @@ fn accepts(group: &Group, member_id: &str, size_max: usize) -> bool {
     }
 }
 
-/// A member that found no room is out, also if it was one until now.
+/// Removes a member that the size limit rejected, even if it was in the group before.
 fn forget(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     drop_pending(group, member_id, cx);
     rebalance::expel(group, member_id, cx);
@@ -68,7 +68,7 @@ fn drop_pending(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) -
     known
 }
 
-/// A join without a member id.
+/// Handles a join without a member id.
 fn join_unknown(group: &mut Group, caller: &Caller, token: Token, request: JoinGroup, cx: &mut Context<'_>) {
     let fresh = Arc::clone(&request.fresh_member_id);
     if let Some(instance_id) = &request.member.instance_id {
@@ -83,7 +83,7 @@ fn join_unknown(group: &mut Group, caller: &Caller, token: Token, request: JoinG
     }
 }
 
-/// KIP-394: a new member first learns its id, so that a retry does not make a second member of it.
+/// Replies MEMBER_ID_REQUIRED (KIP-394), so that a retried join does not create a second member.
 fn hand_out_id(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Context<'_>) {
     let fresh = Arc::clone(&request.fresh_member_id);
     if group.pending.len() >= limits::GROUP_PENDING_MEMBERS_MAX
@@ -97,7 +97,7 @@ fn hand_out_id(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Co
     cx.reply(token, Response::MemberIdRequired(fresh));
 }
 
-/// A new member: parks its join and starts or goes on with a rebalance.
+/// Adds a member, parks its join, and starts or continues a rebalance.
 fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: JoinGroup, cx: &mut Context<'_>) {
     let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
     let instance_id = request.member.instance_id.clone();
@@ -114,7 +114,7 @@ fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: 
     rebalance::start_or_continue(group, cx);
 }
 
-/// A join with a member id that is not pending.
+/// Handles a join with a member id that is not pending.
 fn join_known(group: &mut Group, token: Token, request: JoinGroup, cx: &mut Context<'_>) {
     let member_id = Arc::clone(&request.member.member_id);
     let unchanged = match group.validate(&member_id, request.member.instance_id.as_ref()) {
@@ -124,9 +124,9 @@ fn join_known(group: &mut Group, token: Token, request: JoinGroup, cx: &mut Cont
     match group.state {
         State::Empty => cx.refuse(token, Refusal::UnknownMemberId),
         State::PreparingRebalance => rejoin(group, token, &request, cx),
-        // It may not have received the answer to its join: it gets it again.
+        // The previous JoinGroup response may have been lost, so repeat it.
         State::CompletingRebalance if unchanged => answer_current(group, token, &member_id, cx),
-        // The leader rejoins to have partitions assigned anew, for instance after a topic grew.
+        // Only the leader's unchanged rejoin starts a rebalance, for example after a topic got more partitions.
         State::Stable if unchanged && !group.is_leader(&member_id) => answer_current(group, token, &member_id, cx),
         State::CompletingRebalance | State::Stable => rejoin(group, token, &request, cx),
     }
@@ -137,7 +137,7 @@ fn answer_current(group: &Group, token: Token, member_id: &Arc<str>, cx: &mut Co
     cx.restart_session(group, member_id);
 }
 
-/// A member joins again, perhaps with other metadata.
+/// Handles the rejoin of a member, whose metadata may have changed.
 fn rejoin(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Context<'_>) {
     update(group, &request.member.member_id, token, request, cx);
     rebalance::start_or_continue(group, cx);
@@ -153,8 +153,8 @@ fn update(group: &mut Group, member_id: &Arc<str>, token: Token, request: &JoinG
     }
 }
 
-/// KIP-345: the instance id is known, so a static member restarted. It takes its place under a new member id; the old id
-/// is fenced at once, in every state, also where it waits (GR07, GR08).
+/// Replaces a restarted static member (KIP-345). The new member id takes its place. The old one is fenced at once in
+/// every group state, including its parked requests.
 fn replace_static(
     group: &mut Group,
     caller: &Caller,
@@ -192,8 +192,8 @@ fn replace_static(
     }
 }
 
-/// The group goes on unchanged. From v9 a leader is told to skip the assignment; before that, naming the old id as leader
-/// makes it a follower, with the same effect.
+/// Answers a replaced static member without a rebalance. From v9 on, a leader gets `skip_assignment`. Older versions
+/// get the old id as the leader, which makes the member act as a follower.
 fn answer_replaced(
     group: &mut Group,
     new_id: &Arc<str>,
@@ -212,7 +212,7 @@ fn answer_replaced(
     cx.reply_logged(&group.id, token, Response::Joined(joined));
 }
 
-/// SyncGroup to a group that exists.
+/// Handles a SyncGroup to an existing group.
 pub(super) fn sync(group: &mut Group, token: Token, request: SyncGroup, cx: &mut Context<'_>) {
     let member_id = Arc::clone(&request.member.member_id);
     if let Err(refusal) = group.validate_generation(&request.member) {
@@ -242,7 +242,7 @@ pub(super) fn sync(group: &mut Group, token: Token, request: SyncGroup, cx: &mut
     }
 }
 
-/// LeaveGroup of some members of a group that exists; one rebalance for all of them.
+/// Handles a LeaveGroup to an existing group. All members in it share one rebalance.
 pub(super) fn leave(
     group: &mut Group,
     members: &[(Arc<str>, Option<Arc<str>>)],
@@ -271,7 +271,7 @@ pub(super) fn leave(
     outcomes
 }
 
-/// Whom a leave means. An operator removes a static member by its instance id alone (KIP-345).
+/// Returns the id of the member that leaves. An operator can remove a static member by its instance id alone (KIP-345).
 fn leaving_id(group: &Group, member_id: &Arc<str>, instance_id: Option<&Arc<str>>) -> Result<Arc<str>, Refusal> {
     if member_id.is_empty()
         && let Some(instance_id) = instance_id
@@ -281,13 +281,13 @@ fn leaving_id(group: &Group, member_id: &Arc<str>, instance_id: Option<&Arc<str>
     group.validate(member_id, instance_id).map(|member| Arc::clone(&member.id))
 }
 
-/// Timeouts as of the latest join.
+/// Sets the member's timeouts from its latest join.
 fn set_timeouts(member: &mut Member, request: &JoinGroup) {
     member.session_timeout_ms = timeout_ms(request.session_timeout_ms);
     member.rebalance_timeout_ms = rebalance_timeout_ms(request);
 }
 
-/// A rebalance timeout that is absent or not positive is the session timeout (GR01).
+/// Returns the rebalance timeout, or the session timeout if that is absent or not positive.
 pub(super) fn rebalance_timeout_ms(request: &JoinGroup) -> u64 {
     let given = request.rebalance_timeout_ms;
     timeout_ms(if given > 0 { given } else { request.session_timeout_ms })
@@ -297,8 +297,7 @@ pub(super) fn timeout_ms(given: i32) -> u64 {
     u64::try_from(given).unwrap_or(1).max(1)
 }
 
-/// The protocols as kept: each name once (the first counts, as in Kafka's keyed collection), bytes copied so that they do
-/// not hold the whole request.
+/// Copies the protocols, so that they do not keep the request buffer alive. As in Kafka, the first of each name counts.
 pub(super) fn kept(protocols: &[(Arc<str>, Bytes)]) -> Vec<(Arc<str>, Bytes)> {
     let mut kept: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(protocols.len());
     let mut names = std::collections::BTreeSet::new();

@@ -1,16 +1,19 @@
-//! Group members: the classic group protocol (Kafka's `GroupCoordinator`, KIP-62, KIP-345, KIP-394) here, the consumer protocol
-//! (KIP-848) in `consumer`. A group is of one or the other.
+//! The group coordinator. A group uses either the classic protocol (KIP-62, KIP-345, KIP-394), which is implemented
+//! here, or the consumer protocol (KIP-848) in `consumer`.
 //!
 //! Membership is replicated: `writes` logs each change before a response reveals it, and `stored` loads the groups when
-//! a term begins. Committed offsets live in `state/group_offsets`.
+//! a term begins. Committed offsets are in `state/group_offsets.rs`.
 //!
-//! This file finds the group and holds what groups share: timers, holds, the bounds. `join` decides single requests,
-//! `leader/rebalance` moves a group between generations, `group` is the data, `checks` answers who may commit,
-//! `view` shows it. A group without members keeps its generation until it is forgotten: after
-//! `offsets.retention.minutes`, or before that when the table is full.
+//! This file holds the group tables and what all groups share, such as timers and limits. `group` is one group's data,
+//! `join` handles its requests, `leader/rebalance.rs` moves it between generations, `checks` validates commits, and
+//! `view` describes it. An empty group keeps its generation for `offsets.retention.minutes`, or until its space is
+//! needed.
 //!
-//! Where we differ from Kafka: unused member ids hold up no rebalance (GR02), a rebalance waits for EndTxns in flight
-//! (transactions.md §6), and a join or sync that is replaced by a later one of the same member is answered (27), not dropped.
+//! Differences from Kafka:
+//!
+//! - Unused member ids do not delay a rebalance.
+//! - A rebalance waits for the transaction commits in flight that carry offsets of the group.
+//! - A parked JoinGroup or SyncGroup that a later one replaces gets REBALANCE_IN_PROGRESS instead of no response.
 
 mod checks;
 mod clients;
@@ -39,7 +42,7 @@ use timers::{Timer, Timers};
 use view::GroupView;
 use writes::Writes;
 
-/// All groups with members, or a generation to remember. None is in both tables.
+/// All groups that have members or a generation. Each is in exactly one of the two tables.
 #[derive(Debug)]
 pub struct Groups {
     settings: LeaderSettings,
@@ -50,7 +53,7 @@ pub struct Groups {
     shared: Shared,
 }
 
-/// What the groups have in common.
+/// The state that all groups share.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) timers: Timers,
@@ -58,22 +61,22 @@ pub(super) struct Shared {
     pub(super) changed: BTreeSet<Arc<str>>,
     /// See [`Groups::drain_expelled`].
     expelled: Vec<(Arc<str>, Arc<str>)>,
-    /// EndTxns in flight per group; of groups without members too.
+    /// Transactional and fused commits in flight per group, including groups without members.
     holds: BTreeMap<Arc<str>, u32>,
-    /// Whose members they are.
+    /// The members of each client.
     pub(super) clients: Clients,
     /// Groups without members, longest empty first.
     empty: BTreeSet<(u64, Arc<str>)>,
-    /// What all groups take in memory.
+    /// The estimated memory usage of all groups.
     bytes: usize,
-    /// How often topics were made, grew or went in this term.
+    /// The number of topic changes in this term.
     topic_changes: u64,
     /// Changes that are not in the replicated state yet, and the responses that wait for them.
     pub(super) writes: Writes,
 }
 
 impl Shared {
-    /// How many EndTxns with offsets of the group are in flight.
+    /// Counts the transactional and fused commits in flight with offsets of the group.
     pub(super) fn holds(&self, group: &str) -> u32 {
         self.holds.get(group).copied().unwrap_or(0)
     }
@@ -108,7 +111,7 @@ impl Context<'_> {
         self.reply(token, Response::Refused(refusal));
     }
 
-    /// A sign of life of a member: its session starts anew.
+    /// Restarts a member's session timer.
     pub(super) fn restart_session(&mut self, group: &Group, member_id: &Arc<str>) {
         if let Some(member) = group.members.get(member_id) {
             let timer = Timer::Session(Arc::clone(&group.id), Arc::clone(member_id));
@@ -116,13 +119,13 @@ impl Context<'_> {
         }
     }
 
-    /// Keeps the group's place among the empty ones true to its state.
+    /// Updates the list of empty groups after a state change.
     pub(super) fn track_empty(&mut self, group: &mut Group) {
         self.list_empty(&group.id, false, &mut group.empty_since_ms);
         self.list_empty(&group.id, group.state == State::Empty, &mut group.empty_since_ms);
     }
 
-    /// The same for a group that has been empty since then, or was not.
+    /// Adds a group to the list of empty groups, or removes it. `since_ms` is its key in that list.
     fn list_empty(&mut self, id: &Arc<str>, empty: bool, since_ms: &mut Option<u64>) {
         if !empty && let Some(since_ms) = since_ms.take() {
             self.shared.empty.remove(&(since_ms, Arc::clone(id)));
@@ -134,21 +137,21 @@ impl Context<'_> {
     }
 }
 
-/// Whether the consumers of a group subscribe to the topic of that name.
+/// Returns whether a group subscribes to the topic with this name.
 pub type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
 impl Groups {
-    /// No groups yet.
+    /// Creates a coordinator without groups.
     pub fn new(settings: LeaderSettings) -> Self {
         Self { settings, table: BTreeMap::new(), consumers: BTreeMap::new(), shared: Shared::default() }
     }
 
-    /// Goes by other settings from now on; deadlines that are set stay.
+    /// Replaces the settings. Running timers keep their deadlines.
     pub fn change_settings(&mut self, settings: LeaderSettings) {
         self.settings = settings;
     }
 
-    /// Forgets everything (a term ended) and tells who was waiting for an answer.
+    /// Forgets all groups at the end of a term, and returns the requests that were waiting.
     pub fn clear(&mut self) -> Vec<Token> {
         let waiting = self.table.values().flat_map(Group::waiting).chain(self.shared.writes.waiting()).collect();
         self.table.clear();
@@ -157,7 +160,7 @@ impl Groups {
         waiting
     }
 
-    /// JoinGroup; answered when the rebalance completes.
+    /// Handles JoinGroup. The response may wait until the join phase completes.
     pub fn join(
         &mut self,
         machine: &Machine,
@@ -180,7 +183,7 @@ impl Groups {
         }
     }
 
-    /// What can be refused before the group is looked at; makes the group for a member without an id.
+    /// Runs the checks that need no group, and creates the group for a member without an id.
     fn admit(&mut self, now: Now, request: &JoinGroup) -> Result<(), Refusal> {
         let id = &request.member.group;
         let timeouts = self.settings.group_min_session_timeout_ms..=self.settings.group_max_session_timeout_ms;
@@ -198,7 +201,7 @@ impl Groups {
         if request.member.member_id.is_empty() { self.open(now, id) } else { Ok(()) }
     }
 
-    /// Makes the group, if there is none of that name.
+    /// Creates the classic group, unless it exists or a consumer group with members has this id.
     fn open(&mut self, now: Now, id: &Arc<str>) -> Result<(), Refusal> {
         if self.table.contains_key(id) || self.has_consumers(id) {
             return Ok(());
@@ -214,7 +217,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Forgets groups that have been empty for longest until so many bytes more fit; that one stays.
+    /// Forgets the longest-empty groups, except `id`, until `bytes` more fit into the memory limit.
     fn make_room_for(&mut self, bytes: usize, id: &str) -> Result<(), Refusal> {
         while self.shared.bytes + bytes > limits::GROUPS_BYTES_MAX {
             let oldest = self.shared.empty.iter().map(|(_, oldest)| oldest).find(|oldest| ***oldest != *id);
@@ -224,7 +227,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Forgets the group that has been empty for longest if the table is full.
+    /// Forgets the longest-empty group if the table is full.
     fn make_room(&mut self) -> Result<(), Refusal> {
         if self.table.len() + self.consumers.len() < limits::GROUPS_MAX {
             return Ok(());
@@ -235,7 +238,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Drops a group without members, with the ids it gave out.
+    /// Removes an empty group and its pending member ids.
     fn forget(&mut self, id: &str) {
         if let Some(group) = self.consumers.remove(id) {
             self.shared.writes.mark_group(&group.id);
@@ -254,10 +257,10 @@ impl Groups {
         self.shared.bytes -= group.bytes;
     }
 
-    /// DeleteGroups: forgets the members' side of a group. Its offsets are the log's.
+    /// Removes a group's membership state for DeleteGroups. The caller proposes the deletion of its offsets.
     ///
     /// # Errors
-    /// 68 while it has members; 69 if it is not known here (it may still have offsets).
+    /// NON_EMPTY_GROUP if it has members. GROUP_ID_NOT_FOUND if it is unknown here, although it may still have offsets.
     pub fn delete(&mut self, id: &str) -> Result<(), Refusal> {
         let classic = self.table.get(id).map(|group| group.state == State::Empty);
         match classic.or_else(|| self.consumers.get(id).map(|group| group.members.is_empty())) {
@@ -270,7 +273,7 @@ impl Groups {
         }
     }
 
-    /// Decides about one group; None if there is none of that name.
+    /// Runs `decide` on a classic group and updates the shared accounting. Returns `None` if there is no such group.
     fn with<T>(
         &mut self,
         now: Now,
@@ -290,7 +293,7 @@ impl Groups {
         Some(outcome)
     }
 
-    /// SyncGroup; answered when the group leader's assignment is applied.
+    /// Handles SyncGroup. The response waits until the group leader's assignment is applied.
     pub fn sync(&mut self, machine: &Machine, now: Now, token: Token, request: SyncGroup, out: &mut Vec<Action>) {
         let id = Arc::clone(&request.member.group);
         let part = self.with_consumers(now, &id, out, |group, cx| classic::sync(group, machine, &request, cx));
@@ -313,7 +316,7 @@ impl Groups {
         out.push(Action::Reply(token, Response::Refused(refusal)));
     }
 
-    /// LeaveGroup, per member.
+    /// Handles LeaveGroup and returns a result per member.
     pub fn leave(
         &mut self,
         machine: &Machine,
@@ -331,14 +334,16 @@ impl Groups {
         left.unwrap_or_else(|| vec![Err(refusal); request.members.len()])
     }
 
-    /// An EndTxn that carries offsets of this group is in flight: no rebalance that begins to complete from here on does so before
-    /// [`Groups::release`].
+    /// Records a commit in flight with offsets of this group. A join phase that becomes ready to complete from now on
+    /// waits for the matching [`Groups::release`].
     pub fn hold(&mut self, group: &Arc<str>) {
         *self.shared.holds.entry(Arc::clone(group)).or_default() += 1;
     }
 
-    /// One EndTxn less in flight; a rebalance that waited only for it completes. It is taken for the oldest, as it is but for one that was
-    /// discarded; an OffsetFetch waits for the right ones.
+    /// Records that such a commit has finished, and completes a join phase that waited only for it.
+    ///
+    /// Commits are only counted, so this assumes that the oldest has finished. That can be wrong if one was discarded,
+    /// but OffsetFetch still waits for the right ones.
     pub fn release(&mut self, now: Now, group: &str, out: &mut Vec<Action>) {
         let Some(holds) = self.shared.holds.get_mut(group) else { return };
         *holds -= 1;
@@ -348,7 +353,7 @@ impl Groups {
         self.with(now, group, out, rebalance::released);
     }
 
-    /// Sessions that ended, rebalances whose time is up.
+    /// Runs the group timers that are due, and forgets groups that have been empty for too long.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now, out: &mut Vec<Action>) {
         while let Some(timer) = self.shared.timers.pop_due(now.mono_ms) {
             let (cause, expelled_before) = (timer.cause(), self.shared.expelled.len());
@@ -382,14 +387,13 @@ impl Groups {
         u64::try_from(self.settings.offsets_retention_ms).unwrap_or(u64::MAX).max(1)
     }
 
-    /// When [`Groups::handle_timeout`] wants to be called next (monotonic ms).
+    /// Returns when [`Groups::handle_timeout`] is due next (monotonic ms).
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let forget_ms = self.shared.empty.first().map(|(since_ms, _)| since_ms.saturating_add(self.empty_kept_ms()));
         self.shared.timers.next_ms().into_iter().chain(forget_ms).min()
     }
 
-    /// Groups that became stable in a new generation, or lost a member, since the last call: stages of members that are
-    /// gone or no longer own a partition must be doomed.
+    /// Returns the groups that got a new assignment, lost a member or released partitions since the last call.
     pub fn drain_changed(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.shared.changed).into_iter().collect()
     }
@@ -400,12 +404,13 @@ impl Groups {
         std::mem::take(&mut self.shared.expelled)
     }
 
-    /// Whether the group has members now.
+    /// Returns whether the group has members.
     pub fn has_members(&self, group: &str) -> bool {
         self.table.get(group).is_some_and(|group| !group.members.is_empty()) || self.has_consumers(group)
     }
 
-    /// Which topics the consumers of a group subscribe to; None if that is not known ([`GroupView::subscribed_topics`]).
+    /// Returns a test for the group's subscribed topics, or `None` if they are unknown
+    /// ([`GroupView::subscribed_topics`]).
     pub fn reads<'a>(&'a self, group: &str) -> Option<Reads<'a>> {
         if let Some(group) = self.consumers.get(group) {
             return Some(Box::new(|name| group.subscriptions.contains(name)));
@@ -414,17 +419,17 @@ impl Groups {
         Some(Box::new(move |name| topics.contains(name)))
     }
 
-    /// Whether it is a consumer group with members.
+    /// Returns whether this is a consumer group with members.
     fn has_consumers(&self, group: &str) -> bool {
         self.consumers.get(group).is_some_and(|group| !group.members.is_empty())
     }
 
-    /// One classic group, to show.
+    /// Returns a view of a classic group.
     pub fn get(&self, group: &str) -> Option<GroupView<'_>> {
         self.table.get(group).map(GroupView::new)
     }
 
-    /// All classic groups, in the order of their names, to show.
+    /// Returns views of all classic groups, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = GroupView<'_>> {
         self.table.values().map(GroupView::new)
     }

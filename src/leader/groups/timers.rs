@@ -1,26 +1,26 @@
-//! Deadlines of groups and members: one per key, ordered by time. Setting one replaces it, so that retries add up to nothing.
+//! The timers of groups and members. Each key has one deadline, and setting it again replaces it, so retries add none.
 //!
-//! Bounded by what it times: three keys per group, two per member, one per pending member id.
+//! There are at most three timers per group, two per member and one per pending member id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::leader::Leader;
 
-/// The most expired members that are kept until the log takes them.
+/// The most expired members that are kept until the sequencer logs them.
 const EXPIRED_MAX: usize = 10_000;
 
-/// What becomes due.
+/// The key of a timer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::leader) enum Timer {
     /// The join phase of a group: its initial delay or its rebalance timeout.
     Join(Arc<str>),
     /// Members of a group that have not sent SyncGroup yet.
     Sync(Arc<str>),
-    /// The session of a member (group, member id), or a member id that was given out and not used.
+    /// The session of a member (group, member id), or the lifetime of a pending member id.
     Session(Arc<str>, Arc<str>),
-    /// What a member of a consumer group has to do within its rebalance timeout: give up partitions or, if it speaks the classic
-    /// protocol, join again and ask for its part.
+    /// The rebalance timeout of a member of a consumer group. It must revoke its partitions or, if it uses the classic
+    /// protocol, send JoinGroup and SyncGroup.
     Rebalance(Arc<str>, Arc<str>),
     /// The next attempt to write a group whose entry was discarded.
     Write(Arc<str>),
@@ -62,7 +62,7 @@ pub(in crate::leader) struct Timers {
 }
 
 impl Timers {
-    /// Keeps the (group, member id) pairs that a timer removed, for the log.
+    /// Keeps the (group, member id) of the members that a timer removed, for the server log.
     pub(super) fn note_expired(&mut self, members: &[(Arc<str>, Arc<str>)], cause: &'static str) {
         for (group, member_id) in members.iter().take(EXPIRED_MAX - self.expired.len()).cloned() {
             self.expired.push(ExpiredMember { group, member_id, cause });
@@ -84,17 +84,17 @@ impl Timers {
         }
     }
 
-    /// Whether there is such a deadline.
+    /// Returns whether the timer is set.
     pub(in crate::leader) fn is_set(&self, timer: &Timer) -> bool {
         self.due.contains_key(timer)
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(in crate::leader) fn next_ms(&self) -> Option<u64> {
         self.by_time.first().map(|(due, _)| *due)
     }
 
-    /// Takes the earliest deadline that has come.
+    /// Removes and returns the earliest timer that is due.
     pub(in crate::leader) fn pop_due(&mut self, now_ms: u64) -> Option<Timer> {
         if self.next_ms()? > now_ms {
             return None;

@@ -1,4 +1,4 @@
-//! Groups as DescribeGroups, ListGroups and the metrics see them: borrowed, read-only.
+//! Read-only views of classic groups, for DescribeGroups, ListGroups and metrics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,64 +19,63 @@ impl<'a> GroupView<'a> {
         Self { group }
     }
 
-    /// Its id.
+    /// Returns the group id.
     pub fn id(self) -> &'a Arc<str> {
         &self.group.id
     }
 
-    /// Kafka's name of its state: Empty, PreparingRebalance, CompletingRebalance or Stable. A group that is not in the
-    /// table is Dead.
+    /// Returns Kafka's name for its state: Empty, PreparingRebalance, CompletingRebalance or Stable.
     pub fn state(self) -> &'static str {
         self.group.state.name()
     }
 
-    /// Wall clock of the last change of state, milliseconds: offsets of an empty group expire from then on.
+    /// Returns the time of the last state change (wall clock, ms).
     pub fn state_since_ms(self) -> i64 {
         self.group.state_since_ms
     }
 
-    /// `consumer`, `connect`, …; None before the first member.
+    /// Returns the protocol type, such as `consumer` or `connect`; `None` before the first member.
     pub fn protocol_type(self) -> Option<&'a Arc<str>> {
         self.group.protocol_type.as_ref()
     }
 
-    /// The protocol of the current generation.
+    /// Returns the protocol of the current generation.
     pub fn protocol_name(self) -> Option<&'a Arc<str>> {
         self.group.protocol_name.as_ref()
     }
 
-    /// Its generation.
+    /// Returns the generation.
     pub fn generation(self) -> i32 {
         self.group.generation
     }
 
-    /// Member id of its leader.
+    /// Returns the group leader's member id.
     pub fn leader(self) -> Option<&'a Arc<str>> {
         self.group.leader.as_ref()
     }
 
-    /// How many members it has.
+    /// Returns the number of members.
     pub fn member_count(self) -> usize {
         self.group.members.len()
     }
 
-    /// Whether everyone has, or may fetch, its assignment.
+    /// Returns whether the group is Stable.
     pub fn is_stable(self) -> bool {
         self.group.state == State::Stable
     }
 
-    /// Whether it has neither members nor a rebalance going on.
+    /// Returns whether the group is Empty.
     pub fn is_empty(self) -> bool {
         self.group.state == State::Empty
     }
 
-    /// Whether its members are consumers.
+    /// Returns whether the protocol type is `consumer`.
     pub fn is_of_consumers(self) -> bool {
         self.group.protocol_type.as_deref() == Some(consumer_protocol::PROTOCOL_TYPE)
     }
 
-    /// The topics that its consumers subscribe to; None while that is not known, before the first generation or because a
-    /// member does not say it in their words (Kafka's `ClassicGroup.computeSubscribedTopics`).
+    /// Returns the subscribed topics (Kafka's `ClassicGroup.computeSubscribedTopics`). Returns `None` before the first
+    /// generation, or if a member's metadata is not a ConsumerProtocol subscription.
     pub fn subscribed_topics(self) -> Option<BTreeSet<String>> {
         let mut topics = BTreeSet::new();
         if self.is_empty() {
@@ -89,7 +88,7 @@ impl<'a> GroupView<'a> {
         Some(topics)
     }
 
-    /// Its members, in the order of their ids.
+    /// Returns the members, ordered by id.
     pub fn members(self) -> impl Iterator<Item = MemberView<'a>> {
         let protocol = self.group.protocol_name.as_deref();
         self.group.members.values().map(move |member| MemberView { member, protocol })
@@ -104,42 +103,42 @@ pub struct MemberView<'a> {
 }
 
 impl<'a> MemberView<'a> {
-    /// Its member id.
+    /// Returns the member id.
     pub fn id(self) -> &'a Arc<str> {
         &self.member.id
     }
 
-    /// Its `group.instance.id`.
+    /// Returns its `group.instance.id`.
     pub fn instance_id(self) -> Option<&'a Arc<str>> {
         self.member.instance_id.as_ref()
     }
 
-    /// Its client id when it joined first.
+    /// Returns the client id with which this member id joined.
     pub fn client_id(self) -> &'a Arc<str> {
         &self.member.client_id
     }
 
-    /// Its host when it joined first.
+    /// Returns the host from which this member id joined.
     pub fn host(self) -> &'a Arc<str> {
         &self.member.host
     }
 
-    /// Its metadata for the group's protocol; empty without one.
+    /// Returns its metadata for the group's protocol, or empty bytes if there is none.
     pub fn metadata(self) -> Bytes {
         self.protocol.map(|protocol| self.member.metadata(protocol)).unwrap_or_default()
     }
 
-    /// Its assignment.
+    /// Returns its assignment.
     pub fn assignment(self) -> &'a Bytes {
         &self.member.assignment
     }
 
-    /// Its session timeout.
+    /// Returns its session timeout.
     pub fn session_timeout_ms(self) -> u64 {
         self.member.session_timeout_ms
     }
 
-    /// Its rebalance timeout.
+    /// Returns its rebalance timeout.
     pub fn rebalance_timeout_ms(self) -> u64 {
         self.member.rebalance_timeout_ms
     }

@@ -1,8 +1,10 @@
-//! Who is a worker: armed by an entry when its one live member has fetched the offsets of all it was assigned, disarmed
-//! when a second member makes it ambiguous, tainted when the member's life ends (guards 1 and 5).
+//! Arms and disarms outbox workers.
 //!
-//! The OffsetFetch that completes it is answered when the arming is applied: a client produces nothing before it knows
-//! where to read from, so nothing is acknowledged early that the next leader would not know of.
+//! An entry arms a worker when its only live member has fetched the offsets of all its partitions. A second member
+//! makes the worker ambiguous, which ends the arming. The removal of the member taints the worker.
+//!
+//! The OffsetFetch that triggers the arming is answered only when that entry is applied. A worker produces nothing
+//! before it has its offsets, so the next leader knows every worker that may have been acknowledged from memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,13 +19,13 @@ use crate::state::Machine;
 use crate::state::command::{Command, FusedArm, FusedForget, Outcome};
 use crate::types::{ConnectionId, LogIndex, TopicPartition};
 
-/// A partition as assignments name it.
+/// Returns a partition as (topic name, number), the form used in assignments.
 fn named(machine: &Machine, of: &TopicPartition) -> Option<(String, i32)> {
     Some((machine.topics().get(of.topic)?.name.clone(), of.partition))
 }
 
 impl Leader {
-    /// An OffsetFetch that is about to be answered. True if its answer waits for an arming.
+    /// Processes an OffsetFetch that is about to be answered. Returns true if its response must wait for an arming.
     pub(in crate::leader) fn outbox_fetch(
         &mut self,
         turn: &mut Turn<'_>,
@@ -39,7 +41,7 @@ impl Leader {
         let key = key(caller);
         let known = self.outbox.workers.contains_key(&key);
         let whole = matches!(response, Response::Offsets(offsets) if offsets.iter().all(|(_, part)| part.is_ok()));
-        // Manual assignment has no member: what it asks for tells nothing of where it goes on (O5).
+        // With manual assignment there is no member, and an OffsetFetch does not prove that the consumer rewinds.
         let live: Vec<(Arc<str>, Arc<str>)> = self.groups.live(&key).cloned().collect();
         if !(named || known) || !whole {
             return false;
@@ -52,7 +54,7 @@ impl Leader {
         }
         self.asked_in_a_batch(turn, &key, caller.connection, request);
         if let Some(worker) = self.outbox.workers.get_mut(&key) {
-            // Of whichever group: members that come and go must not leave their assignments here.
+            // Across all groups, so that the assignments of former members do not accumulate.
             worker.retain_members(|member| live.iter().any(|(_, live)| live == member));
         }
         let of_group = live.iter().filter(|(group, _)| *group == request.group);
@@ -84,9 +86,11 @@ impl Leader {
         self.ask_to_arm(turn, &key, (member, synced), (token, caller.connection), request)
     }
 
-    /// Somebody asks for the group's offsets while something is staged. A worker does after a Produce that failed: it goes on from there,
-    /// and what is staged would be written twice. If it only looks, it must hear that this is gone. One that was given more partitions asks
-    /// for these alone, and goes on with its batch.
+    /// Handles an OffsetFetch while records are staged.
+    ///
+    /// After a failed Produce, a worker fetches its offsets and restarts from them, so the stage would be written
+    /// twice. The stage is dropped and the worker tainted, in case it was only reading the offsets. A fetch for newly
+    /// assigned partitions alone changes nothing.
     fn asked_in_a_batch(
         &mut self,
         turn: &mut Turn<'_>,
@@ -108,7 +112,7 @@ impl Leader {
         if itself && !worker.asked.1 {
             worker.asked = (worker.asked.0 + 1, true);
         }
-        // Who asks in each batch would never commit one. And another one of the process looks, most likely.
+        // A worker that fetches in every batch could never commit, and another connection is probably just monitoring.
         if itself && worker.asked.0 <= limits::OUTBOX_ASKED_IN_A_ROW_MAX {
             self.taint(turn, key, Taint::AskedAgain);
         } else {
@@ -116,7 +120,7 @@ impl Leader {
         }
     }
 
-    /// Notes what a member fetched; whether that is all it was assigned.
+    /// Records the partitions that a member fetched. Returns whether it has fetched its whole assignment.
     fn has_fetched_all(
         &mut self,
         turn: &Turn<'_>,
@@ -158,7 +162,7 @@ impl Leader {
         if armed || worker.asking.is_some() || self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX {
             return false;
         }
-        // What an ambiguous arming acknowledged is in the log, or its fate is not known yet: it goes first.
+        // Records acknowledged under the previous arming must be applied first.
         if worker.stage.is_some() || !worker.in_flight.is_empty() {
             return false;
         }
@@ -179,7 +183,7 @@ impl Leader {
         true
     }
 
-    /// A FusedArm was applied (at that index), or will not be.
+    /// Handles a FusedArm that was applied at the given index or, for `None`, was discarded or timed out.
     pub(in crate::leader) fn arm_settled(
         &mut self,
         turn: &mut Turn<'_>,
@@ -208,7 +212,7 @@ impl Leader {
                 worker.noted = None;
                 Outbox::note(turn, key, Change::Armed);
             }
-            // The log calls it armed, and nothing was acknowledged early.
+            // The log has it as armed, but its membership changed meanwhile. Nothing was staged yet.
             Some((_, Outcome::Fused(Ok(())))) => self.disarm_idle(turn, key),
             Some((_, Outcome::Fused(Err(_)))) => self.fall_back(turn, key, Fallback::TooMany),
             Some(_) | None => {}
@@ -219,8 +223,10 @@ impl Leader {
         }
     }
 
-    /// A JoinGroup was taken: a second live member of the worker makes it ambiguous. What is staged waits, for the commit of the
-    /// first, or for its end: a worker that was killed and is back has nothing to read before that.
+    /// Processes a join. A second live member makes the worker ambiguous, which stops staging.
+    ///
+    /// The existing stage waits until the first member commits or is removed. If the second member is a restart of a
+    /// killed worker, it gets no partitions before that.
     pub(in crate::leader) fn outbox_joined(&mut self, turn: &mut Turn<'_>, caller: &Caller, member: Option<&Arc<str>>) {
         if self.outbox.workers.is_empty() {
             return;
@@ -242,7 +248,7 @@ impl Leader {
         }
     }
 
-    /// What is staged is written first; from then on the worker is served as any client.
+    /// Flushes the stage, and from then on serves the worker like any other client.
     pub(super) fn become_ambiguous(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
         self.flush(turn, key);
         self.stage_no_more(turn, key);
@@ -257,7 +263,7 @@ impl Leader {
         }
     }
 
-    /// Writes what is staged, and stages no more under this arming. Whoever commits builds on it until it is applied.
+    /// Flushes the stage and stops staging under this arming. Until the flush is applied, any commit depends on it.
     pub(super) fn write_out(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
         self.flush(turn, key);
         self.end_staging(turn, key);
@@ -270,8 +276,9 @@ impl Leader {
         self.disarm_idle(turn, key);
     }
 
-    /// Ends an arming that is ambiguous when all it acknowledged early is in the log; and the next leader need not take the worker for
-    /// tainted. It is not forgotten there while it is tainted here: somebody may not have been told.
+    /// Ends an ambiguous arming once all its acknowledged records are applied. Also removes the worker from the
+    /// replicated state, so that the next leader does not taint it. A tainted worker stays there, because one of its
+    /// processes may not have been notified.
     pub(super) fn disarm_idle(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         let stages = worker.arming.as_ref().is_some_and(|arming| arming.ordered != Some(Fallback::Ambiguous));
@@ -286,8 +293,8 @@ impl Leader {
         }
     }
 
-    /// Forgets workers that nobody has heard of for `transactional.id.expiration.ms`: in the log by an entry, and here what is
-    /// gone from there.
+    /// Proposes to remove workers that have been idle for `transactional.id.expiration.ms`, and forgets those that the
+    /// replicated state no longer has.
     pub(in crate::leader) fn forget_idle_workers(&mut self, turn: &mut Turn<'_>, now_ms: i64) {
         let armed = turn.machine.outbox();
         let gone = |(key, worker): &(&ClientKey, &Worker)| {
@@ -318,7 +325,7 @@ impl Leader {
         }
     }
 
-    /// A group became stable in a new generation or lost members: lives that ended, and partitions that were lost.
+    /// Updates a group's workers after a new assignment or the removal of members.
     pub(in crate::leader) fn follow_lives(&mut self, turn: &mut Turn<'_>, group: &str) {
         let Some(keys) = self.outbox.by_group.get(group) else { return };
         for key in keys.clone() {
@@ -333,7 +340,7 @@ impl Leader {
         if let Some(arming) = worker.arming.as_mut() {
             let ambiguous = arming.ordered == Some(Fallback::Ambiguous);
             if ambiguous && worker.stage.is_none() {
-                // All it was acknowledged early is flushed. Were a flush refused, it would be tainted then.
+                // Everything acknowledged has been flushed. If a flush is refused, that taints the worker.
                 self.disarm_idle(turn, key);
             } else if !live.contains(&arming.member) {
                 self.taint(turn, key, Taint::MemberGone);
@@ -341,8 +348,8 @@ impl Leader {
                 let lost = !arming.assigned.is_subset(&assigned);
                 arming.lost.append(&mut std::mem::replace(&mut arming.assigned, assigned));
                 arming.lost.retain(|of| !arming.assigned.contains(of));
-                // Without a stage nothing was acknowledged that the partition's next owner will produce again. (Were it a taint all the
-                // same, each worker that is put out would, by the rebalance it starts, taint others.)
+                // Without a stage, the next owner repeats nothing that was acknowledged. Tainting anyway would cascade:
+                // each eviction starts a rebalance, which would taint other workers.
                 if lost && worker.stage.is_some() {
                     self.taint(turn, key, Taint::PartitionLost);
                 }

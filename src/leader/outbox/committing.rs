@@ -1,4 +1,6 @@
-//! A worker's OffsetCommit: one entry with what is staged, or 25 (guards 2, 4, 7); and what its entries came to.
+//! Handles a worker's OffsetCommit and the results of its entries.
+//!
+//! The offsets and the stage are proposed as one entry. A tainted worker gets UNKNOWN_MEMBER_ID instead.
 
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use crate::state::command::{GroupOffsets, Outcome};
 use crate::types::{ConnectionId, Refusal, TopicPartition};
 
 impl Leader {
-    /// An OffsetCommit. It is given back if it is served as any client's.
+    /// Handles a worker's OffsetCommit. Returns the request if it is to be served like any other client's.
     pub(in crate::leader) fn outbox_commit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -26,7 +28,7 @@ impl Leader {
         let key = key(caller);
         let Some(worker) = self.outbox.workers.get_mut(&key) else { return Some(request) };
         let member = &request.member;
-        // Of whichever group: it is the client whose application may have been acknowledged what is gone.
+        // The taint belongs to the client, so it applies to commits to any group.
         let tainted = worker.taint.is_some();
         if worker.arming.is_none() && !tainted {
             return Some(request);
@@ -46,24 +48,25 @@ impl Leader {
             return None;
         }
         if self.groups.is_fenced(member) {
-            // Its next life has its place. A 25 would have it take that back, and end the other.
+            // A newer member holds this instance id. UNKNOWN_MEMBER_ID would make the old one rejoin and fence it.
             turn.reply(token, Response::Refused(Refusal::FencedInstanceId));
             return None;
         }
         if !may {
             self.begin_anew(turn, &key, caller.connection, (&member.group, &member.member_id));
-            // Not held for a lease: it counts as told from here on, and it is no lie whoever leads.
+            // Sent without waiting for the lease: the worker already counts as notified, and this is always safe.
             turn.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
             return None;
         }
         let partitions = request.offsets.iter().map(|write| write.of);
         let has_stage = self.outbox.workers.get(&key).is_some_and(|worker| worker.stage.is_some());
         let checked = self.groups.check_offset_commit(turn.now, member, partitions);
-        // Its client may have lost a partition and joined again behind its back, before it produced anything: the next owner produces it too.
+        // The client may have lost a partition in a background rejoin. Its next owner produces those records too.
         let lost = itself && has_stage && self.commits_what_it_lost(turn, &key, &request);
         if let Err(refusal) = if lost { Err(Refusal::UnknownMemberId) } else { checked } {
             if itself && has_stage {
-                // Its application produces all of it again, or commits once more from where it is. After a 25 there is one way only.
+                // After other errors the application may rewind or just commit again. UNKNOWN_MEMBER_ID forces a
+                // rewind.
                 self.taint(turn, &key, Taint::CommitRefused);
                 self.begin_anew(turn, &key, caller.connection, (&member.group, &member.member_id));
                 turn.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
@@ -82,7 +85,7 @@ impl Leader {
         if itself {
             worker.asked = if worker.asked.1 { (worker.asked.0, false) } else { (0, false) };
         } else {
-            // What this one commits may derive what is on its way to the log: it builds on that.
+            // These offsets may cover records that are not applied yet, so the commit must depend on them.
             if !worker.is_open() {
                 return Some(request);
             }
@@ -92,7 +95,8 @@ impl Leader {
         None
     }
 
-    /// Whether a worker commits for a partition that it had until lately. (Some commit all that they ever had; those begin anew once.)
+    /// Returns whether a worker commits a partition that it lost during this arming. Clients that commit every
+    /// partition they ever owned have to rewind once because of this.
     fn commits_what_it_lost(&self, turn: &Turn<'_>, key: &ClientKey, request: &OffsetCommit) -> bool {
         let Some(arming) = self.outbox.workers.get(key).and_then(|worker| worker.arming.as_ref()) else { return false };
         let is_lost = |of: TopicPartition| {
@@ -102,8 +106,8 @@ impl Leader {
         request.offsets.iter().any(|write| is_lost(write.of))
     }
 
-    /// The client is being told: puts the member out that asks. If that is none (any more), it may be any that has not begun anew
-    /// since: all of those are put out, and those that were told before have to be told again, for they do not know of it.
+    /// Records a notification and expels the committing member. If that is not a live member, the commit may come from
+    /// any member that has not rewound. All of those are expelled, and earlier notifications no longer count.
     fn begin_anew(
         &mut self,
         turn: &mut Turn<'_>,
@@ -128,15 +132,17 @@ impl Leader {
         }
         worker.told.push(connection);
         worker.fetched.retain(|member, _| !members.iter().any(|(_, put_out)| put_out == member));
-        // Its process may be one that was never told. If that happens again, it dies of each 25, or changes connections.
+        // The first time, this may be a process that was never notified. The second time, it exits on each
+        // UNKNOWN_MEMBER_ID or changes connections.
         let began_anew = worker.rewound.remove(asking.1) && std::mem::replace(&mut worker.told_anew, true);
         let keeps = |arming: &Arming| {
-            // A late commit of an earlier life takes nothing from one that began anew; what is on its way to the log stays there.
+            // A late commit of an old member does not disarm a rewound one, and does not affect entries in flight.
             let ambiguous = arming.ordered == Some(Fallback::Ambiguous) && worker.stage.is_none();
             worker.rewound.contains(&arming.member) || ambiguous
         };
         if began_anew {
-            // It was told before, on a connection that is gone, or not at all. What it produced since is written, not dropped.
+            // Any earlier notification was on another connection. Write what it has produced since, instead of dropping
+            // it.
             if worker.moved_on == MovedOn::No {
                 worker.moved_on = MovedOn::Asked;
             }
@@ -147,7 +153,7 @@ impl Leader {
             worker.arming = None;
             worker.life += 1;
             if worker.stage.is_some() {
-                // Another process may have produced some of it, whatever that was told before.
+                // Another process may have produced part of the stage, so earlier notifications no longer count.
                 worker.forget_told();
                 worker.told.push(connection);
                 worker.rewound.clear();
@@ -192,7 +198,7 @@ impl Leader {
         }
     }
 
-    /// An entry of a worker was applied.
+    /// Handles an applied entry of a worker.
     pub(in crate::leader) fn fused_applied(
         &mut self,
         turn: &mut Turn<'_>,
@@ -219,14 +225,14 @@ impl Leader {
         self.follow_life(turn, key);
     }
 
-    /// An entry of a worker certainly never will be applied.
+    /// Handles an entry of a worker that will never be applied.
     pub(in crate::leader) fn fused_discarded(&mut self, turn: &mut Turn<'_>, key: &ClientKey, ticket: Ticket) {
         if let Some(entry) = self.take_entry(key, ticket) {
             self.fused_lost(turn, key, ticket, entry, false);
         }
     }
 
-    /// Its deadline passed: the client asks again, and what it proposes then builds on this one.
+    /// Handles an entry that timed out. The client retries its commit, and the new entry depends on this one.
     pub(in crate::leader) fn fused_unknown(&mut self, turn: &mut Turn<'_>, key: &ClientKey, ticket: Ticket) {
         let entry = self.outbox.workers.get_mut(key).and_then(|worker| worker.in_flight.get_mut(&ticket));
         let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) else { return };
@@ -237,7 +243,7 @@ impl Leader {
         self.answer_fetches(turn);
     }
 
-    /// An entry took no effect, or never was: what it held was acknowledged and is gone.
+    /// Handles an entry that was refused or discarded. Its acknowledged records are lost.
     fn fused_lost(&mut self, turn: &mut Turn<'_>, key: &ClientKey, ticket: Ticket, entry: InFlight, refused: bool) {
         if let Some(stage) = entry.stage {
             self.admission.dropped(turn.machine, stage);
@@ -248,7 +254,7 @@ impl Leader {
         }
         let Some(commit) = entry.commit else { return };
         if let Some(token) = commit.token {
-            // An earlier entry may have tainted it before: this answer tells the client.
+            // This response is the notification, also if an earlier entry caused the taint.
             let worker = self.outbox.workers.get(key);
             let untold = worker.is_some_and(|worker| worker.taint.is_some() && worker.told.is_empty());
             if refused && untold {
@@ -282,7 +288,8 @@ impl Leader {
         Some(entry)
     }
 
-    /// Whether a worker's commit of one of these offsets is in flight that was proposed no later than `last`: (it is, its fate is unknown).
+    /// Returns whether a worker's commit of any of these offsets, with a ticket up to `last`, is in flight, and whether
+    /// one has timed out.
     pub(in crate::leader) fn fused_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {
         let asked = |of: &TopicPartition| request.partitions.as_ref().is_none_or(|asked| asked.contains(of));
         let workers = self.outbox.by_group.get(&request.group).into_iter().flatten();

@@ -1,38 +1,38 @@
-//! Fused outboxes: a worker's records and its source offsets in ONE entry (outbox.md, «Fused»).
+//! The fused outbox: commits a worker's records and its source offsets in one entry (`docs/outbox.md`).
 //!
-//! A worker is a principal and a `client.id` that begins with the operator's prefix; its consumer and its producers share
-//! them. While it is *armed* its Produce requests are staged here and acknowledged at once, and its next OffsetCommit
-//! proposes staged batches and offsets together. What keeps the law (no offset without its records):
+//! A *worker* is a principal with a `client.id` that starts with the configured prefix. Its consumer and its producers
+//! share both. The invariant is that no offset is committed without the records derived from it. A worker can be:
+//!
+//! - *Ordered*: served like any other client. A Produce is acknowledged when it is in the log.
+//! - *Armed*: its Produce requests are staged here and acknowledged at once. Its next OffsetCommit proposes the staged
+//!   batches together with the offsets. A *flush* writes the stage without a commit.
+//! - *Tainted*: acknowledged records may be lost, so the worker must go back to its committed offsets. It is *notified*
+//!   of that by UNKNOWN_MEMBER_ID on its next OffsetCommit, whatever member, generation or group that names. A member
+//!   that joins and fetches its offsets after the notification has *rewound*.
 //!
 //! ```text
-//!                     its one live member has the offsets          a second live member,
-//!                     of all it was assigned: FusedArm             a stage over the cap
-//!   unbound ─────────────────────────► ARMED ──── flush, then ───────► ordered (until a new member / the next commit)
-//!      ▲    ordered                      │ stage, commit, flush
-//!      │                                 │ the member is gone, or lost a partition; an entry was refused;
-//!      │                                 ▼ the term ended (at the next leader: every FusedArm of an earlier term)
-//!      │                              TAINTED  what it was acknowledged may be gone; its stage is dropped
-//!      │                                 │ OffsetCommit, whatever member, generation or group: 25, and the member is put out
-//!      │                                 ▼
-//!      └── commits of that member ◄──── TOLD   a member that joined and fetched its offsets since may commit, on the
-//!                                              connection on which the client was told, or once its client has moved on
+//! ordered ──► armed     its only live member has fetched the offsets of all its partitions (a FusedArm entry)
+//! armed   ──► ordered   a second member joins, or the stage exceeds a size limit; the stage is flushed first
+//! armed   ──► tainted   the member is removed or loses a partition, an entry is lost, or the term ends
+//! tainted ──► notified  an OffsetCommit gets UNKNOWN_MEMBER_ID, and the member is expelled
+//! notified ─► cleared   a rewound member commits; see Worker::may_commit
 //! ```
 //!
-//! A taint stays until the worker is forgotten or the term ends; each member is cleared by itself (`Worker::may_commit`). With
-//! two processes of one `client.id` the one that was told says nothing of the other. Where nothing was lost after all (its member left between
-//! two batches, and nothing was dropped since), the next commit ends the taint, and nobody is told.
+//! Each member is cleared separately, because two processes may share a `client.id` while only one was notified. The
+//! taint itself stays until the worker is forgotten or the term ends. The exception is a taint without a loss, as when
+//! the member left between two batches: the next commit lifts it without a notification.
 //!
-//! Arming and taint are independent: a tainted worker whose client rejoined in the background is armed again, but its next commit
-//! still draws the 25. From the taint on until a member has begun anew, what it produces is acknowledged and dropped for some
-//! minutes at most, since it will produce that again: an application that was told may produce from memory, before its client has
-//! rejoined, and its commit is told once more. Armed or not, so is what follows a part that is lost: a batch is never written from its
-//! middle on while its beginning is still to come. Ordered means: as for any client, acknowledged when it is in the log.
+//! Arming and taint are independent. A tainted worker whose client rejoins in the background is armed again, but its
+//! next commit is still refused. Until a member has rewound, and for a limited time, a tainted worker's records are
+//! acknowledged and dropped, because it will produce them again. If a notified application produces from memory before
+//! its client has rejoined, it is notified again. Records that directly follow lost ones are dropped even if the worker
+//! is armed, so that later records are not written before earlier ones.
 //!
-//! All entries of one arming are numbered, and apply takes them in that order or not at all (`state/outbox`). Everything
-//! else here is soft: a new leader has the armings alone, takes all of them for tainted, and expels their members.
+//! The entries of one arming are numbered, and are applied in that order or not at all (`state/outbox.rs`). Only the
+//! armings are replicated. A new leader treats every armed worker as tainted and expels its members.
 //!
-//! `arming`: who is bound, and what ends it. `staging`: Produce, flushes. `committing`: OffsetCommit, the 25, what entries came to.
-//! `notes`: what operators are told.
+//! `arming` starts and ends armings, `staging` handles Produce and flushes, `committing` handles OffsetCommit and
+//! proposal results, and `notes` has the log events and metrics.
 
 mod arming;
 mod committing;
@@ -53,7 +53,7 @@ use crate::types::{ConnectionId, LogIndex, Refusal, TopicPartition};
 pub use notes::{Change, Fallback, OutboxNote, OutboxStats, Taint};
 pub(super) use staging::Early;
 
-/// The settings of the room.
+/// Settings of the fused outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxSettings {
     /// `outbox.fused.enabled`.
@@ -73,34 +73,34 @@ impl Default for OutboxSettings {
 /// Batches that were acknowledged and are in no entry yet.
 #[derive(Debug)]
 struct Stage {
-    /// Under which `admission` knows them.
+    /// The ticket under which `admission` tracks the batches.
     ticket: Ticket,
     batches: Vec<Batch>,
     gaps: Vec<Gap>,
-    /// What they take in an entry.
+    /// Their size in an entry.
     bytes: usize,
-    /// When they are flushed, if their member is heard of after that.
+    /// The flush deadline. The flush happens with the member's next heartbeat after it.
     due_ms: u64,
-    /// That time has come.
+    /// The flush deadline has passed.
     overdue: bool,
 }
 
 /// An OffsetCommit in flight.
 #[derive(Debug)]
 struct Commit {
-    /// Who waits; None once it was told that the fate is unknown.
+    /// The waiting request; `None` once the proposal has timed out and the request was refused.
     token: Option<Token>,
     connection: ConnectionId,
     group: Arc<str>,
     partitions: BTreeSet<TopicPartition>,
-    /// The parts that were refused before.
+    /// The parts that were refused before the proposal.
     refused: Vec<Option<Refusal>>,
 }
 
 /// An entry in flight.
 #[derive(Debug)]
 struct InFlight {
-    /// The worker's life then: what fails later concerns that one.
+    /// The worker's incarnation at the proposal. A failure taints the worker only if that is still current.
     life: u64,
     stage: Option<Ticket>,
     commit: Option<Commit>,
@@ -113,15 +113,15 @@ struct Arming {
     group: Arc<str>,
     member: Arc<str>,
     assigned: Assigned,
-    /// What it had under this arming, and has no more.
+    /// Partitions that the member has lost during this arming.
     lost: Assigned,
     /// The number of the next entry.
     next: u64,
-    /// Set: nothing more is staged.
+    /// If set, nothing more is staged, for this reason.
     ordered: Option<Fallback>,
     /// The newest connection of its commits.
     newest_commit: ConnectionId,
-    /// That on which it was heard of last besides.
+    /// The connection of the member's last heartbeat, or of the OffsetFetch that armed it.
     heard_on: ConnectionId,
 }
 
@@ -136,20 +136,20 @@ struct Asking {
     fetch: Option<(Token, OffsetFetch)>,
 }
 
-/// Whether the application of a tainted worker is known to have left the commit that it was told about on a connection that is
-/// gone. An application that waits for the answer to a commit produces nothing; one that produces has left it.
+/// Evidence that a tainted worker's application has abandoned the refused commit, for clients that never commit on the
+/// connection where they were notified. An application produces nothing while it waits for a commit, so a Produce shows
+/// that it has moved on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum MovedOn {
-    /// Not known.
+    /// No evidence.
     #[default]
     No,
-    /// A member that had begun anew was told, and what was staged then was written: that commit was sent since the taint, and
-    /// nothing that was acknowledged has been dropped since.
+    /// A rewound member was notified again, and its stage was written instead of dropped. So that commit was sent after
+    /// the taint, and nothing acknowledged has been dropped since.
     Asked,
-    /// Something was produced after that. A member that joins from now on sends commits only of what its application, which
-    /// by then had left that one, produced anew.
+    /// The worker produced after that. A member that joins from now on commits only records that were produced again.
     Produced {
-        /// The member that was there already.
+        /// The member that had already joined at that time.
         before: Option<Arc<str>>,
         host: Arc<str>,
     },
@@ -162,41 +162,41 @@ struct Worker {
     group: Arc<str>,
     host: Arc<str>,
     session_timeout_ms: u64,
-    /// An earlier leader armed it.
+    /// It was armed in an earlier term.
     of_earlier_term: bool,
-    /// Why members that are not cleared are told to begin anew.
+    /// Why commits of members that are not cleared are refused.
     taint: Option<Taint>,
-    /// Connections on which it was told since, oldest first.
+    /// Connections on which it was notified since the taint, oldest first.
     told: Vec<ConnectionId>,
-    /// Members that joined on such a connection after that: whoever has their answer has that one, too.
+    /// Members that later joined on such a connection. Responses are ordered, so their client got the notification.
     joined_there: BTreeSet<Arc<str>>,
-    /// Where it was told it asked for its offsets, before it had a member again: it goes on from there. A client that keeps its
-    /// partitions over a rebalance (franz-go's cooperative one) asks for nothing when it has joined.
+    /// It fetched its offsets on a notified connection before rejoining, which counts as rewinding. A client that keeps
+    /// its partitions across a rebalance (franz-go's cooperative mode) fetches nothing after it joins.
     went_back: bool,
-    /// Members that joined and fetched their offsets since it was told first.
+    /// Members that joined and fetched their offsets after the first notification.
     rewound: BTreeSet<Arc<str>>,
-    /// Those of them whose commits pass.
+    /// Members whose commits are accepted despite the taint.
     cleared: BTreeSet<Arc<str>>,
-    /// One of them was told all the same, since none whose commit passed.
+    /// A rewound member has been notified again since the last accepted commit.
     told_anew: bool,
     moved_on: MovedOn,
-    /// Until it begins anew, and at most until then, what it produces while tainted is acknowledged and dropped.
+    /// Until this time, what it produces while tainted and not yet rewound is acknowledged and dropped.
     drop_until_ms: u64,
-    /// Until then somebody may come back who was acknowledged what is gone: only so long the taint has something to tell.
+    /// Until this time, a client whose acknowledged records were lost may still commit. Later the taint has no effect.
     lost_until_ms: u64,
-    /// What of its assignment each live member has fetched.
+    /// The assigned partitions whose offsets each live member has fetched.
     fetched: BTreeMap<Arc<str>, Assigned>,
     asking: Option<Asking>,
     arming: Option<Arming>,
     stage: Option<Stage>,
     in_flight: BTreeMap<Ticket, InFlight>,
-    /// Counts taints and evictions.
+    /// Incremented by taints and evictions.
     life: u64,
-    /// Batches in a row in the middle of which it asked for its offsets, and whether this one is such.
+    /// The number of consecutive batches during which it fetched its offsets, and whether the current batch is one.
     asked: (u32, bool),
-    /// By producer id, −1 for those without one.
+    /// The newest connection of each producer id; −1 stands for producers without idempotence.
     newest_produce: BTreeMap<i64, ConnectionId>,
-    /// The fallback that was noted last.
+    /// The fallback reason that was logged last.
     noted: Option<Fallback>,
 }
 
@@ -229,9 +229,11 @@ impl Worker {
         }
     }
 
-    /// Whether a commit is none of what the taint is about. Clients rejoin in the background and send an application's old
-    /// commit with the new generation. That one may pass only if its member began anew after the application was told; an
-    /// answer that was lost with its connection was told to nobody.
+    /// Returns whether a commit is safe despite the taint.
+    ///
+    /// Clients rejoin in the background and send the application's old commit with the new generation. So a commit is
+    /// accepted only if its member rewound after the application was notified. A notification may have been lost with
+    /// its connection, so the commit must come on that connection unless the application has provably moved on.
     fn may_commit(&self, now_ms: u64, member: &Arc<str>, caller: &Caller) -> bool {
         let moved_on = match &self.moved_on {
             MovedOn::Produced { before, host } => before.as_ref() != Some(member) && *host == caller.host,
@@ -241,13 +243,13 @@ impl Worker {
         self.has_nothing_to_tell(now_ms) || self.cleared.contains(member) || told && self.rewound.contains(member)
     }
 
-    /// Whether all that its application was acknowledged is in the log, or was dropped so long ago that nobody commits for it any more.
-    /// So it is with a worker that ended between two batches: it may go on at once when it is back.
+    /// Returns whether no acknowledged record was lost, or the loss is too old for a commit to depend on it. A worker
+    /// that stopped between two batches can therefore continue at once when it restarts.
     fn has_nothing_to_tell(&self, now_ms: u64) -> bool {
         self.taint.is_none() || now_ms >= self.lost_until_ms
     }
 
-    /// Something it was acknowledged is gone, or may be.
+    /// Records that acknowledged records are or may be lost.
     fn note_loss(&mut self, now_ms: u64) {
         self.lost_until_ms = now_ms.saturating_add(limits::OUTBOX_TAINT_KEPT_MS);
     }
@@ -260,7 +262,7 @@ impl Worker {
         self.told_anew = false;
     }
 
-    /// Whatever it was told before, its next commit is about something that is gone.
+    /// Forgets earlier notifications after a new loss, so that the worker is notified again.
     fn forget_told(&mut self) {
         self.told.clear();
         self.joined_there.clear();
@@ -268,12 +270,12 @@ impl Worker {
         self.moved_on = MovedOn::No;
     }
 
-    /// Whether something was acknowledged under this arming whose entry is not applied yet.
+    /// Returns whether records acknowledged under this arming are not applied yet.
     fn is_open(&self) -> bool {
         self.arming.is_some() && (self.stage.is_some() || !self.in_flight.is_empty())
     }
 
-    /// Members that are gone need not be kept in mind: ids are not used twice.
+    /// Forgets members that are gone. Member ids are never reused.
     fn retain_members(&mut self, live: impl Fn(&Arc<str>) -> bool) {
         self.fetched.retain(|member, _| live(member));
         self.joined_there.retain(&live);
@@ -281,7 +283,7 @@ impl Worker {
         self.cleared.retain(&live);
     }
 
-    /// Whether nothing would be lost with it.
+    /// Returns whether the worker can be forgotten without losing state.
     fn is_idle(&self) -> bool {
         self.taint.is_none() && self.asking.is_none() && self.arming.is_none() && self.in_flight.is_empty()
     }
@@ -291,7 +293,7 @@ impl Worker {
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     workers: BTreeMap<ClientKey, Worker>,
-    /// By the group they are bound to, and those they have a commit in flight to.
+    /// Workers by their bound group, and by any group to which they have a commit in flight.
     by_group: BTreeMap<Arc<str>, BTreeSet<ClientKey>>,
     /// Stages by the time they are flushed.
     due: BTreeSet<(u64, ClientKey)>,
@@ -299,7 +301,7 @@ pub(super) struct Outbox {
     stats: OutboxStats,
 }
 
-/// Whose request it is.
+/// Returns the key of the worker that sent a request.
 fn key(caller: &Caller) -> ClientKey {
     (Arc::clone(&caller.principal), Arc::clone(&caller.client_id))
 }
@@ -341,7 +343,7 @@ impl Outbox {
         self.by_group.entry(Arc::clone(group)).or_default().insert(key.clone());
     }
 
-    /// Takes a worker's stage out of the books.
+    /// Removes a worker's stage and updates the timers and the byte count.
     fn take_stage(&mut self, key: &ClientKey) -> Option<Stage> {
         let stage = self.workers.get_mut(key)?.stage.take()?;
         self.due.remove(&(stage.due_ms, key.clone()));
@@ -349,12 +351,12 @@ impl Outbox {
         Some(stage)
     }
 
-    /// Bytes of all stages.
+    /// Returns the bytes of all stages.
     pub fn staged_bytes(&self) -> usize {
         self.staged_bytes
     }
 
-    /// When the first stage is flushed.
+    /// Returns the earliest flush deadline.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
@@ -365,7 +367,7 @@ impl Outbox {
 }
 
 impl Leader {
-    /// A term starts: whoever was armed in an earlier one is tainted.
+    /// Taints every worker that was armed in an earlier term. Called when a term starts.
     pub(super) fn taint_all(&mut self, machine: &Machine, now_ms: u64) {
         for (id, armed) in machine.outbox().iter() {
             let (group, host) = (armed.group.as_str().into(), armed.host.as_str().into());
@@ -388,7 +390,7 @@ impl Leader {
         self.follow_groups(turn);
     }
 
-    /// The term ended: stages are gone. Who waits: (token, whether something of theirs is of unknown fate).
+    /// Drops all workers at the end of a term. Returns the waiting requests, each with its refusal.
     pub(super) fn end_outbox(&mut self) -> Vec<(Token, Refusal)> {
         let stats = self.outbox.stats;
         let ended = std::mem::take(&mut self.outbox);
@@ -402,13 +404,13 @@ impl Leader {
         workers.flat_map(waits).collect()
     }
 
-    /// Counts for metrics.
+    /// Returns counters and gauges for metrics.
     pub fn outbox_stats(&self) -> OutboxStats {
         let armed = self.outbox.workers.values().filter(|worker| worker.arming.is_some()).count();
         OutboxStats { armed: armed as u64, staged_bytes: self.outbox.staged_bytes as u64, ..self.outbox.stats }
     }
 
-    /// A Produce request of a worker is served as any client's.
+    /// Counts that a worker is served like any other client, and logs the reason if it has changed.
     fn fall_back(&mut self, turn: &mut Turn<'_>, key: &ClientKey, why: Fallback) {
         self.outbox.stats.fallbacks[why as usize] += 1;
         if let Some(worker) = self.outbox.workers.get_mut(key)
@@ -418,7 +420,7 @@ impl Leader {
         }
     }
 
-    /// Whether that client may be armed.
+    /// Returns whether a client with this id may be armed.
     fn is_outbox(&self, client_id: &str) -> bool {
         self.settings.outbox.fused && client_id.starts_with(&*self.settings.outbox.prefix)
     }

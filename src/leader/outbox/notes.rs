@@ -1,30 +1,30 @@
-//! What operators are told of workers: notes for the log, counts for metrics.
+//! Log events and metrics of the fused outbox.
 
 use std::sync::Arc;
 
-/// Why a worker is served as any client.
+/// Why a worker is served like any other client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fallback {
     /// No member of it has joined and fetched its offsets in this term.
     NotArmed,
     /// Two live members have its `client.id`.
     Ambiguous,
-    /// The producer has another address than the member.
+    /// The producer's address differs from the member's.
     OtherProducer,
-    /// Its stage was over the entry cap, or all stages over their memory: until the next commit.
+    /// Its stage exceeded the entry size limit, or all stages exceeded the memory budget. Lasts until the next commit.
     OverCap,
-    /// It is tainted, and did not come back in time.
+    /// It is tainted and did not rewind in time.
     Tainted,
     /// There are too many workers.
     TooMany,
 }
 
 impl Fallback {
-    /// All of them, in order.
+    /// Every reason, in the order of the discriminants.
     pub const ALL: [Self; 6] =
         [Self::NotArmed, Self::Ambiguous, Self::OtherProducer, Self::OverCap, Self::Tainted, Self::TooMany];
 
-    /// Its name in metrics and in the log.
+    /// Returns its name in metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
             Self::NotArmed => "not_armed",
@@ -37,39 +37,39 @@ impl Fallback {
     }
 }
 
-/// Why the next commit of a worker is answered 25.
+/// Why a worker's next commit gets UNKNOWN_MEMBER_ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taint {
-    /// Another leader, or this one in an earlier term, may have acknowledged what is gone.
+    /// Records acknowledged in an earlier term may be lost.
     TermChanged,
     /// Its member left, or its session ended.
     MemberGone,
     /// Its member lost a partition.
     PartitionLost,
-    /// An entry of it was refused, or never reached the log.
+    /// One of its entries was refused or never reached the log.
     EntryLost,
-    /// A commit of it was refused with something staged: its application produces that again.
+    /// A commit was refused while records were staged. The application will produce them again.
     CommitRefused,
-    /// In the middle of a batch it asked where to go on: likewise.
+    /// It fetched its offsets again while records were staged. The application will produce them again.
     AskedAgain,
-    /// It was told, and produced before its client had begun anew: that was dropped, and it is told once more.
+    /// It produced after being notified but before rewinding. Those records were dropped, so it is notified again.
     NotBegunAnew,
 }
 
-/// What an operator should know of a worker.
+/// A change in a worker's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Its records and offsets go into one entry from now on.
     Armed,
-    /// It is served as any client.
+    /// It is served like any other client.
     Ordered(Fallback),
-    /// What it was acknowledged may be gone: it will be told to begin anew.
+    /// Acknowledged records may be lost, so its next commit will be refused.
     Tainted(Taint),
-    /// It was told (25), and its member is put out.
+    /// Its commit got UNKNOWN_MEMBER_ID, and its member was expelled.
     Evicted,
 }
 
-/// A [`Change`], for the log.
+/// A [`Change`] to write to the server log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxNote {
     /// The worker's `client.id`.
@@ -78,18 +78,18 @@ pub struct OutboxNote {
     pub change: Change,
 }
 
-/// Counts for metrics; only ever grow, except the gauges.
+/// Counters and gauges for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutboxStats {
     /// Entries with records and offsets that were applied.
     pub committed: u64,
     /// Stages written without a commit.
     pub flushes: u64,
-    /// Commits answered 25, and their members put out.
+    /// Commits refused with UNKNOWN_MEMBER_ID to make a worker rewind.
     pub evictions: u64,
     /// Batches acknowledged and dropped: their workers produce them again.
     pub dropped_batches: u64,
-    /// Produce requests of workers served as ordered, by [`Fallback`].
+    /// Produce requests of workers that were served like any other client's, by [`Fallback`].
     pub fallbacks: [u64; Fallback::ALL.len()],
     /// Gauge: armed workers.
     pub armed: u64,

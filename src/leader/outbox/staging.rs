@@ -1,5 +1,7 @@
-//! A worker's Produce: staged and acknowledged, acknowledged and dropped, or served as any client's; and what turns a
-//! stage into an ordinary write (guards 3, 4, 6, 7).
+//! Handles a worker's Produce, and flushes stages.
+//!
+//! A batch is staged and acknowledged, acknowledged and dropped, or served like any other client's. A stage is flushed
+//! when it exceeds a size limit or waits too long for its commit.
 
 use std::sync::Arc;
 
@@ -17,24 +19,24 @@ use crate::types::{ConnectionId, RecordBatch, Refusal, SentKeys, TopicPartition}
 /// How a Produce is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::leader) enum Early {
-    /// As any client's.
+    /// Like any other client's.
     No,
-    /// The same, of a worker: behind what was acknowledged early.
+    /// Like any other client's, but after the batches that this worker had staged.
     Behind(ClientKey),
-    /// Staged.
+    /// Staged and acknowledged.
     Stage(ClientKey),
-    /// Dropped: the worker produces it again.
+    /// Acknowledged and dropped, because the worker will produce it again.
     Drop(ClientKey),
-    /// On an older connection than another one, or of an earlier term: it is not executed.
+    /// Not executed, because its connection is superseded or from an earlier term.
     Late,
 }
 
 impl Worker {
-    /// Notes a Produce; false if a newer connection of its producer has been seen.
+    /// Records the connection of a Produce. Returns false if its producer has used a newer one.
     fn note_produce(&mut self, producer_id: i64, connection: ConnectionId) -> bool {
         let known = self.newest_produce.contains_key(&producer_id);
         if !known && self.newest_produce.len() >= limits::OUTBOX_PRODUCERS_PER_WORKER_MAX {
-            // Producers of earlier lives. What has sequences is told by them too.
+            // Forget the oldest idempotent producer. Its sequences still reveal stale requests.
             let numbered = self.newest_produce.iter().filter(|(id, _)| **id >= 0);
             let oldest = numbered.min_by_key(|(_, connection)| **connection).map(|(id, _)| *id);
             oldest.and_then(|oldest| self.newest_produce.remove(&oldest));
@@ -44,7 +46,8 @@ impl Worker {
         *newest == connection
     }
 
-    /// Whether it will produce again what it produces now, for its next commit is answered 25; presumed for a while only.
+    /// Returns whether its next commit will be refused, so that it will repeat what it produces now. This is assumed
+    /// only for a limited time.
     fn is_to_be_told(&self, now_ms: u64) -> bool {
         self.taint.is_some() && self.told.is_empty() && now_ms < self.drop_until_ms
     }
@@ -53,7 +56,7 @@ impl Worker {
         self.drop_until_ms = now_ms.saturating_add(self.session_timeout_ms.max(limits::OUTBOX_DROP_MS));
     }
 
-    /// The same if it is not armed. If it was told, and nobody has begun anew since, it is told once more.
+    /// Does the same for a worker that is not armed. One that was notified but has not rewound is notified again.
     fn may_be_told(&self, now_ms: u64) -> bool {
         let began_anew = !self.rewound.is_empty() || !self.cleared.is_empty();
         self.taint.is_some() && !began_anew && now_ms < self.drop_until_ms
@@ -61,7 +64,7 @@ impl Worker {
 }
 
 impl Leader {
-    /// How this Produce is to be served.
+    /// Decides how a Produce is served.
     pub(in crate::leader) fn early(&mut self, turn: &mut Turn<'_>, caller: &Caller, request: &Produce) -> Early {
         let named = self.is_outbox(&caller.client_id);
         if !named && self.outbox.workers.is_empty() {
@@ -80,12 +83,12 @@ impl Leader {
         }
         let served = Early::Behind(key.clone());
         let stages = worker.arming.as_ref().map(|arming| arming.ordered);
-        // Where nobody is served early any more, nobody has promised to produce again.
+        // If fusing is off for this client, nothing guarantees that it produces dropped records again.
         let drops = named && worker.may_be_told(turn.now.mono_ms);
         let early = match stages {
             Some(None) => Early::Stage(key.clone()),
             Some(Some(why)) => {
-                // What was staged before that is in front of it.
+                // The staged batches must be written before this one.
                 self.flush(turn, &key);
                 self.fall_back(turn, &key, why);
                 return served;
@@ -115,7 +118,7 @@ impl Leader {
         early
     }
 
-    /// Takes a batch early; None: it is served as any client's.
+    /// Stages or drops a batch and returns its result. Returns `None` if it is served like any other client's.
     pub(in crate::leader) fn take_early(
         &mut self,
         turn: &mut Turn<'_>,
@@ -135,7 +138,7 @@ impl Leader {
         if of_earlier_term && !drops && !self.admission.presume_lost(turn.machine, now, at, batch) {
             return Some(Err(Refusal::Overloaded));
         }
-        // The beginning is lost, and the worker armed again by now: were the rest written, readers would see that first.
+        // The worker may be armed again after losing earlier records. Readers must not see the later ones first.
         drops |= self.is_outbox(&key.1)
             && self.outbox.workers.get(key)?.is_to_be_told(turn.now.mono_ms)
             && self.admission.is_behind_lost(turn.machine, at, batch);
@@ -149,14 +152,14 @@ impl Leader {
                 let own = worker.stage.as_ref().is_some_and(|stage| stage.ticket == ticket) || own.any(|t| t == ticket);
                 own.then(|| Ok(staged(turn.machine, at, batch, None)))
             }
-            // Of what is dropped a gap is dropped too.
+            // While dropping, a batch after a sequence gap is dropped too.
             Admitted::Propose | Admitted::Refused(Refusal::OutOfOrderSequenceNumber) if drops => {
                 self.outbox.stats.dropped_batches += 1;
                 let noted = self.admission.drop_batch(turn.machine, at, batch);
                 let worker = self.outbox.workers.get_mut(key)?;
                 worker.note_loss(turn.now.mono_ms);
                 if !worker.told.is_empty() {
-                    // It was told of what was lost before this.
+                    // The earlier notification does not cover this loss.
                     worker.forget_told();
                     worker.told_anew = false;
                     worker.taint = Some(Taint::NotBegunAnew);
@@ -173,7 +176,7 @@ impl Leader {
         }
     }
 
-    /// Stages a batch, if there is room; else what is staged is written, and the worker served as any client until it commits.
+    /// Stages a batch if it fits. Otherwise flushes the stage and serves the worker like any client until it commits.
     fn stage_early(
         &mut self,
         turn: &mut Turn<'_>,
@@ -213,7 +216,7 @@ impl Leader {
         Some(Ok(staged(turn.machine, at, batch, None)))
     }
 
-    /// Writes what is staged, without a commit.
+    /// Writes the stage without a commit.
     pub(super) fn flush(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
         if let Some(stage) = self.outbox.take_stage(key) {
             self.outbox.stats.flushes += 1;
@@ -221,15 +224,15 @@ impl Leader {
         }
     }
 
-    /// Writes what has waited for its commit for longest; false if nothing does.
+    /// Flushes the stage with the earliest deadline. Returns false if there is none.
     pub(in crate::leader) fn flush_first(&mut self, turn: &mut Turn<'_>) -> bool {
         let first = self.outbox.due.first().map(|(_, key)| key.clone());
         first.inspect(|key| self.flush(turn, key)).is_some()
     }
 
-    /// Stages whose time has come. One is written when its member is next heard of, and dropped if it is dead: then whoever takes
-    /// over produces all of it again. At the latest it is written a session timeout later, which only a member that waits for a
-    /// rebalance survives in silence.
+    /// Handles flush deadlines. An overdue stage is flushed with its member's next heartbeat. If the member is dead,
+    /// the stage is dropped, and the next owner produces the records again. At the latest it is flushed one session
+    /// timeout later. Only a member that waits for a rebalance survives that long without a heartbeat.
     pub(in crate::leader) fn flush_due(&mut self, turn: &mut Turn<'_>) {
         while let Some((due_ms, key)) = self.outbox.due.first().cloned() {
             if due_ms > turn.now.mono_ms {
@@ -247,7 +250,7 @@ impl Leader {
         }
     }
 
-    /// A member is alive: what it left uncommitted for too long is written.
+    /// Processes a heartbeat: the member is alive, so an overdue stage is flushed.
     pub(in crate::leader) fn outbox_heard(&mut self, turn: &mut Turn<'_>, caller: &Caller, member: &Arc<str>) {
         if self.outbox.workers.is_empty() {
             return;
@@ -284,11 +287,11 @@ impl Leader {
         Some(ticket)
     }
 
-    /// What the worker was acknowledged may be gone: drops its stage, and its next commit is answered 25.
+    /// Drops the worker's stage and ends its arming. If records were lost, its next commit gets UNKNOWN_MEMBER_ID.
     pub(super) fn taint(&mut self, turn: &mut Turn<'_>, key: &ClientKey, why: Taint) {
         self.drop_stage(turn, key);
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
-        // What is in flight may come to nothing, and belongs to a life that is over by then.
+        // An entry in flight may still fail, and would not taint the next incarnation.
         if why != Taint::MemberGone || !worker.in_flight.is_empty() {
             worker.note_loss(turn.now.mono_ms);
         }
@@ -302,7 +305,7 @@ impl Leader {
         Outbox::note(turn, key, Change::Tainted(why));
     }
 
-    /// What is staged is in no entry and never will be.
+    /// Drops the stage without writing it.
     pub(super) fn drop_stage(&mut self, turn: &Turn<'_>, key: &ClientKey) {
         if let Some(stage) = self.outbox.take_stage(key) {
             self.outbox.stats.dropped_batches += stage.batches.len() as u64;

@@ -1,10 +1,11 @@
-//! The batches of one transaction at one partition, in the order of their sequences.
+//! The batches of one transaction in one partition, ordered by sequence.
 //!
-//! A gap is accepted, and decides at the commit. An exact duplicate (the same sequences and CRC, apart from the time at
-//! which the client stamped it) is stored once. Any other overlap is new data under old sequences.
+//! A sequence gap is accepted here and fails the commit unless it is filled by then. A retry is stored once: it has the
+//! same sequences and CRC, allowing for a timestamp that the client has changed. Any other overlap is different data
+//! under the same sequences.
 //!
-//! Sequences wrap, so they are compared as distances from the *anchor*, the sequence that continues what is committed at
-//! this epoch.
+//! Sequences wrap, so they are compared as distances from the *anchor*, the next sequence after those committed in this
+//! epoch.
 
 use crate::state::Machine;
 use crate::state::command::Batch;
@@ -15,7 +16,7 @@ use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, TopicPartition};
 /// Sequences are 31 bits wide.
 const SEQUENCES: i64 = 1 << 31;
 
-/// What recognises a batch: its sequences as distances from the anchor, its CRC and its greatest timestamp.
+/// Identifies a batch by its sequences (as distances from the anchor), its CRC and its maximum timestamp.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     first: i64,
@@ -24,7 +25,7 @@ struct Span {
     max_timestamp: i64,
 }
 
-/// What became of a batch.
+/// The result of inserting a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::leader) enum Inserted {
     /// It is new.
@@ -39,12 +40,13 @@ pub(in crate::leader) enum Inserted {
 #[derive(Debug)]
 pub(super) struct StagedPartition {
     anchor: i32,
-    /// Sequences that an aborted transaction of this epoch used, as distances. A commit may start inside or right behind them.
+    /// Sequences used by an aborted transaction of this epoch, as distances. A commit may start among or right after
+    /// them.
     aborted: Option<(i64, i64)>,
     spans: Vec<Span>,
     /// One for each span while the stage is in memory. A logged stage keeps none.
     pub batches: Vec<Batch>,
-    /// Least and greatest sequence acknowledged, stored or not: what an abort reports as skipped.
+    /// The lowest and highest sequence acknowledged, whether stored or not. An abort reports this range as skipped.
     acknowledged: Option<(i64, i64)>,
 }
 
@@ -81,7 +83,7 @@ impl StagedPartition {
         (first, last)
     }
 
-    /// Puts a batch in its place. `kept` is the batch to hold in memory, if the stage is not logged.
+    /// Inserts a batch in sequence order. `kept` is the batch to hold in memory, if the stage is not logged.
     pub fn insert(&mut self, batch: &RecordBatch, kept: Option<Batch>) -> Inserted {
         let (first, last) = self.acknowledge(batch);
         let at = self.spans.partition_point(|other| other.first < first);
@@ -112,7 +114,7 @@ impl StagedPartition {
         first == 0 || self.aborted.is_some_and(|(low, high)| (low..=high + 1).contains(&first))
     }
 
-    /// Returns whether the batches follow each other without a gap, from an allowed start on.
+    /// Returns whether the batches start at an allowed sequence and have no gap.
     pub fn is_whole(&self) -> bool {
         self.spans.first().is_none_or(|span| self.may_start_at(span.first))
             && self.spans.windows(2).all(|pair| pair[1].first == pair[0].last + 1)

@@ -11,7 +11,7 @@ impl Stage {
     /// Fills a new stage with what the log has of the transaction.
     pub fn take_up(&mut self, machine: &Machine, id: &str, kept: &ReplicatedStage) {
         self.opened_wall_ms = kept.started_ms;
-        // What was sent and never acknowledged is not known here.
+        // The sequences that the client sent to the earlier leader are not all known.
         self.skips_unknown = true;
         if kept.doomed {
             self.abort(AbortCause::Inherited);
@@ -39,7 +39,7 @@ impl Stage {
                 });
             }
         }
-        // Last, because the log has all of the above already.
+        // Set last, so that the data above is not logged again.
         self.steps = Some(Steps::continuing(kept.named()));
     }
 }

@@ -1,4 +1,4 @@
-//! What a logged stage has taken in and no step carries yet, and how many steps it has proposed.
+//! The queue of what a logged stage has not proposed yet, and the count and checksum of the steps that it has proposed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::state::command::{Batch, Chunks, MemberOffsets, StagedOffsets, Staging
 use crate::state::transactions::chunks_crc;
 use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
-/// What a stage took in, or owes an answer for.
+/// An item in the queue: data to write, or a response to send.
 #[derive(Debug)]
 pub(in crate::leader) enum Arrival {
     Partition(TopicPartition),
@@ -19,14 +19,14 @@ pub(in crate::leader) enum Arrival {
     Offset(StagedOffset),
     Batch(Batch),
     Abort,
-    /// Everything that was staged in memory stands in front of this.
+    /// Marks the end of the data that was staged in memory before a promotion.
     Promoted,
-    /// Sent once everything in front of it is applied.
+    /// Sent once everything queued before it is applied.
     Ack(Token, Response),
 }
 
 impl Arrival {
-    /// Returns what it takes in an entry.
+    /// Returns its size in an entry.
     fn size_bytes(&self) -> usize {
         let bytes = match self {
             Arrival::Group(group) => group.len(),
@@ -42,7 +42,7 @@ impl Arrival {
 }
 
 /// The steps of one stage. The queue is bounded by the requests that wait for it
-/// ([`limits::QUEUED_PER_TRANSACTIONAL_ID_MAX`]): once a step's deadline has passed, no request is taken in.
+/// ([`limits::QUEUED_PER_TRANSACTIONAL_ID_MAX`]), and none is accepted after a step has timed out.
 #[derive(Debug, Default)]
 pub(in crate::leader) struct Steps {
     waiting: VecDeque<Arrival>,
@@ -59,9 +59,9 @@ pub(in crate::leader) struct Steps {
     pub promoting: bool,
     /// The step in flight. The next waits for it.
     pub in_flight: Option<Ticket>,
-    /// Its deadline passed.
+    /// The step in flight timed out.
     pub unknown: bool,
-    /// Groups whose offsets went with an abort that the log does not have yet.
+    /// Groups whose staged offsets were dropped by an abort that is not logged yet.
     pub aborted_groups: Vec<Arc<str>>,
 }
 
@@ -76,23 +76,23 @@ impl Steps {
         }
     }
 
-    /// Returns the steps of a stage of which the log has that much.
+    /// Returns the state for continuing after the steps that are already logged.
     pub fn continuing(logged: Chunks) -> Self {
         Self { stage_id: Some(logged.stage_id), count: logged.count, crc: logged.crc, ..Self::default() }
     }
 
-    /// Returns what the commit must name.
+    /// Returns the stage id, step count and checksum that the commit entry must carry.
     pub fn named(&self) -> Option<Chunks> {
         self.stage_id.map(|stage_id| Chunks { stage_id, count: self.count, crc: self.crc })
     }
 
-    /// Queues something to write, or an answer.
+    /// Queues data to write, or a response.
     pub fn arrive(&mut self, arrival: Arrival) {
         self.acks += usize::from(matches!(arrival, Arrival::Ack(..)));
         self.waiting.push_back(arrival);
     }
 
-    /// Replaces everything that waits to be written by the abort.
+    /// Replaces all queued data with an abort.
     pub fn abort(&mut self) {
         self.waiting.retain(|arrival| matches!(arrival, Arrival::Ack(..)));
         self.waiting.push_front(Arrival::Abort);
@@ -106,7 +106,7 @@ impl Steps {
         self.abort();
     }
 
-    /// Returns how many answers wait for steps that are not proposed yet.
+    /// Counts the responses that wait for steps that are not proposed yet.
     pub fn acks(&self) -> usize {
         self.acks
     }
@@ -116,7 +116,7 @@ impl Steps {
         matches!(self.waiting.front(), Some(Arrival::Abort))
     }
 
-    /// Takes the answers that wait for steps that are not proposed yet.
+    /// Takes the responses that wait for steps that are not proposed yet.
     pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
         self.acks = 0;
         let mut acks = Vec::new();
@@ -129,10 +129,10 @@ impl Steps {
         acks
     }
 
-    /// Takes the next step, at most `room` bytes of it, and the answers that are due when it is applied.
+    /// Takes the next step, up to `capacity` bytes, and the responses to send when it is applied.
     ///
-    /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the answer to
-    /// EndTxn depends on whether a transaction is open.
+    /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the response
+    /// to EndTxn depends on whether a transaction is open.
     pub fn take(
         &mut self,
         id: &str,
@@ -153,7 +153,7 @@ impl Steps {
         let (mut offsets, mut acks, mut is_empty) = (Vec::new(), Vec::new(), true);
         while let Some(next) = self.waiting.pop_front() {
             let cost = next.size_bytes();
-            // An arrival that is larger than an entry should be goes by itself.
+            // An item larger than the entry size limit gets a step of its own.
             if cost > room && !is_empty {
                 self.waiting.push_front(next);
                 break;

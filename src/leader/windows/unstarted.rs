@@ -1,9 +1,10 @@
-//! Partitions on which a group has committed nothing, though it has on others of their topic: it reads them too, and if it
-//! starts at the oldest record (`auto.offset.reset=earliest`), it loses what retention removes before.
+//! Retention windows of *unstarted* partitions: those where a group has no offset, although it has committed in other
+//! partitions of the topic. With `auto.offset.reset=earliest`, the group misses whatever retention deletes before it
+//! starts.
 //!
-//! There are up to groups × partitions of them, and nobody's commits pay for that. But the window counts from the log's start, so it is
-//! the same for all groups: each partition is judged once, and groups are gone through for the most urgent partitions only.
-//! That takes as long as there are commits and partitions, not their product.
+//! There can be groups × partitions of them. But the window counts from the log start offset, so it is the same for all
+//! groups. Each partition is evaluated once, and groups are listed only for the most urgent ones. The cost is linear in
+//! committed offsets plus partitions.
 
 use std::collections::BTreeMap;
 
@@ -15,22 +16,23 @@ use crate::state::group_offsets::GroupOffsetsState;
 use crate::state::topics::Topic;
 use crate::types::{TopicId, TopicPartition};
 
-/// A topic, and who has committed something in it.
+/// A topic and the groups that have committed offsets in it.
 struct Read<'a> {
     topic: &'a Topic,
     groups: Vec<(&'a str, &'a GroupOffsetsState)>,
-    /// Offsets of all these groups together.
+    /// The total number of their offsets in this topic.
     committed: usize,
 }
 
 impl<'a> Read<'a> {
-    /// Groups without an offset there. Passing over the others takes a step for each committed offset.
+    /// Returns the groups without an offset in the partition. Skipping the others costs one step per committed offset.
     fn unstarted(&self, of: TopicPartition) -> impl Iterator<Item = &'a str> {
         self.groups.iter().filter(move |(_, state)| !state.offsets.contains_key(&of)).map(|(group, _)| *group)
     }
 }
 
-/// Looks at the [`RETENTION_WINDOWS_MAX`] most urgent of them, and tells how many there are besides. Otherwise like [`super::each`].
+/// Like [`super::each`], but visits the [`RETENTION_WINDOWS_MAX`] most urgent unstarted partitions. Returns how many
+/// were left out.
 pub fn each_unstarted<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
@@ -57,7 +59,7 @@ pub fn each_unstarted<'a>(
 fn read<'a>(machine: &'a Machine, only: &Only) -> BTreeMap<TopicId, Read<'a>> {
     let mut topics = BTreeMap::new();
     for (group, state) in only.groups(machine) {
-        // In order, so that those of one topic follow each other.
+        // Offsets are sorted, so those of one topic are adjacent.
         for of in state.offsets.keys() {
             let Some((topic, _)) = only.partition(machine, *of) else { continue };
             let read = topics.entry(of.topic).or_insert_with(|| Read { topic, groups: Vec::new(), committed: 0 });
@@ -70,8 +72,8 @@ fn read<'a>(machine: &'a Machine, only: &Only) -> BTreeMap<TopicId, Read<'a>> {
     topics
 }
 
-/// The partitions that a group has not started, those first whose oldest record has least left. As each stands for one group at
-/// least, no more of them are needed than there may be rows.
+/// Returns the unstarted partitions, smallest remaining window first. Each yields at least one row, so the list is cut
+/// to the row limit.
 fn most_urgent(
     (machine, node): (&Machine, Kept),
     now_ms: i64,

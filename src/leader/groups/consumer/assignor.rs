@@ -1,7 +1,7 @@
-//! Who of a consumer group reads what: the server-side assignors of KIP-848 (Kafka's `UniformAssignor` and `RangeAssignor`).
+//! The server-side assignors of KIP-848 (Kafka's `UniformAssignor` and `RangeAssignor`).
 //!
-//! An assignor is given the members with what each subscribes to and was to read so far, and tells what each is to read. It is a
-//! function of that alone. Every partition of a topic goes to exactly one of the members that subscribe to it.
+//! An assignor is a pure function from the members' subscriptions and previous targets to their new targets. Each
+//! partition goes to exactly one of the members that subscribe to its topic.
 
 mod range;
 mod uniform;
@@ -14,17 +14,17 @@ use crate::types::{TopicId, TopicPartition};
 /// An assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// As many partitions for each as for any other, of whichever topics, and as few changes as that takes. The default.
+    /// Balances the number of partitions across all topics, and moves as few as possible. The default.
     Uniform,
-    /// Neighbouring partitions of each topic, and the same numbers of every topic: for joins.
+    /// Assigns a contiguous range of each topic, so that co-partitioned topics can be joined.
     Range,
 }
 
 impl Assignor {
-    /// All of them, the default first.
+    /// All assignors, the default first.
     pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
-    /// Kafka's name for it.
+    /// Returns Kafka's name for it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -32,7 +32,7 @@ impl Assignor {
         }
     }
 
-    /// The assignor of that name.
+    /// Returns the assignor with this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
@@ -43,13 +43,13 @@ impl Assignor {
 pub(super) struct Subscriber<'a> {
     pub(super) member_id: &'a Arc<str>,
     pub(super) instance_id: Option<&'a Arc<str>>,
-    /// What it subscribes to, of topics that exist. Those of members that subscribe to the same may be one set.
+    /// Its subscribed topics that exist. Members with equal subscriptions may share one set.
     pub(super) topics: Arc<BTreeSet<TopicId>>,
-    /// What it was to read until now.
+    /// Its previous target.
     pub(super) had: &'a BTreeSet<TopicPartition>,
 }
 
-/// What each subscriber is to read, in their order. `topics`: the number of partitions of each topic that is subscribed to.
+/// Returns the target of each subscriber, in order. `topics` has the partition count of each subscribed topic.
 pub(super) fn assign(
     assignor: Assignor,
     subscribers: &[Subscriber<'_>],

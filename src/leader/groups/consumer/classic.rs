@@ -1,5 +1,5 @@
-//! Members of the classic protocol in a consumer group, and groups that change their protocol without stopping (KIP-848, «Migration»;
-//! Kafka's `group.consumer.migration.policy`, whose default is both ways).
+//! Serves classic members in a consumer group, and converts groups between the two protocols online (KIP-848). This
+//! matches the default of Kafka's `group.consumer.migration.policy`, `bidirectional`.
 //!
 //! ```text
 //!                  the first member of the consumer protocol joins
@@ -8,9 +8,12 @@
 //!         └──────────── its last member of the consumer protocol leaves ◄──┘
 //! ```
 //!
-//! A classic member is given its part by the broker: it joins and is answered at once, leads nobody, and gets in SyncGroup what it is to
-//! read. Where its target moves, its heartbeat tells it to join again (27), and the partitions that it says it owns then are what it still
-//! reads. Custom assignors do not survive that: a group whose assignments carry user data keeps its protocol (69), as do Connect's.
+//! The broker computes a classic member's assignment. Its JoinGroup is answered at once, it is never the group leader,
+//! and SyncGroup returns its partitions. When its target changes, its heartbeat gets REBALANCE_IN_PROGRESS, and it
+//! reports the partitions that it still owns in the next JoinGroup.
+//!
+//! Client-side assignors cannot work that way. So a group whose assignments carry user data is not converted, nor is
+//! one of another protocol type such as Connect. The joining member gets GROUP_ID_NOT_FOUND.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,9 +34,10 @@ use crate::state::Machine;
 use crate::types::{Now, Refusal, TopicPartition};
 
 impl Groups {
-    /// A classic group with members as a consumer group. Who waits for a rebalance is told to join again.
+    /// Converts a classic group with members to a consumer group. Parked requests get REBALANCE_IN_PROGRESS.
     ///
-    /// Not between a generation and the moment when all have asked for its assignment: until then nobody can tell what they read.
+    /// Returns a retriable error until all members of a new generation have sent SyncGroup, because until then their
+    /// partitions are not known.
     pub(super) fn upgrade(
         &mut self,
         machine: &Machine,
@@ -61,7 +65,8 @@ impl Groups {
         Ok(upgraded)
     }
 
-    /// To be called after members may have left: where only classic ones are left, they go on among themselves, and rebalance.
+    /// Converts a consumer group back and starts a rebalance if only classic members are left. Call it after members
+    /// may have been removed.
     pub(in crate::leader::groups) fn follow_protocol(
         &mut self,
         machine: &Machine,
@@ -77,7 +82,7 @@ impl Groups {
         self.shared.writes.mark_group(&consumers.id);
         let mut group = Group::new(Arc::clone(&consumers.id), now.wall_ms);
         group.state = State::Stable;
-        // So that those who have followed so far are told to join again, and not that their generation is another.
+        // Up-to-date members then get REBALANCE_IN_PROGRESS, not ILLEGAL_GENERATION.
         group.generation = consumers.assignment_epoch;
         let protocol_type = PROTOCOL_TYPE.into();
         for member in consumers.members.into_values() {
@@ -99,7 +104,7 @@ impl Groups {
         self.with(now, id, out, rebalance::prepare);
     }
 
-    /// JoinGroup to a consumer group with members.
+    /// Handles a JoinGroup to a consumer group with members.
     pub(in crate::leader::groups) fn join_consumers(
         &mut self,
         machine: &Machine,
@@ -116,7 +121,7 @@ impl Groups {
             (last && request.member.member_id.is_empty()).then(|| Arc::clone(old))
         };
         if let Some(last) = self.consumers.get(&id).and_then(restarts) {
-            // The last member of the consumer protocol comes back with the classic one: so does the group.
+            // The last member of the consumer protocol restarts with the classic one, so the group converts back.
             self.with_consumers(now, &id, out, |group, cx| expel(group, &[last], cx));
             self.follow_protocol(machine, now, &id, out);
             return self.join(machine, now, caller, token, request, out);
@@ -132,7 +137,8 @@ impl Groups {
     }
 }
 
-/// None if the group is not of consumers, or its assignments say more than who reads what.
+/// Builds the consumer group. Returns `None` if the group is too large, has another protocol type, or has assignments
+/// with user data.
 fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<ConsumerGroup> {
     if group.protocol_type.as_deref() != Some(PROTOCOL_TYPE) || group.members.len() > size_max {
         return None;
@@ -148,7 +154,7 @@ fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<Consume
             some if consumer_protocol::has_user_data(some) => return None,
             some => consumer_protocol::partitions(some)?,
         };
-        // A client's assignor may have given a partition to two.
+        // A client-side assignor may have given a partition to two members.
         let assigned = partitions(machine, &named).into_iter().filter(|of| !upgraded.owners.contains_key(of));
         let assigned: BTreeMap<TopicPartition, i32> = assigned.map(|of| (of, epoch)).collect();
         let (instance_id, host) = (member.instance_id.clone(), Arc::clone(&member.host));
@@ -181,31 +187,31 @@ fn partitions(machine: &Machine, named: &BTreeSet<(String, i32)>) -> BTreeSet<To
 }
 
 impl ConsumerGroup {
-    /// Whether it has members, and none of them speaks the consumer protocol.
+    /// Returns whether it has members and all of them use the classic protocol.
     pub(super) fn is_left_to_classic_members(&self) -> bool {
         !self.members.is_empty() && self.members.values().all(|member| member.classic.is_some())
     }
 
-    /// Whether the classic members all know one of these protocols.
+    /// Returns whether all classic members support one of the request's protocols.
     fn supports(&self, request: &JoinGroup) -> bool {
         let classic = || self.members.values().filter_map(|member| member.classic.as_ref());
         let by_all = |name: &Arc<str>| classic().all(|one| one.protocols.iter().any(|(known, _)| known == name));
         &*request.protocol_type == PROTOCOL_TYPE && request.protocols.iter().any(|(name, _)| by_all(name))
     }
 
-    /// The classic member that sends this request, at its generation.
+    /// Returns the classic member that sent a request, after validating its generation.
     fn validate_classic(&self, member: &MemberRef) -> Result<(&Member, &Classic), Refusal> {
         let found = self.validate(&member.member_id, member.instance_id.as_ref())?;
         let classic = found.classic.as_ref().ok_or(Refusal::UnknownMemberId)?;
         if member.generation == found.epoch { Ok((found, classic)) } else { Err(Refusal::IllegalGeneration) }
     }
 
-    /// Whether a classic member has to join again to get further.
+    /// Returns whether a classic member must rejoin to move towards its target.
     fn must_rejoin(&self, member: &Member) -> bool {
         let missing = |of: &&TopicPartition| !member.assigned.contains_key(of);
         let all_free = || !member.target.iter().filter(missing).any(|of| self.owners.contains_key(of));
         match member.state {
-            // Also where nobody has worked out an assignment for that epoch yet: its join does.
+            // This includes an epoch without a target assignment yet. The member's join computes it.
             _ if member.epoch < self.epoch => true,
             MemberState::UnrevokedPartitions => true,
             MemberState::UnreleasedPartitions => all_free(),
@@ -214,7 +220,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Kafka's `classicGroupJoinToConsumerGroup`.
+/// Handles a classic member's JoinGroup (Kafka's `classicGroupJoinToConsumerGroup`).
 fn join(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -243,7 +249,7 @@ fn join(
     advance(group, machine, &member_id, changed, Some(&partitions(machine, &owned)), cx);
     group.weigh();
     cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + session_timeout_ms);
-    // It has to ask for its part in time.
+    // It must send SyncGroup within the rebalance timeout.
     let timer = Timer::Rebalance(Arc::clone(&group.id), Arc::clone(&member_id));
     cx.shared.timers.set(timer, cx.now.mono_ms + rebalance_timeout_ms(request));
     Ok(Joined {
@@ -257,7 +263,7 @@ fn join(
     })
 }
 
-/// Finds the member, or takes it in. The member id that it is to have.
+/// Finds or adds the member, and returns its member id.
 fn admit(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -280,7 +286,7 @@ fn admit(
         _ if group.members.len() >= cx.settings.group_consumer_max_size => return Err(Refusal::GroupMaxSizeReached),
         (None, None) if member_id.is_empty() && request.version >= 4 => return Err(Refusal::MemberIdRequired),
         _ if member_id.is_empty() => fresh,
-        // The id that it was given for joining again. Those are not kept in mind here.
+        // The id from a MEMBER_ID_REQUIRED response. Consumer groups do not track those.
         _ => member_id,
     };
     let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
@@ -289,7 +295,7 @@ fn admit(
     Ok(Arc::clone(id))
 }
 
-/// SyncGroup: what the member is to read, in the form that its client knows.
+/// Handles a classic member's SyncGroup. Returns its assignment in ConsumerProtocol form.
 pub(in crate::leader::groups) fn sync(
     group: &ConsumerGroup,
     machine: &Machine,
@@ -314,7 +320,7 @@ pub(in crate::leader::groups) fn sync(
     Ok(Synced { protocol_type: PROTOCOL_TYPE.into(), protocol_name: name, assignment })
 }
 
-/// Partitions in the form that classic clients know.
+/// Encodes partitions as a ConsumerProtocol assignment.
 fn encoded<'a>(machine: &Machine, version: i16, partitions: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for of in partitions {
@@ -325,7 +331,7 @@ fn encoded<'a>(machine: &Machine, version: i16, partitions: impl Iterator<Item =
     consumer_protocol::assignment(version, &topics)
 }
 
-/// Heartbeat.
+/// Handles a classic member's Heartbeat.
 pub(in crate::leader::groups) fn heartbeat(
     group: &ConsumerGroup,
     member: &MemberRef,
@@ -340,7 +346,7 @@ pub(in crate::leader::groups) fn heartbeat(
     Err(Refusal::RebalanceInProgress)
 }
 
-/// A member that was told to join again has its rebalance timeout for it, from when it was told first.
+/// Starts the rebalance timeout of a member that must rejoin, unless it is already running.
 fn await_rejoin(group: &ConsumerGroup, member: &Member, cx: &mut Context<'_>) {
     let timer = Timer::Rebalance(Arc::clone(&group.id), Arc::clone(&member.id));
     if !cx.shared.timers.is_set(&timer) {
@@ -348,7 +354,7 @@ fn await_rejoin(group: &ConsumerGroup, member: &Member, cx: &mut Context<'_>) {
     }
 }
 
-/// LeaveGroup, per member; also of members of the consumer protocol, whom an operator removes.
+/// Handles LeaveGroup and returns a result per member. Operators also use it to remove consumer protocol members.
 pub(in crate::leader::groups) fn leave(
     group: &mut ConsumerGroup,
     members: &[(Arc<str>, Option<Arc<str>>)],

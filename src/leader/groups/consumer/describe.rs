@@ -1,4 +1,4 @@
-//! Consumer groups as ConsumerGroupDescribe and ListGroups tell of them.
+//! Describes consumer groups for ConsumerGroupDescribe and ListGroups.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::member::Member;
 use crate::leader::groups::Groups;
 use crate::types::TopicPartition;
 
-/// A group.
+/// A group in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConsumerGroup {
     /// Kafka's name of its state: Empty, Assigning, Reconciling or Stable.
@@ -22,7 +22,7 @@ pub struct DescribedConsumerGroup {
     pub members: Vec<DescribedConsumer>,
 }
 
-/// A member.
+/// A member in a ConsumerGroupDescribe response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedConsumer {
     /// Its id.
@@ -37,32 +37,32 @@ pub struct DescribedConsumer {
     pub host: Arc<str>,
     /// Its epoch.
     pub epoch: i32,
-    /// The topics that it names.
+    /// The topics that it subscribes to by name.
     pub topics: Vec<Arc<str>>,
     /// The pattern that it subscribes to; empty for none.
     pub pattern: Arc<str>,
-    /// What it may be reading.
+    /// The partitions that it owns, including those that it has yet to revoke.
     pub assigned: Vec<TopicPartition>,
-    /// What it will read in the end.
+    /// Its target assignment.
     pub target: Vec<TopicPartition>,
-    /// Whether it speaks the classic protocol.
+    /// Whether it uses the classic protocol.
     pub classic: bool,
 }
 
 impl Groups {
-    /// The consumer group of that name.
+    /// Returns the consumer group with this id.
     pub(in crate::leader) fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
         self.consumers.get(group)
     }
 
-    /// All consumer groups, in the order of their names.
+    /// Returns all consumer groups, ordered by id.
     pub(in crate::leader) fn consumers(&self) -> impl Iterator<Item = &ConsumerGroup> {
         self.consumers.values()
     }
 }
 
 impl ConsumerGroup {
-    /// As ConsumerGroupDescribe tells it.
+    /// Describes the group for ConsumerGroupDescribe.
     pub(in crate::leader) fn describe(&self) -> DescribedConsumerGroup {
         DescribedConsumerGroup {
             state: self.state(),
@@ -75,7 +75,7 @@ impl ConsumerGroup {
 }
 
 fn described(member: &Member) -> DescribedConsumer {
-    // In one order: what it has and what it is to give up are of the same topics.
+    // Sorted together, because assigned and revoking partitions can share topics.
     let mut assigned: Vec<TopicPartition> = member.assigned.keys().chain(member.revoking.keys()).copied().collect();
     assigned.sort_unstable();
     DescribedConsumer {

@@ -1,8 +1,8 @@
-//! ConsumerGroupHeartbeat: how members of a consumer group join, go on, and leave (Kafka's `consumerGroupHeartbeat` and
-//! `consumerGroupLeave`); and how they are put out.
+//! Handles ConsumerGroupHeartbeat, with which members join, stay in and leave a consumer group (Kafka's
+//! `consumerGroupHeartbeat` and `consumerGroupLeave`). Also expels members.
 //!
-//! A heartbeat names what changed since the last one. Its answer names the member's partitions where they changed, where it joins, and
-//! where the request names everything (the answer before may have been lost).
+//! A heartbeat carries only the fields that changed. The response includes the assignment if that changed, if the
+//! member is joining, or if the request has all fields, which means that the previous response may have been lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,39 +24,39 @@ const JOINS: i32 = 0;
 /// Epoch of a member that leaves.
 const LEAVES: i32 = -1;
 
-/// ConsumerGroupHeartbeat. What is None has not changed since the member said it last.
+/// ConsumerGroupHeartbeat. A field that is `None` is unchanged since the last heartbeat.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConsumerGroupHeartbeat {
     /// The group.
     pub group: Arc<str>,
     /// Chosen by the client, or (v0) by `api`.
     pub member_id: Arc<str>,
-    /// 0 joins, −1 leaves, −2 leaves for a while.
+    /// The member epoch. 0 joins, −1 leaves, and −2 is a static member's temporary leave.
     pub member_epoch: i32,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Arc<str>>,
     /// `client.rack`.
     pub rack_id: Option<Arc<str>>,
-    /// How long the member may take to give up partitions.
+    /// How long the member may take to revoke partitions.
     pub rebalance_timeout_ms: Option<i32>,
-    /// The topics that it names.
+    /// The topics that it subscribes to by name.
     pub topics: Option<BTreeSet<Arc<str>>>,
-    /// The pattern that it subscribes to; one with an empty text is none.
+    /// The pattern that it subscribes to. An empty text removes the pattern.
     pub pattern: Option<TopicPattern>,
     /// The assignor that it asks for.
     pub assignor: Option<Assignor>,
-    /// What it reads.
+    /// The partitions that it owns.
     pub owned: Option<BTreeSet<TopicPartition>>,
 }
 
 impl ConsumerGroupHeartbeat {
-    /// Whether it says everything, as clients do when they are not sure of the last answer.
+    /// Returns whether it has all fields. Clients send such a heartbeat after an error or a lost response.
     fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.pattern.is_some();
         self.rebalance_timeout_ms.is_some() && subscribes && self.owned.is_some()
     }
 
-    /// What it brings to be kept: of a member that goes on only what has changed.
+    /// Returns the bytes that the group would store for it. Ids count only when the member joins.
     fn bytes(&self) -> usize {
         let ids = [self.instance_id.as_ref(), self.rack_id.as_ref(), Some(&self.member_id), Some(&self.group)];
         let ids = ids.iter().flatten().map(|id| id.len()).sum::<usize>() * usize::from(self.member_epoch == JOINS);
@@ -65,25 +65,26 @@ impl ConsumerGroupHeartbeat {
     }
 }
 
-/// What a member is told.
+/// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupStanding {
     /// Its id.
     pub member_id: Arc<str>,
     /// Its epoch from now on.
     pub member_epoch: i32,
-    /// When it is to send its next heartbeat.
+    /// The time until its next heartbeat.
     pub heartbeat_interval_ms: i32,
-    /// What it is to read from now on, unless that is as before.
+    /// Its assignment; `None` if unchanged.
     pub assignment: Option<Vec<TopicPartition>>,
 }
 
 impl Groups {
-    /// ConsumerGroupHeartbeat. The caller must hold the response back until the group's changes are applied.
+    /// Handles ConsumerGroupHeartbeat. The caller must hold the response back until the group's changes are applied.
     ///
     /// # Errors
-    /// INVALID_REQUEST for a subscription over [`limits::GROUP_METADATA_BYTES_MAX`].
-    /// 25, 110, 111, 82, 81 as Kafka, but 25 where the group is not known; 69 if it is one that cannot change its protocol.
+    /// UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH, UNRELEASED_INSTANCE_ID, FENCED_INSTANCE_ID or GROUP_MAX_SIZE_REACHED, as
+    /// in Kafka. UNKNOWN_MEMBER_ID also for an unknown group. GROUP_ID_NOT_FOUND for a classic group that cannot be
+    /// converted. INVALID_REQUEST for a subscription over [`limits::GROUP_METADATA_BYTES_MAX`].
     pub fn consumer_heartbeat(
         &mut self,
         machine: &Machine,
@@ -108,12 +109,12 @@ impl Groups {
             self.open_consumer_group(machine, now, &id, out)?;
         }
         let told = self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, cx));
-        // A classic group that was made into this one for a member that is refused goes back.
+        // If a classic group was converted for a member that was then refused, convert it back.
         self.follow_protocol(machine, now, &id, out);
         told.unwrap_or(Err(Refusal::UnknownMemberId))
     }
 
-    /// Makes the group, or makes one of the other protocol into it.
+    /// Creates the consumer group, or converts the classic group with this id.
     fn open_consumer_group(
         &mut self,
         machine: &Machine,
@@ -140,7 +141,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Decides about one consumer group; None if there is none of that name.
+    /// Runs `decide` on a consumer group and updates the shared accounting. Returns `None` if there is no such group.
     pub(in crate::leader::groups) fn with_consumers<T>(
         &mut self,
         now: Now,
@@ -162,7 +163,7 @@ impl Groups {
     }
 }
 
-/// A heartbeat of a member that stays, or joins.
+/// Handles the heartbeat of a member that joins or stays.
 fn heartbeat(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -183,7 +184,7 @@ fn heartbeat(
             member.rebalance_timeout_ms = u64::try_from(timeout_ms).unwrap_or(1).max(1);
         }
     }
-    // One with an empty text is none.
+    // An empty text removes the pattern.
     let pattern = request.pattern.map(|pattern| Some(pattern).filter(|pattern| !pattern.text.is_empty()));
     let resubscribed = group.subscribe(machine, &member_id, request.topics, pattern);
     let changed = resubscribed || assignor.is_some_and(|before| before != group.assignor());
@@ -199,7 +200,7 @@ fn heartbeat(
     })
 }
 
-/// Finds the member, or takes it in if it joins.
+/// Validates the member, or adds it if it is joining.
 fn admit(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -245,7 +246,8 @@ fn admit(
     }
 }
 
-/// Kafka's `throwIfConsumerGroupMemberEpochIsInvalid`: an older epoch passes only if the answer that raised it may have been lost.
+/// Validates the member epoch like Kafka's `throwIfConsumerGroupMemberEpochIsInvalid`. The previous epoch passes only
+/// if the response that raised it may have been lost.
 fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeat) -> Result<(), Refusal> {
     let asked = request.member_epoch;
     let had = |owned: &BTreeSet<TopicPartition>| owned.iter().all(|of| member.assigned.contains_key(of));
@@ -254,7 +256,7 @@ fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeat) -> Result<(), 
     if valid { Ok(()) } else { Err(Refusal::FencedMemberEpoch) }
 }
 
-/// A static member is back under another member id; the old one is fenced.
+/// Moves a restarted static member to its new member id, and fences the old one.
 pub(super) fn replace_static(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -273,7 +275,7 @@ pub(super) fn replace_static(
     cx.shared.changed.insert(Arc::clone(&group.id));
 }
 
-/// It restarted, perhaps elsewhere.
+/// Updates the member's client id, principal and host, which may change when it restarts.
 pub(super) fn is_now(member: &mut Member, caller: &Caller, group: &Arc<str>, cx: &mut Context<'_>) {
     if member.client_id != caller.client_id || member.principal != caller.principal {
         cx.shared.clients.went(group, &member.client(), &member.id);
@@ -286,7 +288,8 @@ pub(super) fn is_now(member: &mut Member, caller: &Caller, group: &Arc<str>, cx:
     }
 }
 
-/// Looks whether there is a new target, and lets the member go a step towards it. Whether what it is to read is another.
+/// Computes a new target assignment if necessary, and moves the member one step towards it. Returns whether the
+/// member's assignment changed.
 pub(super) fn advance(
     group: &mut ConsumerGroup,
     machine: &Machine,
@@ -323,7 +326,7 @@ pub(super) fn advance(
     step.reassigns()
 }
 
-/// A member leaves: for good, or (a static one) for a while.
+/// Removes a member that leaves, or marks a static member as temporarily away.
 fn leave(
     group: &mut ConsumerGroup,
     request: &ConsumerGroupHeartbeat,
@@ -351,14 +354,14 @@ pub(in crate::leader) fn expel(group: &mut ConsumerGroup, member_ids: &[Arc<str>
     put_out(group, member_ids, cx);
 }
 
-/// A static member at epoch -2 has left by itself, so it does not count as expelled.
+/// Records a member as expelled, unless it is a static member that left by itself (epoch −2).
 pub(super) fn note_expelled(group: &ConsumerGroup, member_id: &Arc<str>, cx: &mut Context<'_>) {
     if group.members.get(member_id).is_some_and(|member| member.epoch != AWAY) {
         cx.note_expelled(&group.id, member_id);
     }
 }
 
-/// Lets members go; the others share what they had with their next heartbeats (Kafka's `consumerGroupFenceMembers`).
+/// Removes members. Later heartbeats reassign their partitions (Kafka's `consumerGroupFenceMembers`).
 pub(in crate::leader) fn put_out(group: &mut ConsumerGroup, member_ids: &[Arc<str>], cx: &mut Context<'_>) {
     let mut gone = false;
     for member_id in member_ids {

@@ -1,17 +1,17 @@
-//! One member of a consumer group (Kafka's `ConsumerGroupMember`), and how it follows its target assignment (Kafka's
-//! `CurrentAssignmentBuilder`).
+//! A member of a consumer group (Kafka's `ConsumerGroupMember`), and its reconciliation with the target assignment
+//! (Kafka's `CurrentAssignmentBuilder`).
 //!
 //! ```text
-//!                 nothing to give up, all of the target is free
+//!                 nothing to revoke, all of the target is free
 //!              ┌──────────────────────────────────────────────────┐
 //!              │                                                  ▼
-//!   target ────┼─► UnrevokedPartitions ──gave them up──┬───► Stable at the target's epoch
-//!   moved      │   keeps its epoch until then          │        ▲
+//!   target ────┼─► UnrevokedPartitions ──revoked them──┬───► Stable at the target's epoch
+//!   changed    │   keeps its epoch until then          │        ▲
 //!              │                                       ▼        │ the last of them is free
-//!              └─► UnreleasedPartitions: has the new epoch, waits for what others give up
+//!              └─► UnreleasedPartitions: has the new epoch, waits for partitions that others must revoke
 //! ```
 //!
-//! A partition is given to nobody before the member that had it says that it reads it no more, or is put out.
+//! A partition is reassigned only after its previous owner has confirmed the revocation or has been removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,15 +27,15 @@ use crate::types::{ConnectionId, TopicPartition};
 /// Epoch of a static member that has left and will be back (KIP-848).
 pub(in crate::leader) const AWAY: i32 = -2;
 
-/// What a member costs besides what is counted: host, timers, places in maps. A rounded guess.
+/// An estimate of a member's fixed memory: host, timers and map entries.
 const MEMBER_BYTES: usize = 1_024;
-/// What a partition costs: in the target, with the member, among the owners.
+/// The memory per partition, in the target, the assignment and the owner map.
 const PARTITION_BYTES: usize = 48;
 
-/// Partitions, each with the group epoch in which the member got it: what it commits under an older one is of another time.
+/// Partitions, each with the epoch in which the member got it. A commit with an older epoch is stale.
 pub(in crate::leader) type Held = BTreeMap<TopicPartition, i32>;
 
-/// What a member said of itself in the classic protocol, while the group moves from one to the other.
+/// The JoinGroup data of a member that uses the classic protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::leader) struct Classic {
     pub(in crate::leader) session_timeout_ms: u64,
@@ -52,26 +52,26 @@ pub(in crate::leader) struct Member {
     pub(in crate::leader) client_id: Arc<str>,
     pub(in crate::leader) principal: Arc<str>,
     pub(in crate::leader) host: Arc<str>,
-    /// How long it may take to give up partitions.
+    /// How long it may take to revoke partitions.
     pub(in crate::leader) rebalance_timeout_ms: u64,
-    /// Topics it names.
+    /// The topics that it subscribes to by name.
     pub(in crate::leader) topics: BTreeSet<Arc<str>>,
-    /// And those that match.
+    /// The pattern that it subscribes to.
     pub(in crate::leader) pattern: Option<TopicPattern>,
     /// The assignor it asks for.
     pub(in crate::leader) assignor: Option<Assignor>,
-    /// Set: it speaks the classic protocol.
+    /// Present if it uses the classic protocol.
     pub(in crate::leader) classic: Option<Classic>,
-    /// The epoch that its requests name; 0 before the first answer, [`AWAY`].
+    /// The member epoch; 0 before the first response, and [`AWAY`] after a temporary leave.
     pub(in crate::leader) epoch: i32,
-    /// The one before: the answer that raised it may have been lost.
+    /// The previous epoch, kept because the response that raised it may have been lost.
     pub(in crate::leader) previous_epoch: i32,
     pub(in crate::leader) state: MemberState,
-    /// What it is to read.
+    /// Its current assignment.
     pub(in crate::leader) assigned: Held,
-    /// What it still has to give up.
+    /// The partitions that it has yet to revoke.
     pub(in crate::leader) revoking: Held,
-    /// What it will read in the end.
+    /// Its target assignment.
     pub(in crate::leader) target: BTreeSet<TopicPartition>,
     /// The newest connection on which it sent an OffsetCommit in this term.
     pub(in crate::leader) commit_connection: ConnectionId,
@@ -80,25 +80,25 @@ pub(in crate::leader) struct Member {
 /// What a step towards the target changed.
 #[derive(Debug, Default, PartialEq)]
 pub(in crate::leader) struct Step {
-    /// Whether there was one.
+    /// Whether a step was taken.
     pub(in crate::leader) taken: bool,
-    /// Partitions that others may have now.
+    /// Partitions that became free for other members.
     pub(in crate::leader) released: Vec<TopicPartition>,
-    /// Partitions it has now.
+    /// Partitions that it was newly assigned.
     pub(in crate::leader) gained: Vec<TopicPartition>,
-    /// Whether it is to read less than before.
+    /// Whether its assignment lost partitions.
     pub(in crate::leader) revokes: bool,
 }
 
 impl Step {
-    /// Whether what the member is to read is another.
+    /// Returns whether the member's assignment changed.
     pub(in crate::leader) fn reassigns(&self) -> bool {
         self.revokes || !self.gained.is_empty()
     }
 }
 
 impl Member {
-    /// A member that nothing is known of yet.
+    /// Creates a member without a subscription or an assignment.
     pub(in crate::leader) fn new(
         id: Arc<str>,
         instance_id: Option<Arc<str>>,
@@ -127,22 +127,22 @@ impl Member {
         }
     }
 
-    /// Whose member it is.
+    /// Returns its principal and client id.
     pub(in crate::leader) fn client(&self) -> ClientKey {
         (Arc::clone(&self.principal), Arc::clone(&self.client_id))
     }
 
-    /// Whether it has its target of that epoch.
+    /// Returns whether it has reached its target for this epoch.
     pub(in crate::leader) fn has_followed(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }
 
-    /// The group epoch in which it got a partition that it may still commit offsets of.
+    /// Returns the epoch in which it got a partition, if it still owns it.
     pub(in crate::leader) fn has_since(&self, of: &TopicPartition) -> Option<i32> {
         self.assigned.get(of).or_else(|| self.revoking.get(of)).copied()
     }
 
-    /// What it takes in memory.
+    /// Returns its estimated memory usage.
     pub(super) fn bytes(&self) -> usize {
         let ids = [self.instance_id.as_ref(), self.rack_id.as_ref(), Some(&self.id), Some(&self.client_id)];
         let ids: usize = ids.iter().flatten().map(|id| id.len()).sum();
@@ -153,8 +153,8 @@ impl Member {
         MEMBER_BYTES + ids + names + metadata + partitions * PARTITION_BYTES
     }
 
-    /// Goes one step towards the target of that epoch. `owned`: what it says it reads, None if it says nothing new; `is_free`:
-    /// whether a partition is nobody's.
+    /// Moves one step towards the target of `epoch`. `owned` has the partitions that the member reports, or is `None`
+    /// if unchanged. `is_free` returns whether a partition has no owner.
     pub(super) fn follow(
         &mut self,
         epoch: i32,
@@ -183,7 +183,7 @@ impl Member {
             return step;
         }
         let missing = self.target.iter().filter(|of| !self.assigned.contains_key(of)).copied();
-        // Its own until this moment, if it is to read again what it was to give up.
+        // A partition that it just revoked still counts as its own, so it can get that one back at once.
         let (gained, awaited): (Vec<_>, Vec<_>) = missing.partition(|of| given_up.contains_key(of) || is_free(of));
         self.assigned.extend(gained.iter().map(|of| (*of, epoch)));
         self.state = if awaited.is_empty() { MemberState::Stable } else { MemberState::UnreleasedPartitions };

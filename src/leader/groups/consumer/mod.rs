@@ -1,19 +1,21 @@
-//! Groups of the consumer protocol (KIP-848; Kafka's `ConsumerGroup`): the leader works out who reads what, and each member is led there by
-//! its own heartbeats, without a moment at which all stand still.
+//! Consumer groups of KIP-848 (Kafka's `ConsumerGroup`). The broker computes the assignment, and each member converges
+//! on it through its own heartbeats, without a group-wide pause.
 //!
-//! Whatever asks for another assignment (a member comes or goes, a subscription changes, a topic is made or grows) raises the
-//! *group epoch*. The next heartbeat of any member works out each one's target for it, which raises the *assignment epoch*; and
-//! each member follows its target in steps of its own (`member`), which ends in the *member epoch* reaching the assignment epoch.
+//! A change of members, subscriptions or topics raises the *group epoch*. The next heartbeat of any member computes the
+//! target assignment, which raises the *assignment epoch*. Each member then moves towards its target (`member`) until
+//! its *member epoch* equals the assignment epoch.
 //!
-//! This file is one group, its data and the questions asked of it; `heartbeat` answers members, `classic` those that speak the classic
-//! protocol while a group moves from one to the other, `stored` is its replicated form, `subscriptions` knows the topics, `assignor` shares them out.
+//! This file holds one group's data. `heartbeat` handles requests, `classic` serves classic members during a migration,
+//! `stored` converts to and from the replicated form, `subscriptions` resolves topics, and `assignor` computes targets.
 //!
-//! Invariants: `owners` has exactly what members are `assigned` and `revoking`, so a partition is with one member at the most, which
-//! is what the protocol is for; `static_members` maps each instance id to a member that exists.
+//! Invariants: `owners` holds exactly the members' `assigned` and `revoking` partitions, so a partition has at most one
+//! owner. `static_members` maps each instance id to an existing member.
 //!
-//! Where we differ from Kafka: an assignment follows at once and not after `group.consumer.assignment.interval.ms`; a heartbeat to a
-//! group that is not known is told 25, since clients take Kafka's 69 for fatal; and a static member that joins again under the same
-//! member id is let in, where Kafka calls its instance id unreleased (111, fatal too).
+//! Differences from Kafka:
+//!
+//! - The assignment is computed at once, not after `group.consumer.assignment.interval.ms`.
+//! - A heartbeat to an unknown group gets UNKNOWN_MEMBER_ID, because clients treat Kafka's GROUP_ID_NOT_FOUND as fatal.
+//! - A static member may rejoin with the same member id. Kafka returns UNRELEASED_INSTANCE_ID, which is fatal too.
 
 pub mod assignor;
 pub(super) mod classic;
@@ -34,30 +36,30 @@ use assignor::{Assignor, Subscriber};
 use member::{AWAY, Member, Step};
 use subscriptions::{Subscriptions, TopicPattern};
 
-/// Group and assignment epoch of a group that nobody has joined, as in Kafka.
+/// The group epoch and assignment epoch of a new group, as in Kafka.
 const FIRST_EPOCH: i32 = 1;
 
 /// One group.
 #[derive(Debug)]
 pub(in crate::leader) struct ConsumerGroup {
     pub(in crate::leader) id: Arc<str>,
-    /// Raised by whatever asks for another assignment.
+    /// The group epoch, raised by every change that needs a new assignment.
     pub(in crate::leader) epoch: i32,
-    /// The group epoch that the members' targets are of.
+    /// The group epoch for which the members' targets were computed.
     pub(in crate::leader) assignment_epoch: i32,
     pub(in crate::leader) members: BTreeMap<Arc<str>, Member>,
     pub(in crate::leader) static_members: BTreeMap<Arc<str>, Arc<str>>,
     pub(in crate::leader) subscriptions: Subscriptions,
-    /// When it became empty, the key of its place in the order in which empty groups are forgotten.
+    /// When it became empty. This is its key in the list of empty groups.
     pub(in crate::leader) empty_since_ms: Option<u64>,
-    /// What it takes in memory.
+    /// Its estimated memory usage.
     pub(in crate::leader) bytes: usize,
-    /// Who may be reading a partition.
+    /// The member that owns each partition.
     pub(super) owners: BTreeMap<TopicPartition, Arc<str>>,
 }
 
 impl ConsumerGroup {
-    /// A group nobody has joined.
+    /// Creates an empty group.
     pub(super) fn new(id: Arc<str>) -> Self {
         Self {
             bytes: GROUP_BYTES + id.len(),
@@ -72,12 +74,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether it says nothing that a group not in the table would not say.
+    /// Returns whether no member has ever joined it, so that it need not be kept.
     pub(super) fn is_blank(&self) -> bool {
         self.members.is_empty() && self.epoch == FIRST_EPOCH
     }
 
-    /// Kafka's name of its state.
+    /// Returns Kafka's name for its state.
     pub(in crate::leader) fn state(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
@@ -90,17 +92,17 @@ impl ConsumerGroup {
         }
     }
 
-    /// The assignor that most members ask for, of those that ask for one.
+    /// Returns the assignor that most members request. A tie goes to the uniform assignor.
     pub(in crate::leader) fn assignor(&self) -> Assignor {
         let asked = |assignor| self.members.values().filter(|member| member.assignor == Some(assignor)).count();
         let uniform = asked(Assignor::Uniform);
         if asked(Assignor::Range) > uniform { Assignor::Range } else { Assignor::Uniform }
     }
 
-    /// Who a member is: its id must be known and, for a static one, be the one its instance id has now.
+    /// Returns the member with this id. For a static member, the id must be the current one of its instance id.
     ///
     /// # Errors
-    /// 82 if another member took over the instance id, 25 if the member is unknown.
+    /// FENCED_INSTANCE_ID if another member took over the instance id; UNKNOWN_MEMBER_ID if the member is unknown.
     pub(super) fn validate(&self, member_id: &str, instance_id: Option<&Arc<str>>) -> Result<&Member, Refusal> {
         if let Some(instance_id) = instance_id {
             let current = self.static_members.get(instance_id).ok_or(Refusal::UnknownMemberId)?;
@@ -111,8 +113,8 @@ impl ConsumerGroup {
         self.members.get(member_id).ok_or(Refusal::UnknownMemberId)
     }
 
-    /// Whether that member may commit offsets of these partitions now (Kafka's `ConsumerGroup.validateOffsetCommit`): at its epoch
-    /// anything, at an older one what it has had since then.
+    /// Validates an offset commit like Kafka's `ConsumerGroup.validateOffsetCommit`. At its current epoch a member may
+    /// commit any partition. At an older epoch it may commit only those that it has owned since then.
     pub(in crate::leader) fn validate_commit(
         &self,
         member: &MemberRef,
@@ -131,7 +133,7 @@ impl ConsumerGroup {
         Err(if found.classic.is_some() { Refusal::IllegalGeneration } else { Refusal::StaleMemberEpoch })
     }
 
-    /// Takes in a member, with what it has already.
+    /// Adds a member with its subscription and its partitions.
     pub(super) fn insert(&mut self, machine: &Machine, member: Member) {
         self.subscriptions.add(machine, &member.topics, member.pattern.as_ref());
         if let Some(instance_id) = &member.instance_id {
@@ -143,7 +145,7 @@ impl ConsumerGroup {
         self.members.insert(Arc::clone(&member.id), member);
     }
 
-    /// Lets a member go; others may have its partitions.
+    /// Removes a member and frees its partitions.
     pub(super) fn remove(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.remove(member_id)?;
         self.subscriptions.remove(&member.topics, member.pattern.as_ref());
@@ -156,7 +158,8 @@ impl ConsumerGroup {
         Some(member)
     }
 
-    /// A member's subscription as of now; None: unchanged, `Some(None)`: no pattern. Whether it is another than before.
+    /// Updates a member's subscription and returns whether it changed. `None` leaves a part unchanged, and `Some(None)`
+    /// removes the pattern.
     pub(super) fn subscribe(
         &mut self,
         machine: &Machine,
@@ -173,19 +176,19 @@ impl ConsumerGroup {
         let before = (member.topics.clone(), member.pattern.clone());
         member.topics = topics.unwrap_or_else(|| before.0.clone());
         member.pattern = pattern.unwrap_or_else(|| before.1.clone());
-        // In this order: a pattern that stays is not looked up again.
+        // Add before removing, so that an unchanged pattern is not matched against all topics again.
         self.subscriptions.add(machine, &member.topics, member.pattern.as_ref());
         self.subscriptions.remove(&before.0, before.1.as_ref());
         true
     }
 
-    /// Works out what each member is to read in this group epoch.
+    /// Computes each member's target for the current group epoch.
     pub(super) fn assign(&mut self, machine: &Machine) {
         let mut subscribers: Vec<Subscriber<'_>> = Vec::with_capacity(self.members.len());
         let mut last: Option<&Member> = None;
         for member in self.members.values() {
             let like = |last: &&Member| last.topics == member.topics && last.pattern == member.pattern;
-            // Nearly always all subscribe to the same.
+            // Members nearly always have the same subscription.
             let same = subscribers.last().filter(|_| last.as_ref().is_some_and(like));
             let topics = same.map(|same| Arc::clone(&same.topics));
             subscribers.push(Subscriber {
@@ -203,7 +206,7 @@ impl ConsumerGroup {
         self.assignment_epoch = self.epoch;
     }
 
-    /// A member goes one step towards its target.
+    /// Moves a member one step towards its target.
     pub(super) fn follow(&mut self, member_id: &str, owned: Option<&BTreeSet<TopicPartition>>) -> Step {
         let Self { members, owners, assignment_epoch, .. } = self;
         let Some(member) = members.get_mut(member_id) else { return Step::default() };
@@ -217,18 +220,19 @@ impl ConsumerGroup {
         step
     }
 
-    /// A static member left for a while (KIP-848's epoch −2): it keeps what it reads until its session ends, but not what it was to give up.
+    /// Handles a static member's temporary leave (epoch −2). It keeps its assignment until its session expires, and
+    /// frees the partitions that it was revoking. Returns whether there were any.
     pub(super) fn leave_for_now(&mut self, member_id: &str) -> bool {
         let Some(member) = self.members.get_mut(member_id) else { return false };
         member.epoch = AWAY;
-        // Whatever it commits when it is back is in time.
+        // After it returns, a commit with any epoch is valid for these partitions.
         member.assigned.values_mut().for_each(|since| *since = 0);
         let released = std::mem::take(&mut member.revoking);
         released.keys().for_each(|of| drop(self.owners.remove(of)));
         !released.is_empty()
     }
 
-    /// A static member is back under another id: it takes over what the old one had and subscribed to.
+    /// Moves a static member, with its subscription and assignment, to a new member id.
     pub(super) fn replace(&mut self, machine: &Machine, old_id: &str, new_id: &Arc<str>) {
         let Some(mut member) = self.remove(old_id) else { return };
         member.id = Arc::clone(new_id);
@@ -237,7 +241,7 @@ impl ConsumerGroup {
         self.insert(machine, member);
     }
 
-    /// Works out what it takes in memory.
+    /// Recomputes its memory usage.
     pub(super) fn weigh(&mut self) {
         let members: usize = self.members.values().map(Member::bytes).sum();
         self.bytes = GROUP_BYTES + self.id.len() + members + self.subscriptions.bytes();

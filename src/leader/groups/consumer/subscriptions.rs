@@ -1,8 +1,7 @@
-//! What the members of a consumer group want to read: topics by name, and those whose names match a pattern (KIP-848's
-//! `SubscribedTopicRegex`).
+//! The topics that a consumer group subscribes to, by name or by pattern (KIP-848's `SubscribedTopicRegex`).
 //!
-//! A pattern is held against all topics when the first member brings it, and from then on against each topic that is made. Who
-//! compiles it, and within which bounds, is `api`'s business: here it is a question asked of a name, whose answer never changes.
+//! A pattern is matched against all topics when the first member subscribes to it, and after that only against new
+//! topics. `api` compiles the patterns of requests and limits their size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +14,8 @@ use crate::state::Machine;
 use crate::types::TopicId;
 
 impl Groups {
-    /// Topics were made (these), grew or went: subscriptions are looked at again with the next heartbeats.
+    /// Records that topics were created, grown or deleted. `made` has the names of those that exist. Each group
+    /// refreshes its subscriptions with its next heartbeat.
     pub fn topics_changed<'a>(&mut self, made: impl Iterator<Item = &'a str> + Clone) {
         self.shared.topic_changes += 1;
         for group in self.consumers.values_mut() {
@@ -29,9 +29,9 @@ impl Groups {
 pub struct TopicPattern {
     /// As the client wrote it; empty for none.
     pub text: Arc<str>,
-    /// What it means.
+    /// The compiled pattern.
     pub regex: Regex,
-    /// The most that it may take in memory.
+    /// The upper bound of its memory usage.
     pub bytes: usize,
 }
 
@@ -50,30 +50,30 @@ impl PartialEq for TopicPattern {
     }
 }
 
-/// A pattern that somebody subscribes to.
+/// A pattern with at least one subscriber.
 #[derive(Debug)]
 struct Followed {
     pattern: TopicPattern,
     members: usize,
-    /// Names that match, of topics that are there or were.
+    /// The matching topic names. May include deleted topics until the next refresh.
     topics: BTreeSet<Arc<str>>,
 }
 
 /// What all members subscribe to.
 #[derive(Debug, Default)]
 pub(in crate::leader) struct Subscriptions {
-    /// Topics by name, and how many members name them.
+    /// Topics subscribed to by name, with the number of subscribers.
     names: BTreeMap<Arc<str>, usize>,
     patterns: BTreeMap<Arc<str>, Followed>,
-    /// Those topics that exist and their partitions, as of the last look.
+    /// The partition count of each existing subscribed topic, as of the last refresh.
     topics: BTreeMap<TopicId, i32>,
-    /// Which changes of topics that look knew of; None before the first. A group that came over from the classic protocol has members that
-    /// never changed what they subscribe to.
+    /// The topic change counter at the last refresh; `None` before the first. A group converted from the classic
+    /// protocol needs a first refresh although no subscription has changed.
     looked_at: Option<u64>,
 }
 
 impl Subscriptions {
-    /// One member more subscribes to these.
+    /// Adds one member's subscription.
     pub(super) fn add(&mut self, machine: &Machine, topics: &BTreeSet<Arc<str>>, pattern: Option<&TopicPattern>) {
         for name in topics {
             *self.names.entry(Arc::clone(name)).or_default() += 1;
@@ -87,7 +87,7 @@ impl Subscriptions {
         followed.members += 1;
     }
 
-    /// One member less does.
+    /// Removes one member's subscription.
     pub(super) fn remove(&mut self, topics: &BTreeSet<Arc<str>>, pattern: Option<&TopicPattern>) {
         for name in topics {
             if let Some(members) = self.names.get_mut(name) {
@@ -106,17 +106,17 @@ impl Subscriptions {
         }
     }
 
-    /// A topic was made.
+    /// Matches a new topic against all patterns.
     pub(super) fn made(&mut self, name: &str) {
         for followed in self.patterns.values_mut().filter(|followed| followed.pattern.regex.is_match(name)) {
             followed.topics.insert(name.into());
         }
     }
 
-    /// Looks which of the topics exist, and how large they are. True if that is not what it was.
+    /// Refreshes the subscribed topics and their partition counts. Returns whether they changed.
     pub(super) fn look(&mut self, machine: &Machine, changes: u64) -> bool {
         self.looked_at = Some(changes);
-        // A topic that was deleted may come back under its name, but should not be kept in mind for ever.
+        // Forget deleted topics. One that is created again is matched again.
         for followed in self.patterns.values_mut() {
             followed.topics.retain(|name| machine.topics().named(name).is_some());
         }
@@ -128,22 +128,22 @@ impl Subscriptions {
         before != self.topics
     }
 
-    /// Whether topics changed since the last look, or there was none.
+    /// Returns whether a refresh is needed.
     pub(super) fn is_outdated(&self, changes: u64) -> bool {
         self.looked_at != Some(changes)
     }
 
-    /// The topics and their partitions, as of the last look.
+    /// Returns the partition count of each subscribed topic, as of the last refresh.
     pub(super) fn topics(&self) -> &BTreeMap<TopicId, i32> {
         &self.topics
     }
 
-    /// Whether somebody subscribes to the topic of that name.
+    /// Returns whether any member subscribes to this topic.
     pub(in crate::leader) fn contains(&self, name: &str) -> bool {
         self.names.contains_key(name) || self.patterns.values().any(|followed| followed.topics.contains(name))
     }
 
-    /// The topics that one member subscribes to, of those known at the last look.
+    /// Returns one member's subscribed topics, among those known at the last refresh.
     pub(super) fn of(&self, machine: &Machine, member: &Member) -> BTreeSet<TopicId> {
         let followed = member.pattern.as_ref().and_then(|pattern| self.patterns.get(&pattern.text));
         let names = member.topics.iter().chain(followed.into_iter().flat_map(|followed| &followed.topics));
@@ -151,7 +151,7 @@ impl Subscriptions {
         ids.filter(|id| self.topics.contains_key(id)).collect()
     }
 
-    /// What the patterns take in memory.
+    /// Returns the memory usage of the patterns.
     pub(super) fn bytes(&self) -> usize {
         let names = |followed: &Followed| followed.topics.iter().map(|name| name.len() + 64).sum::<usize>();
         self.patterns.values().map(|followed| followed.pattern.bytes + names(followed)).sum()

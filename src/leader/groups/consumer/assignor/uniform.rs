@@ -1,8 +1,9 @@
-//! The uniform assignor: numbers of partitions that differ by one at most, where subscriptions allow it, and as little moved as that takes.
+//! The uniform assignor: members' partition counts differ by at most one where subscriptions allow it, and few
+//! partitions move.
 //!
-//! Members that subscribe to the same topics share evenly in one pass. Else, partitions that nobody has go to the reader with the
-//! fewest, then topics are evened out one after the other until nothing moves. That ends, since each move makes two members more
-//! alike; after [`ROUNDS_MAX`] rounds it is good enough.
+//! If all members have the same subscription, one pass is enough. Otherwise each unowned partition goes to the
+//! subscriber with the fewest, and then topics are balanced in turn until nothing moves. Every move reduces the
+//! imbalance, so this terminates. It also stops after [`ROUNDS_MAX`] rounds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -10,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use super::Subscriber;
 use crate::types::{TopicId, TopicPartition};
 
-/// Passes over all topics. The first moves nearly all there is to move.
+/// The most passes over all topics. The first makes nearly all the moves.
 const ROUNDS_MAX: usize = 16;
 
 fn partitions_of(topic: TopicId, partitions: i32) -> impl Iterator<Item = TopicPartition> {
     (0..partitions).map(move |partition| TopicPartition { topic, partition })
 }
 
-/// For members that all subscribe to all topics.
+/// Assigns partitions to members that all have the same subscription.
 pub(super) fn assign_alike(
     subscribers: &[Subscriber<'_>],
     topics: &BTreeMap<TopicId, i32>,
@@ -29,7 +30,7 @@ pub(super) fn assign_alike(
     let all = topics.iter().filter(|(topic, _)| read(topic)).flat_map(|(topic, count)| partitions_of(*topic, *count));
     let mut free: BTreeSet<TopicPartition> = all.collect();
     let (least, mut extra) = (free.len() / subscribers.len(), free.len() % subscribers.len());
-    // Each keeps what it had, up to its share. Those that had more than the least share get the odd ones.
+    // Each member keeps its partitions, up to its share. Those above the minimum share get the remainder first.
     let mut assigned: Vec<BTreeSet<TopicPartition>> = Vec::with_capacity(subscribers.len());
     for subscriber in subscribers {
         let had = subscriber.had.iter().filter(|of| free.contains(of)).count();
@@ -44,7 +45,7 @@ pub(super) fn assign_alike(
     }
     let mut free = free.into_iter();
     for one in &mut assigned {
-        // Whoever has more than the least share has its odd one already.
+        // A member above the minimum share already has its extra partition.
         let takes_extra = one.len() <= least && extra > 0;
         extra -= usize::from(takes_extra);
         let missing = (least + usize::from(takes_extra)).saturating_sub(one.len());
@@ -53,13 +54,13 @@ pub(super) fn assign_alike(
     assigned
 }
 
-/// An assignment that is being evened out. Members are named by their place.
+/// An assignment being balanced. Members are identified by their index.
 struct Balance {
     owners: BTreeMap<TopicId, Vec<Option<usize>>>,
     loads: Vec<usize>,
 }
 
-/// For members that subscribe to different topics.
+/// Assigns partitions to members with different subscriptions.
 pub(super) fn assign(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<BTreeSet<TopicPartition>> {
     let places = |partitions: &i32| vec![None; usize::try_from(*partitions).unwrap_or(0)];
     let owners = topics.iter().map(|(topic, partitions)| (*topic, places(partitions))).collect();
@@ -73,7 +74,7 @@ pub(super) fn assign(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, 
             balance.keep(of, at);
         }
     }
-    // Where there is least choice first.
+    // Topics with the fewest subscribers come first.
     let mut order: Vec<(&TopicId, &Vec<usize>)> = readers.iter().collect();
     order.sort_by_key(|(topic, readers)| (readers.len(), **topic));
     for (topic, readers) in &order {
@@ -98,7 +99,7 @@ impl Balance {
         }
     }
 
-    /// Gives each partition that nobody has to the reader with the fewest.
+    /// Gives each unowned partition to the subscriber with the fewest.
     fn give_out(&mut self, topic: &TopicId, readers: &[usize]) {
         let mut by_load: BinaryHeap<_> = readers.iter().map(|at| Reverse((self.loads[*at], *at))).collect();
         let free = self.owners.get_mut(topic).into_iter().flatten().filter(|owner| owner.is_none());
@@ -110,7 +111,7 @@ impl Balance {
         }
     }
 
-    /// Moves partitions of one topic from the readers with the most to those with the fewest; whether any moved.
+    /// Moves partitions of one topic from the most to the least loaded subscribers. Returns whether any moved.
     fn even_out(&mut self, topic: &TopicId, readers: &[usize]) -> bool {
         let Some(places) = self.owners.get_mut(topic) else { return false };
         let loads = &mut self.loads;
@@ -128,7 +129,7 @@ impl Balance {
                 held.entry(*owner).or_default().push(partition);
             }
         }
-        // Those that have something of this topic to give.
+        // The members that own a partition of this topic.
         let mut givers: BTreeSet<(usize, usize)> = held.keys().map(|at| (loads[*at], *at)).collect();
         let mut moved = false;
         while let (Some((most, from)), Some((least, to))) = (givers.pop_last(), by_load.first().copied())
