@@ -75,7 +75,7 @@ fn as_written(batch: &RecordBatch) -> WrittenBatch {
 
 impl Admission {
     /// Validates a batch for an existing partition.
-    pub fn judge(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
+    pub fn validate(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
         let Some(producer) = batch.producer() else { return Admitted::Propose };
         if machine.transactions().owner_of(producer.producer_id).is_some() {
             // Kafka's ProducerAppendInfo: a transactional producer writes transactional batches only.
@@ -87,7 +87,7 @@ impl Admission {
             return Admitted::InFlight(original.ticket, original.slot);
         }
         if let Some(known) = overlay.and_then(|overlay| overlay.gap).filter(|gap| gap.epoch == producer.epoch)
-            && let Some(admitted) = known.judge(batch)
+            && let Some(admitted) = known.validate(batch)
         {
             return admitted;
         }

@@ -8,54 +8,60 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::request::Response;
 use super::stage::Begin;
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
     /// Sends the acknowledgements that waited for the marker.
-    pub(super) fn begin_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, index: LogIndex, outcome: &Outcome) {
+    pub(super) fn begin_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        index: LogIndex,
+        outcome: &Outcome,
+    ) {
         if let Outcome::Staged(Err(refusal)) = outcome {
-            return self.begin_failed(turn, id, *refusal);
+            return self.begin_failed(cx, id, *refusal);
         }
         self.stats.raft_entries += 1;
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Applied(index);
-            stage.active_ms = turn.now.mono_ms;
+            stage.active_ms = cx.now.mono_ms;
             for (token, response) in std::mem::take(&mut stage.acks) {
                 stage.acknowledged = true;
-                turn.reply(token, response);
+                cx.reply(token, response);
             }
         }
-        self.promote_if_large(turn, id);
-        self.run_queue(turn, id);
+        self.promote_if_large(cx, id);
+        self.run_queue(cx, id);
     }
 
     /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
     /// it never began.
-    pub(super) fn begin_failed(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, refusal: Refusal) {
+    pub(super) fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Absent;
             for (token, _) in std::mem::take(&mut stage.acks) {
-                turn.reply(token, Response::Refused(refusal));
+                cx.reply(token, Response::Refused(refusal));
             }
             if stage.acknowledged {
-                self.abort_stage(turn, id, AbortCause::EntryLost);
+                self.abort_stage(cx, id, AbortCause::EntryLost);
             } else {
                 self.close_stage(id);
             }
         }
-        self.run_queue(turn, id);
+        self.run_queue(cx, id);
     }
 
     /// Handles a marker that timed out. The id is blocked until the result is known or the term ends.
-    pub(super) fn begin_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
+    pub(super) fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Unknown(ticket);
             for (token, _) in std::mem::take(&mut stage.acks) {
-                turn.reply(token, Response::Refused(Refusal::FateUnknown));
+                cx.reply(token, Response::Refused(Refusal::FateUnknown));
             }
         }
-        self.refuse_queue(turn, id, Refusal::FateUnknown);
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
     }
 }

@@ -5,7 +5,7 @@
 //! (`segments/compaction.rs`).
 
 use super::proposals::Purpose;
-use super::{Action, Leader, Role, Turn};
+use super::{Action, EventContext, Leader, Role};
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::state::Machine;
 use crate::state::command::{Command, Compact};
@@ -15,7 +15,7 @@ use crate::types::{Now, PartitionFacts, SegmentFacts};
 
 /// A topic's thresholds for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Worth {
+struct Thresholds {
     /// `min.cleanable.dirty.ratio`
     dirty_ratio: f64,
     /// `min.compaction.lag.ms`
@@ -30,7 +30,7 @@ fn setting<T: std::str::FromStr>(topic: &Topic, name: &str) -> Option<T> {
     given.or_else(|| topic_setting(name)?.default?.parse().ok())
 }
 
-impl Worth {
+impl Thresholds {
     fn of(topic: &Topic) -> Option<Self> {
         Some(Self {
             dirty_ratio: setting(topic, "min.cleanable.dirty.ratio")?,
@@ -44,12 +44,13 @@ impl Leader {
     /// Proposes to compact the partitions that are due, dirtiest first. Skips those that are being compacted.
     pub fn compact(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
         if self.look_at_clock(now).is_some() {
             // The clock has jumped, and tombstones expire by the entry's timestamp.
             return Vec::new();
         }
-        let mut found: Vec<(f64, Compact)> = facts.iter().filter_map(|of| worth_it(machine, now.wall_ms, of)).collect();
+        let mut found: Vec<(f64, Compact)> =
+            facts.iter().filter_map(|of| due_compaction(machine, now.wall_ms, of)).collect();
         found.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         let found: Vec<Compact> = found.into_iter().map(|(_, compact)| compact).collect();
         for part in found.chunks(TRIMS_PER_ENTRY_MAX) {
@@ -57,32 +58,32 @@ impl Leader {
                 // The next check finds the rest.
                 break;
             }
-            self.proposals.propose(&mut turn, Command::Compact(part.to_vec()), Purpose::Nothing);
+            self.proposals.propose(&mut cx, Command::Compact(part.to_vec()), Purpose::Nothing);
         }
-        turn.out
+        cx.out
     }
 }
 
 /// Returns the dirty ratio and the command, if the partition is due for compaction.
-fn worth_it(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
+fn due_compaction(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
     let topic = machine.topics().get(facts.of.topic).filter(|topic| topic.settings.compact && !facts.compacting)?;
-    let (ratio, last) = dirty(&facts.segments, Worth::of(topic)?, now_ms)?;
+    let (ratio, last) = dirty(&facts.segments, Thresholds::of(topic)?, now_ms)?;
     let delete_retention_ms = setting(topic, "delete.retention.ms")?;
     Some((ratio, Compact { of: facts.of, upto: last.next, delete_retention_ms }))
 }
 
 /// Returns the dirty ratio and the last segment to compact, if compaction is due.
-fn dirty(segments: &[SegmentFacts], worth: Worth, now_ms: i64) -> Option<(f64, SegmentFacts)> {
+fn dirty(segments: &[SegmentFacts], thresholds: Thresholds, now_ms: i64) -> Option<(f64, SegmentFacts)> {
     let (_, sealed) = segments.split_last()?;
     let (clean, dirty) = sealed.split_at(sealed.iter().position(|segment| !segment.compacted)?);
     let old_enough = |segment: &&SegmentFacts| {
-        worth.lag_min_ms <= 0 || segment.greatest_ms <= now_ms.saturating_sub(worth.lag_min_ms)
+        thresholds.lag_min_ms <= 0 || segment.greatest_ms <= now_ms.saturating_sub(thresholds.lag_min_ms)
     };
     let ready = &dirty[..dirty.iter().take_while(old_enough).count()];
     let bytes = |segments: &[SegmentFacts]| segments.iter().map(|segment| segment.bytes as f64).sum::<f64>();
     let ratio = bytes(ready) / (bytes(clean) + bytes(ready)).max(1.0);
-    let overdue = dirty.iter().any(|segment| segment.first_ms < now_ms.saturating_sub(worth.lag_max_ms));
-    ready.last().filter(|_| overdue || ratio > worth.dirty_ratio).map(|last| (ratio, *last))
+    let overdue = dirty.iter().any(|segment| segment.first_ms < now_ms.saturating_sub(thresholds.lag_max_ms));
+    ready.last().filter(|_| overdue || ratio > thresholds.dirty_ratio).map(|last| (ratio, *last))
 }
 
 #[cfg(test)]
@@ -92,7 +93,7 @@ mod tests {
     use crate::types::record_batch::sample;
     use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
 
-    const WORTH: Worth = Worth { dirty_ratio: 0.5, lag_min_ms: 0, lag_max_ms: i64::MAX };
+    const THRESHOLDS: Thresholds = Thresholds { dirty_ratio: 0.5, lag_min_ms: 0, lag_max_ms: i64::MAX };
 
     /// Segments of ten offsets each: (bytes, first and greatest timestamp, clean).
     fn segments(of: &[(u64, i64, bool)]) -> Vec<SegmentFacts> {
@@ -107,31 +108,31 @@ mod tests {
         of.iter().zip(0..).map(one).collect()
     }
 
-    fn upto(of: &[(u64, i64, bool)], worth: Worth) -> Option<i64> {
-        dirty(&segments(of), worth, 1_000).map(|(_, last)| last.next.0)
+    fn upto(of: &[(u64, i64, bool)], thresholds: Thresholds) -> Option<i64> {
+        dirty(&segments(of), thresholds, 1_000).map(|(_, last)| last.next.0)
     }
 
     #[test]
     fn more_than_the_ratio_must_be_dirty_and_the_last_segment_does_not_count() {
-        assert_eq!(upto(&[(100, 0, false), (100, 0, false), (100, 0, false)], WORTH), Some(20));
-        assert_eq!(upto(&[(100, 0, false)], WORTH), None);
-        assert_eq!(upto(&[(100, 0, true), (100, 0, false), (900, 0, false)], WORTH), None, "half is not more");
-        assert_eq!(upto(&[(100, 0, true), (101, 0, false), (0, 0, false)], WORTH), Some(20));
-        assert_eq!(upto(&[(100, 0, true), (900, 0, false)], Worth { dirty_ratio: 0.0, ..WORTH }), None);
-        assert_eq!(upto(&[], WORTH), None);
+        assert_eq!(upto(&[(100, 0, false), (100, 0, false), (100, 0, false)], THRESHOLDS), Some(20));
+        assert_eq!(upto(&[(100, 0, false)], THRESHOLDS), None);
+        assert_eq!(upto(&[(100, 0, true), (100, 0, false), (900, 0, false)], THRESHOLDS), None, "half is not more");
+        assert_eq!(upto(&[(100, 0, true), (101, 0, false), (0, 0, false)], THRESHOLDS), Some(20));
+        assert_eq!(upto(&[(100, 0, true), (900, 0, false)], Thresholds { dirty_ratio: 0.0, ..THRESHOLDS }), None);
+        assert_eq!(upto(&[], THRESHOLDS), None);
     }
 
     #[test]
     fn a_young_segment_and_what_is_behind_it_wait() {
         let log = [(100, 100, false), (100, 900, false), (100, 100, false), (100, 100, false)];
-        let waiting = |lag_min_ms| upto(&log, Worth { lag_min_ms, ..WORTH });
+        let waiting = |lag_min_ms| upto(&log, Thresholds { lag_min_ms, ..THRESHOLDS });
         assert_eq!([waiting(0), waiting(100), waiting(101), waiting(901)], [Some(30), Some(30), Some(10), None]);
     }
 
     #[test]
     fn what_is_overdue_is_compacted_however_little_it_is() {
         let log = [(900, 0, true), (10, 400, false), (10, 900, false)];
-        let overdue = |lag_max_ms| upto(&log, Worth { lag_max_ms, ..WORTH });
+        let overdue = |lag_max_ms| upto(&log, Thresholds { lag_max_ms, ..THRESHOLDS });
         assert_eq!([overdue(600), overdue(599)], [None, Some(20)]);
     }
 

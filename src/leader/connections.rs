@@ -84,29 +84,29 @@ impl EarlierTerms {
 mod tests {
     use super::*;
 
-    const PAIR: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: 1, epoch: 0 };
+    const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: 1, epoch: 0 };
 
     #[test]
     fn an_older_connection_is_late_within_its_class_and_pair_only() {
         let mut newest = Newest::default();
-        assert!(newest.note(PAIR, Class::Coordinator, ConnectionId(2)));
-        assert!(newest.note(PAIR, Class::Produce, ConnectionId(1)), "another class");
-        assert!(newest.note(PAIR, Class::Offsets, ConnectionId(1)), "another class");
-        assert!(newest.note(PAIR, Class::Coordinator, ConnectionId(5)));
-        assert!(!newest.note(PAIR, Class::Coordinator, ConnectionId(2)));
-        let bumped = ProducerIdAndEpoch { epoch: 1, ..PAIR };
-        assert!(newest.note(bumped, Class::Coordinator, ConnectionId(2)), "another pair");
+        assert!(newest.note(PRODUCER, Class::Coordinator, ConnectionId(2)));
+        assert!(newest.note(PRODUCER, Class::Produce, ConnectionId(1)), "another class");
+        assert!(newest.note(PRODUCER, Class::Offsets, ConnectionId(1)), "another class");
+        assert!(newest.note(PRODUCER, Class::Coordinator, ConnectionId(5)));
+        assert!(!newest.note(PRODUCER, Class::Coordinator, ConnectionId(2)));
+        let bumped = ProducerIdAndEpoch { epoch: 1, ..PRODUCER };
+        assert!(newest.note(bumped, Class::Coordinator, ConnectionId(2)), "another epoch");
     }
 
     #[test]
     fn offsets_may_come_on_either_connection_in_use_but_on_none_older() {
         let mut newest = Newest::default();
-        assert!(newest.note(PAIR, Class::Produce, ConnectionId(3)));
-        assert!(newest.note(PAIR, Class::Coordinator, ConnectionId(4)));
-        assert!(!newest.note(PAIR, Class::Offsets, ConnectionId(2)), "given up");
-        assert!(newest.note(PAIR, Class::Offsets, ConnectionId(3)), "as librdkafka");
-        assert!(newest.note(PAIR, Class::Offsets, ConnectionId(4)), "as aiokafka");
-        assert!(!newest.note(PAIR, Class::Offsets, ConnectionId(3)), "not the newest of its class");
+        assert!(newest.note(PRODUCER, Class::Produce, ConnectionId(3)));
+        assert!(newest.note(PRODUCER, Class::Coordinator, ConnectionId(4)));
+        assert!(!newest.note(PRODUCER, Class::Offsets, ConnectionId(2)), "given up");
+        assert!(newest.note(PRODUCER, Class::Offsets, ConnectionId(3)), "as librdkafka");
+        assert!(newest.note(PRODUCER, Class::Offsets, ConnectionId(4)), "as aiokafka");
+        assert!(!newest.note(PRODUCER, Class::Offsets, ConnectionId(3)), "not the newest of its class");
     }
 
     #[test]

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::request::Acked;
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits::DEDUPE_UNPACKED_BYTES_MAX;
 use crate::state::Machine;
 use crate::state::command::{Batch, Command, ProduceOutcome};
@@ -41,7 +41,7 @@ pub(super) struct Dedupe {
 
 /// The result of deduplicating a non-transactional batch.
 #[derive(Debug)]
-pub(super) enum Sifted {
+pub(super) enum Deduplicated {
     /// Propose this batch, from which the duplicates have been removed.
     Propose(Batch),
     /// Every record is already stored. Acknowledge with this result.
@@ -79,7 +79,7 @@ impl Known<'_> {
 }
 
 /// Returns the topic if it is still deduplicated. The setting may have changed since the batch arrived.
-fn deduplicated(machine: &Machine, at: TopicPartition) -> Option<&Topic> {
+fn deduplicated_topic(machine: &Machine, at: TopicPartition) -> Option<&Topic> {
     let topic = machine.topics().get(at.topic)?;
     topic.settings.dedupe_header.is_some().then_some(&**topic)
 }
@@ -105,8 +105,8 @@ fn cut(
 }
 
 /// Removes duplicates from the batches of one transaction and returns their number. `own` holds its keys so far.
-fn sift_batches(
-    turn: &Turn<'_>,
+fn deduplicate_batches(
+    cx: &EventContext<'_>,
     in_flight: &BTreeMap<TopicPartition, InFlight>,
     batches: &mut [Batch],
     own: &mut BTreeMap<TopicPartition, KeySet>,
@@ -114,8 +114,8 @@ fn sift_batches(
     let mut count = 0;
     for batch in batches {
         let Some(keys) = batch.keys.take() else { continue };
-        let Some(topic) = deduplicated(turn.machine, batch.to) else { continue };
-        let window = turn.machine.dedupe().window(batch.to, turn.now.wall_ms, topic.settings.dedupe_window_ms);
+        let Some(topic) = deduplicated_topic(cx.machine, batch.to) else { continue };
+        let window = cx.machine.dedupe().window(batch.to, cx.now.wall_ms, topic.settings.dedupe_window_ms);
         let known = Known { window, in_flight: in_flight.get(&batch.to).map(|of| &of.keys) };
         let own = own.entry(batch.to).or_default();
         let mut dropped = Vec::new();
@@ -132,8 +132,12 @@ fn sift_batches(
 
 /// Removes duplicates from a step. Keys in flight are ignored: if their entry were lost, the commit would have to be
 /// refused, which never happens to a logged transaction for that reason.
-pub(super) fn sift_step(turn: &Turn<'_>, batches: &mut [Batch], own: &mut BTreeMap<TopicPartition, KeySet>) -> u64 {
-    sift_batches(turn, &BTreeMap::new(), batches, own)
+pub(super) fn deduplicate_step(
+    cx: &EventContext<'_>,
+    batches: &mut [Batch],
+    own: &mut BTreeMap<TopicPartition, KeySet>,
+) -> u64 {
+    deduplicate_batches(cx, &BTreeMap::new(), batches, own)
 }
 
 impl Dedupe {
@@ -143,15 +147,15 @@ impl Dedupe {
     }
 
     /// Removes duplicates from a non-transactional batch.
-    pub fn sift(
+    pub fn deduplicate(
         &self,
         machine: &Machine,
         now_ms: i64,
         to: TopicPartition,
         sent: &RecordBatch,
         keys: SentKeys,
-    ) -> Sifted {
-        let Some(topic) = deduplicated(machine, to) else { return Sifted::Propose(Batch::new(to, sent)) };
+    ) -> Deduplicated {
+        let Some(topic) = deduplicated_topic(machine, to) else { return Deduplicated::Propose(Batch::new(to, sent)) };
         let known = self.known(machine, now_ms, to, topic);
         let dropped = known.duplicates(&keys);
         let nothing_new = dropped.len() == keys.keys.len();
@@ -159,14 +163,14 @@ impl Dedupe {
             let original = keys.keys.get(0).and_then(|key| known.window.find(&key));
             let stamped = original.filter(|_| topic.settings.log_append_time);
             let partition = machine.topics().partition(to);
-            return Sifted::Stored(ProduceOutcome {
+            return Deduplicated::Stored(ProduceOutcome {
                 base_offset: original.unwrap_or(Offset(-1)),
                 log_append_time_ms: stamped.and_then(|offset| known.window.time_of(offset)).unwrap_or(-1),
                 log_start_offset: partition.map_or(Offset(-1), |partition| partition.log_start_offset),
             });
         }
         let prepared = keys.prepared.filter(|(without, _)| *without == dropped).map(|(_, rest)| rest);
-        Sifted::Propose(cut(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
+        Deduplicated::Propose(cut(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
     }
 
     /// Records the keys of a proposed entry as in flight.
@@ -220,22 +224,22 @@ impl Dedupe {
 
 impl Leader {
     /// Removes duplicates from an admitted batch. Returns `Err` with the ack if nothing needs to be proposed.
-    pub(super) fn sift(
+    pub(super) fn deduplicate(
         &mut self,
-        turn: &Turn<'_>,
+        cx: &EventContext<'_>,
         at: TopicPartition,
         sent: &RecordBatch,
         keys: Option<SentKeys>,
     ) -> Result<Batch, Acked> {
         let Some(keys) = keys else { return Ok(Batch::new(at, sent)) };
         let records = keys.keys.len() as u64;
-        match self.dedupe.sift(turn.machine, turn.now.wall_ms, at, sent, keys) {
-            Sifted::Propose(batch) => {
+        match self.dedupe.deduplicate(cx.machine, cx.now.wall_ms, at, sent, keys) {
+            Deduplicated::Propose(batch) => {
                 let dropped = batch.keys.as_ref().map_or(0, |keys| keys.dropped().len());
                 self.stats.duplicates += dropped as u64;
                 Ok(batch)
             }
-            Sifted::Stored(outcome) => {
+            Deduplicated::Stored(outcome) => {
                 self.stats.duplicates += records;
                 Err(Acked::Written(outcome))
             }
@@ -246,17 +250,17 @@ impl Leader {
     ///
     /// Logged steps cannot be changed. If another producer has stored one of their keys since, the duplicate is stored
     /// and counted.
-    pub(super) fn sift_commit(&mut self, turn: &Turn<'_>, id: &str, command: &mut Command) -> KeysAt {
+    pub(super) fn deduplicate_commit(&mut self, cx: &EventContext<'_>, id: &str, command: &mut Command) -> KeysAt {
         let (Command::TxnCommit(commit), Some(stage)) = (command, self.transactions.live(id)) else {
             return KeysAt::new();
         };
         if stage.steps.is_none() {
-            return self.sift_staged(turn, &mut commit.batches);
+            return self.deduplicate_staged(cx, &mut commit.batches);
         }
         let mut stored = KeysAt::new();
         for (at, keys) in &stage.logged_keys {
-            let Some(topic) = deduplicated(turn.machine, *at) else { continue };
-            let known = self.dedupe.known(turn.machine, turn.now.wall_ms, *at, topic);
+            let Some(topic) = deduplicated_topic(cx.machine, *at) else { continue };
+            let known = self.dedupe.known(cx.machine, cx.now.wall_ms, *at, topic);
             self.staging_stats.stored_duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
             // Include keys that another proposal has in flight, because that one may be discarded.
             stored.push((*at, keys.iter().copied().collect()));
@@ -265,9 +269,9 @@ impl Leader {
     }
 
     /// Removes duplicates from batches that were acknowledged from memory, and returns the remaining keys.
-    pub(super) fn sift_staged(&mut self, turn: &Turn<'_>, batches: &mut [Batch]) -> KeysAt {
+    pub(super) fn deduplicate_staged(&mut self, cx: &EventContext<'_>, batches: &mut [Batch]) -> KeysAt {
         let mut own = BTreeMap::new();
-        self.stats.duplicates += sift_batches(turn, &self.dedupe.in_flight, batches, &mut own);
+        self.stats.duplicates += deduplicate_batches(cx, &self.dedupe.in_flight, batches, &mut own);
         own.into_iter().map(|(at, keys)| (at, keys.into_iter().collect())).collect()
     }
 

@@ -20,7 +20,7 @@ struct Last {
     /// The time that was returned then.
     wall_ms: i64,
     /// When the jump was first seen (monotonic); `None` while the wall clock is trusted.
-    leapt_ms: Option<u64>,
+    jumped_ms: Option<u64>,
 }
 
 impl DeletionTime {
@@ -29,11 +29,11 @@ impl DeletionTime {
         let expected = self
             .last
             .map_or(now.wall_ms, |last| last.wall_ms.saturating_add_unsigned(now.mono_ms.saturating_sub(last.mono_ms)));
-        let leapt_ms = (now.wall_ms.saturating_sub(expected) > CLOCK_LEAP_MS)
-            .then(|| self.last.and_then(|last| last.leapt_ms).unwrap_or(now.mono_ms))
-            .filter(|leapt_ms| now.mono_ms.saturating_sub(*leapt_ms) < CLOCK_DOUBT_MS);
-        let wall_ms = if leapt_ms.is_some() { expected } else { now.wall_ms };
-        self.last = Some(Last { mono_ms: now.mono_ms, wall_ms, leapt_ms });
+        let jumped_ms = (now.wall_ms.saturating_sub(expected) > CLOCK_LEAP_MS)
+            .then(|| self.last.and_then(|last| last.jumped_ms).unwrap_or(now.mono_ms))
+            .filter(|jumped_ms| now.mono_ms.saturating_sub(*jumped_ms) < CLOCK_DOUBT_MS);
+        let wall_ms = if jumped_ms.is_some() { expected } else { now.wall_ms };
+        self.last = Some(Last { mono_ms: now.mono_ms, wall_ms, jumped_ms });
         wall_ms
     }
 }

@@ -2,79 +2,77 @@
 
 use super::proposals::Purpose;
 use super::request::{Caller, JoinGroup, MemberRef, Request, Response, Token};
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::command::{Command, Outcome};
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
     /// Routes a request while this node leads.
-    pub(super) fn dispatch(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: Request) {
+    pub(super) fn dispatch(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         if self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX && may_propose(&request) {
             return match request {
-                Request::Produce(produce) => self.produce_later(turn, token, &produce),
-                _ => turn.reply(token, Response::Refused(Refusal::Overloaded)),
+                Request::Produce(produce) => self.produce_later(cx, token, &produce),
+                _ => cx.reply(token, Response::Refused(Refusal::Overloaded)),
             };
         }
         match request {
-            Request::Produce(produce) if produce.transactional_id.is_none() => {
-                self.produce(turn, caller, token, produce)
-            }
+            Request::Produce(produce) if produce.transactional_id.is_none() => self.produce(cx, caller, token, produce),
             Request::InitProducerId(init) if init.transactional_id.is_none() => {
-                self.init_idempotent(turn, token, &init);
+                self.init_idempotent(cx, token, &init);
             }
             Request::Produce(_)
             | Request::InitProducerId(_)
             | Request::AddPartitionsToTxn(_)
             | Request::AddOffsetsToTxn(_)
             | Request::TxnOffsetCommit(_)
-            | Request::EndTxn(_) => self.transactional(turn, caller, token, request),
-            Request::JoinGroup(join) => self.join_group(turn, caller, token, join),
-            Request::SyncGroup(sync) => self.groups.sync(turn.machine, turn.now, token, sync, &mut turn.out),
-            Request::Heartbeat(member) => self.heartbeat(turn, caller, token, &member),
+            | Request::EndTxn(_) => self.transactional(cx, caller, token, request),
+            Request::JoinGroup(join) => self.join_group(cx, caller, token, join),
+            Request::SyncGroup(sync) => self.groups.sync(cx.machine, cx.now, token, sync, &mut cx.out),
+            Request::Heartbeat(member) => self.heartbeat(cx, caller, token, &member),
             Request::LeaveGroup(leave) => {
-                let left = self.groups.leave(turn.machine, turn.now, &leave, &mut turn.out);
-                self.groups.reply_logged(&leave.group, token, Response::Left(left), &mut turn.out);
+                let left = self.groups.leave(cx.machine, cx.now, &leave, &mut cx.out);
+                self.groups.reply_logged(&leave.group, token, Response::Left(left), &mut cx.out);
             }
             Request::ConsumerGroupHeartbeat(beat) => {
                 let group = beat.group.clone();
-                let result = self.groups.consumer_heartbeat(turn.machine, turn.now, caller, *beat, &mut turn.out);
+                let result = self.groups.consumer_heartbeat(cx.machine, cx.now, caller, *beat, &mut cx.out);
                 let response = result.map_or_else(Response::Refused, Response::Standing);
-                self.groups.reply_logged(&group, token, response, &mut turn.out);
-                self.outbox_joined(turn, caller, None);
+                self.groups.reply_logged(&group, token, response, &mut cx.out);
+                self.outbox_joined(cx, caller, None);
             }
-            Request::OffsetCommit(commit) => self.offset_commit(turn, caller, token, commit),
-            Request::OffsetFetch(fetch) => self.offset_fetch(turn, caller.clone(), token, fetch),
+            Request::OffsetCommit(commit) => self.offset_commit(cx, caller, token, commit),
+            Request::OffsetFetch(fetch) => self.offset_fetch(cx, caller.clone(), token, fetch),
             Request::ListGroups
             | Request::DescribeGroups(_)
             | Request::DescribeConsumerGroups(_)
             | Request::DeleteGroups(_)
-            | Request::DeleteOffsets(_) => self.administer_groups(turn, token, request),
+            | Request::DeleteOffsets(_) => self.administer_groups(cx, token, request),
             Request::CreateTopics(topics) => {
-                self.proposals.propose(turn, Command::CreateTopics(topics), Purpose::Topics(token));
+                self.proposals.propose(cx, Command::CreateTopics(topics), Purpose::Topics(token));
             }
             Request::DeleteTopics(topics) => {
-                self.proposals.propose(turn, Command::DeleteTopics(topics), Purpose::Topics(token));
+                self.proposals.propose(cx, Command::DeleteTopics(topics), Purpose::Topics(token));
             }
             Request::CreatePartitions(more) => {
-                self.proposals.propose(turn, Command::CreatePartitions(more), Purpose::Topics(token));
+                self.proposals.propose(cx, Command::CreatePartitions(more), Purpose::Topics(token));
             }
             Request::DeleteRecords(trims) => {
-                self.proposals.propose(turn, Command::DeleteRecords(trims), Purpose::Records(token));
+                self.proposals.propose(cx, Command::DeleteRecords(trims), Purpose::Records(token));
             }
             Request::AlterConfigs(changes) => {
-                self.proposals.propose(turn, Command::AlterConfigs(changes), Purpose::Configs(token));
+                self.proposals.propose(cx, Command::AlterConfigs(changes), Purpose::Configs(token));
             }
-            Request::ListTransactions => self.list_transactions(turn, token),
-            Request::DescribeTransactions(ids) => self.describe_transactions(turn, token, &ids),
+            Request::ListTransactions => self.list_transactions(cx, token),
+            Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
         }
-        self.follow_groups(turn);
+        self.follow_groups(cx);
     }
 
     /// Handles a proposal of this term that was applied.
     pub(super) fn was_applied(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         ticket: Ticket,
         purpose: Purpose,
         index: LogIndex,
@@ -82,100 +80,100 @@ impl Leader {
     ) {
         self.dedupe.settled(ticket);
         match purpose {
-            Purpose::Produce(slots) => self.produce_applied(turn, ticket, slots, outcome),
+            Purpose::Produce(slots) => self.produce_applied(cx, ticket, slots, outcome),
             Purpose::ProducerId(token) => {
-                let Outcome::ProducerId(result) = outcome else { unreachable!("as the command") };
-                turn.reply_applied(token, result.map_or_else(Response::Refused, Response::ProducerId));
+                let Outcome::ProducerId(result) = outcome else { unreachable!("the outcome matches the command") };
+                cx.reply_applied(token, result.map_or_else(Response::Refused, Response::ProducerId));
             }
-            Purpose::Ending(id) => self.ending_applied(turn, &id, ticket, &outcome),
-            Purpose::Begin(id) => self.begin_applied(turn, &id, index, &outcome),
-            Purpose::Step(id) => self.step_applied(turn, &id, ticket, (index, &outcome)),
+            Purpose::PendingEndTxn(id) => self.pending_end_applied(cx, &id, ticket, &outcome),
+            Purpose::Begin(id) => self.begin_applied(cx, &id, index, &outcome),
+            Purpose::Step(id) => self.step_applied(cx, &id, ticket, (index, &outcome)),
             Purpose::OffsetCommit(token, group, refused) => {
-                Self::offset_commit_applied(turn, token, refused, outcome);
+                Self::offset_commit_applied(cx, token, refused, outcome);
                 self.commits.settled(&group, ticket);
-                self.answer_fetches(turn);
+                self.answer_fetches(cx);
             }
             Purpose::LateOffsetCommit(group) => {
                 self.commits.settled(&group, ticket);
-                self.answer_fetches(turn);
+                self.answer_fetches(cx);
             }
             Purpose::Topics(token) => {
-                let Outcome::Topics(results) = outcome else { unreachable!("as the command") };
-                self.follow_topics(turn.machine, &results);
-                turn.reply_applied(token, Response::Topics(results));
+                let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
+                self.follow_topics(cx.machine, &results);
+                cx.reply_applied(token, Response::Topics(results));
             }
             Purpose::LateTopics => {
-                let Outcome::Topics(results) = outcome else { unreachable!("as the command") };
-                self.follow_topics(turn.machine, &results);
+                let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
+                self.follow_topics(cx.machine, &results);
             }
             Purpose::Records(token) => {
-                let Outcome::Trimmed(results) = outcome else { unreachable!("as the command") };
-                turn.reply_applied(token, Response::Trimmed(results));
+                let Outcome::Trimmed(results) = outcome else { unreachable!("the outcome matches the command") };
+                cx.reply_applied(token, Response::Trimmed(results));
             }
-            Purpose::Configs(token) => turn.reply_applied(token, Response::Done),
-            Purpose::Deletion(token, results) => turn.reply_applied(token, Response::Parts(results)),
-            Purpose::Expire => self.expired(turn, true),
-            Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, Some((index, outcome))),
-            Purpose::Fused(key) => self.fused_applied(turn, &key, ticket, &outcome),
-            Purpose::Group(group) => self.group_change_applied(turn, &group),
-            Purpose::FeatureLevel => self.declare_staging(turn),
+            Purpose::Configs(token) => cx.reply_applied(token, Response::Done),
+            Purpose::Deletion(token, results) => cx.reply_applied(token, Response::Parts(results)),
+            Purpose::Expire => self.expired(cx, true),
+            Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, Some((index, outcome))),
+            Purpose::Fused(key) => self.fused_applied(cx, &key, ticket, &outcome),
+            Purpose::Group(group) => self.group_change_applied(cx, &group),
+            Purpose::FeatureLevel => self.declare_staging(cx),
             Purpose::Nothing => {}
         }
         // After a raise of the feature level, this writes all groups.
-        self.log_groups(turn);
+        self.log_groups(cx);
     }
 
     /// Handles a proposal of this term that will never be applied.
-    pub(super) fn was_discarded(&mut self, turn: &mut Turn<'_>, ticket: Ticket, purpose: Purpose) {
+    pub(super) fn was_discarded(&mut self, cx: &mut EventContext<'_>, ticket: Ticket, purpose: Purpose) {
         self.dedupe.settled(ticket);
         match purpose {
             Purpose::Produce(slots) => {
-                self.settle_produce(turn.machine, ticket);
-                self.produce_failed(turn, slots, Refusal::NotLeader);
+                self.settle_produce(cx.machine, ticket);
+                self.produce_failed(cx, slots, Refusal::NotLeader);
             }
-            Purpose::Ending(id) => self.ending_discarded(turn, &id, ticket),
-            Purpose::Begin(id) => self.begin_failed(turn, &id, Refusal::NotLeader),
-            Purpose::Step(id) => self.step_lost(turn, &id, ticket, Refusal::NotLeader),
-            Purpose::Expire => self.expired(turn, false),
+            Purpose::PendingEndTxn(id) => self.pending_end_discarded(cx, &id, ticket),
+            Purpose::Begin(id) => self.begin_failed(cx, &id, Refusal::NotLeader),
+            Purpose::Step(id) => self.step_lost(cx, &id, ticket, Refusal::NotLeader),
+            Purpose::Expire => self.expired(cx, false),
             Purpose::OffsetCommit(token, group, _) => {
-                turn.reply(token, Response::Refused(Refusal::NotLeader));
+                cx.reply(token, Response::Refused(Refusal::NotLeader));
                 self.commits.settled(&group, ticket);
-                self.answer_fetches(turn);
+                self.answer_fetches(cx);
             }
             Purpose::ProducerId(token)
             | Purpose::Topics(token)
             | Purpose::Records(token)
             | Purpose::Configs(token)
             | Purpose::Deletion(token, _) => {
-                turn.reply(token, Response::Refused(Refusal::NotLeader));
+                cx.reply(token, Response::Refused(Refusal::NotLeader));
             }
             Purpose::LateOffsetCommit(group) => {
                 self.commits.settled(&group, ticket);
-                self.answer_fetches(turn);
+                self.answer_fetches(cx);
             }
-            Purpose::Arm(key) => self.arm_settled(turn, &key, ticket, None),
-            Purpose::Fused(key) => self.fused_discarded(turn, &key, ticket),
-            Purpose::Group(group) => self.groups.write_discarded(turn.now, &group, &mut turn.out),
+            Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, None),
+            Purpose::Fused(key) => self.fused_discarded(cx, &key, ticket),
+            Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
             Purpose::LateTopics | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
-        self.log_groups(turn);
+        self.log_groups(cx);
     }
 
     /// Handles a proposal that timed out. Keeps tracking it if its result still matters.
-    pub(super) fn is_unknown(&mut self, turn: &mut Turn<'_>, ticket: Ticket, purpose: Purpose) {
+    pub(super) fn timed_out(&mut self, cx: &mut EventContext<'_>, ticket: Ticket, purpose: Purpose) {
         match &purpose {
             Purpose::Produce(_) | Purpose::Expire => {}
-            Purpose::Ending(id) => self.ending_unknown(turn, id, ticket),
-            Purpose::Begin(id) => self.begin_unknown(turn, id, ticket),
-            Purpose::Step(id) => self.step_unknown(turn, id, ticket),
+            Purpose::PendingEndTxn(id) => self.pending_end_timed_out(cx, id, ticket),
+            Purpose::Begin(id) => self.begin_timed_out(cx, id, ticket),
+            Purpose::Step(id) => self.step_timed_out(cx, id, ticket),
             Purpose::OffsetCommit(_, group, _) => {
                 self.commits.timed_out(ticket);
-                self.answer_fetches(turn);
+                self.answer_fetches(cx);
                 self.proposals.put_back(ticket, Purpose::LateOffsetCommit(group.clone()));
             }
-            Purpose::Arm(key) => self.arm_settled(turn, key, ticket, None),
-            Purpose::Fused(key) => self.fused_unknown(turn, key, ticket),
-            Purpose::Group(group) => self.groups.write_timed_out(group, &mut turn.out),
+            Purpose::Arm(key) => self.arm_settled(cx, key, ticket, None),
+            Purpose::Fused(key) => self.fused_timed_out(cx, key, ticket),
+            Purpose::Group(group) => self.groups.write_timed_out(group, &mut cx.out),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
             Purpose::ProducerId(_)
             | Purpose::LateTopics
@@ -187,31 +185,31 @@ impl Leader {
             | Purpose::Nothing => {}
         }
         if let Some(token) = purpose.waits() {
-            return turn.reply(token, Response::Refused(Refusal::FateUnknown));
+            return cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
         let purpose = match purpose {
             Purpose::Produce(slots) => {
                 self.unknown_produces.insert(ticket);
-                let nobody = slots.iter().map(|_| Vec::new()).collect();
-                self.produce_failed(turn, slots, Refusal::FateUnknown);
-                Purpose::Produce(nobody)
+                let no_waiters = slots.iter().map(|_| Vec::new()).collect();
+                self.produce_failed(cx, slots, Refusal::FateUnknown);
+                Purpose::Produce(no_waiters)
             }
             other => other,
         };
         self.proposals.put_back(ticket, purpose);
     }
 
-    fn heartbeat(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, member: &MemberRef) {
-        let beat = self.groups.heartbeat(turn.now, member);
-        self.outbox_heard(turn, caller, &member.member_id);
-        turn.reply(token, beat.map_or_else(Response::Refused, |()| Response::Done));
+    fn heartbeat(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, member: &MemberRef) {
+        let beat = self.groups.heartbeat(cx.now, member);
+        self.outbox_heartbeat(cx, caller, &member.member_id);
+        cx.reply(token, beat.map_or_else(Response::Refused, |()| Response::Done));
     }
 
-    fn join_group(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, join: JoinGroup) {
+    fn join_group(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, join: JoinGroup) {
         let known = Some(&join.member.member_id).filter(|id| !id.is_empty());
         let member = known.unwrap_or(&join.fresh_member_id).clone();
-        self.groups.join(turn.machine, turn.now, caller, token, join, &mut turn.out);
-        self.outbox_joined(turn, caller, Some(&member));
+        self.groups.join(cx.machine, cx.now, caller, token, join, &mut cx.out);
+        self.outbox_joined(cx, caller, Some(&member));
     }
 }
 
@@ -226,7 +224,7 @@ impl Purpose {
             | Purpose::Configs(token)
             | Purpose::Deletion(token, _) => Some(*token),
             Purpose::Produce(_)
-            | Purpose::Ending(_)
+            | Purpose::PendingEndTxn(_)
             | Purpose::Begin(_)
             | Purpose::Step(_)
             | Purpose::LateOffsetCommit(_)

@@ -14,8 +14,8 @@ use super::connections::Class;
 use super::proposals::Purpose;
 use super::request::{Caller, EndTxn, Response, Token};
 use super::stage::Stage;
-use super::transactions::{Asked, Ending, EndingKind, is_lost, judge_pair};
-use super::{Leader, Ticket, Turn};
+use super::transactions::{PendingEndKind, PendingEndTxn, TxnCaller, is_lost, validate_producer};
+use super::{EventContext, Leader, Ticket};
 use crate::state::command::{Command, Outcome, TxnAbort};
 use crate::state::transactions::{TransactionalId, TxnResult};
 use crate::types::{ProducerIdAndEpoch, Refusal};
@@ -38,44 +38,51 @@ impl Leader {
     /// Handles EndTxn.
     pub(super) fn end_txn(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         caller: &Caller,
         token: Token,
         request: &EndTxn,
     ) {
-        let state = turn.machine.transactions().get(id);
-        if let Err(refusal) = judge_pair(state, request.producer) {
+        let state = cx.machine.transactions().get(id);
+        if let Err(refusal) = validate_producer(state, request.producer) {
             let answer = if request.version >= END_TXN_TV2 { retry(state, request) } else { Err(refusal) };
             self.stats.fenced += u64::from(answer == Err(Refusal::ProducerFenced));
-            return confirmed(turn, token, answer);
+            return confirmed(cx, token, answer);
         }
-        let Some(state) = state else { unreachable!("judged above") };
+        let Some(state) = state else { unreachable!("validated above") };
         let tv1 = request.version < END_TXN_TV2;
-        let asked = Asked { producer: request.producer, tv1, class: Class::Coordinator, connection: caller.connection };
-        if !self.is_in_time(id, asked) {
-            return turn.reply(token, Response::Close);
+        let txn_caller =
+            TxnCaller { producer: request.producer, tv1, class: Class::Coordinator, connection: caller.connection };
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
         }
-        let verdict = self.judge_end(turn, id, state, request);
+        let verdict = self.decide_end(cx, id, state, request);
         self.transactions.entry(id).handled = Some(request.producer);
         match verdict {
-            Verdict::Propose => self.propose_end(turn, id, state, (caller, token), request),
-            Verdict::Done => confirmed(turn, token, Ok(state.producer)),
-            Verdict::Refused(refusal) => confirmed(turn, token, Err(refusal)),
+            Verdict::Propose => self.propose_end(cx, id, state, (caller, token), request),
+            Verdict::Done => confirmed(cx, token, Ok(state.producer)),
+            Verdict::Refused(refusal) => confirmed(cx, token, Err(refusal)),
         }
     }
 
-    fn judge_end(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, state: &TransactionalId, request: &EndTxn) -> Verdict {
+    fn decide_end(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        state: &TransactionalId,
+        request: &EndTxn,
+    ) -> Verdict {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
         let tv2 = request.version >= END_TXN_TV2;
         if let Some(stage) = stage.filter(|stage| stage.is_live()) {
             if !request.commit || stage.is_whole() {
                 return Verdict::Propose;
             }
-            self.abort_stage(turn, id, AbortCause::Hole);
+            self.abort_stage(cx, id, AbortCause::Hole);
             return Verdict::Refused(Refusal::TransactionLost);
         }
-        if stage.is_some() || is_lost(turn, id, state, !tv2) {
+        if stage.is_some() || is_lost(cx, id, state, !tv2) {
             if !request.commit {
                 return Verdict::Propose;
             }
@@ -98,14 +105,14 @@ impl Leader {
 
     fn propose_end(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         state: &TransactionalId,
         (caller, token): (&Caller, Token),
         request: &EndTxn,
     ) {
         let bump = request.version >= END_TXN_TV2;
-        let is_busy = self.note_end(turn, id, caller, request.commit);
+        let is_busy = self.note_end(cx, id, caller, request.commit);
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_ref();
         // An in-memory TV2 transaction has its grant already, and keeps it.
@@ -114,7 +121,7 @@ impl Leader {
         let mut command = match stage.filter(|_| request.commit) {
             Some(stage) => {
                 held.extend(stage.offsets.keys().cloned());
-                Command::TxnCommit(stage.commit(turn.machine, id, bump))
+                Command::TxnCommit(stage.commit(cx.machine, id, bump))
             }
             None => Command::TxnAbort(TxnAbort {
                 transactional_id: id.to_string(),
@@ -123,45 +130,59 @@ impl Leader {
                 bump,
                 skipped: stage.filter(|_| !bump).map(Stage::skipped).unwrap_or_default(),
                 skips_unknown: !bump
-                    && (state.open_begin.is_some_and(|begin| begin.term != turn.term)
+                    && (state.open_begin.is_some_and(|begin| begin.term != cx.term)
                         || stage.is_some_and(|stage| stage.skips_unknown)),
             }),
         };
         self.transactions.stop_clock(id);
         held.iter().for_each(|group| self.groups.hold(group));
-        let keyed = self.sift_commit(turn, id, &mut command);
+        let keyed = self.deduplicate_commit(cx, id, &mut command);
         let command = match command {
             Command::TxnCommit(commit) if grants => {
-                self.note_grant(turn, id);
+                self.note_grant(cx, id);
                 Command::TxnCommitAndGrant(commit)
             }
             other => other,
         };
-        let ticket = self.proposals.propose(turn, command, Purpose::Ending(id.clone()));
+        let ticket = self.proposals.propose(cx, command, Purpose::PendingEndTxn(id.clone()));
         self.keys_proposed(ticket, keyed);
-        let kind = EndingKind::End { producer: request.producer, commit: request.commit, bump };
-        let ending = Ending { ticket, kind, waiters: vec![token], held, proposed_ms: turn.now.mono_ms, unknown: false };
-        self.transactions.entry(id).ending = Some(ending);
+        let kind = PendingEndKind::End { producer: request.producer, commit: request.commit, bump };
+        let pending_end =
+            PendingEndTxn { ticket, kind, waiters: vec![token], held, proposed_ms: cx.now.mono_ms, unknown: false };
+        self.transactions.entry(id).pending_end = Some(pending_end);
     }
 
     /// Handles an applied EndTxn or InitProducerId.
-    pub(super) fn ending_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket, outcome: &Outcome) {
-        let Some(ending) = self.take_ending(id, ticket) else { return };
-        match ending.kind {
-            EndingKind::Init => self.init_applied(turn, id, &ending, outcome),
-            EndingKind::End { commit, .. } => self.end_applied(turn, id, &ending, commit, outcome),
+    pub(super) fn pending_end_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+        outcome: &Outcome,
+    ) {
+        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+        match pending_end.kind {
+            PendingEndKind::Init => self.init_applied(cx, id, &pending_end, outcome),
+            PendingEndKind::End { commit, .. } => self.end_applied(cx, id, &pending_end, commit, outcome),
         }
-        self.release(turn, &ending);
-        self.run_queue(turn, id);
+        self.release(cx, &pending_end);
+        self.run_queue(cx, id);
     }
 
-    fn end_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ending: &Ending, commit: bool, outcome: &Outcome) {
+    fn end_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        pending_end: &PendingEndTxn,
+        commit: bool,
+        outcome: &Outcome,
+    ) {
         let Outcome::Ended(result) = outcome else { unreachable!("an EndTxn entry has an Ended outcome") };
-        self.placement.note_latency(turn.now.mono_ms.saturating_sub(ending.proposed_ms));
+        self.placement.note_latency(cx.now.mono_ms.saturating_sub(pending_end.proposed_ms));
         let response = match *result {
-            Ok(pair) => {
+            Ok(producer) => {
                 let stage = self.close_stage(id);
-                self.transactions.entry(id).handled = Some(pair);
+                self.transactions.entry(id).handled = Some(producer);
                 if commit {
                     self.stats.committed += 1;
                     self.stats.raft_entries += 1;
@@ -169,68 +190,69 @@ impl Leader {
                 } else if stage.is_some_and(|stage| stage.aborted != Some(AbortCause::TimedOut)) {
                     self.stats.aborted += 1;
                 }
-                Response::Ended(pair)
+                Response::Ended(producer)
             }
             Err(refusal) => {
                 // The entry changed nothing. Mark the stage abort-only, so that a retry gets an abortable error too.
-                self.abort_stage(turn, id, AbortCause::Refused);
+                self.abort_stage(cx, id, AbortCause::Refused);
                 self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
                 Response::Refused(refusal)
             }
         };
-        for token in &ending.waiters {
-            turn.reply_applied(*token, response.clone());
+        for token in &pending_end.waiters {
+            cx.reply_applied(*token, response.clone());
         }
     }
 
     /// Handles an EndTxn or InitProducerId that will never be applied. Its stage is unchanged.
-    pub(super) fn ending_discarded(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
-        let Some(ending) = self.take_ending(id, ticket) else { return };
-        self.thaw(turn, id);
-        self.forget_if_unknown(turn, id);
-        for token in &ending.waiters {
-            turn.reply(*token, Response::Refused(Refusal::NotLeader));
+    pub(super) fn pending_end_discarded(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
+        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+        self.resume_stage(cx, id);
+        self.forget_if_unknown(cx, id);
+        for token in &pending_end.waiters {
+            cx.reply(*token, Response::Refused(Refusal::NotLeader));
         }
-        self.release(turn, &ending);
-        self.run_queue(turn, id);
+        self.release(cx, &pending_end);
+        self.run_queue(cx, id);
     }
 
     /// Handles an EndTxn or InitProducerId that timed out but may still be applied. Blocks the id until the result is
     /// known or the term ends. It is never proposed again, because both entries could be applied.
-    pub(super) fn ending_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
-        let ending = self.transactions.entry(id).ending.as_mut().filter(|ending| ending.ticket == ticket);
-        let Some(ending) = ending else { return };
-        ending.unknown = true;
-        for token in std::mem::take(&mut ending.waiters) {
-            turn.reply(token, Response::Refused(Refusal::FateUnknown));
+    pub(super) fn pending_end_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
+        let pending_end =
+            self.transactions.entry(id).pending_end.as_mut().filter(|pending_end| pending_end.ticket == ticket);
+        let Some(pending_end) = pending_end else { return };
+        pending_end.unknown = true;
+        for token in std::mem::take(&mut pending_end.waiters) {
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
-        self.refuse_queue(turn, id, Refusal::FateUnknown);
-        self.answer_fetches(turn);
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+        self.answer_fetches(cx);
     }
 
     /// Removes the state of an id whose first InitProducerId was discarded. Such ids would otherwise accumulate.
-    fn forget_if_unknown(&mut self, turn: &Turn<'_>, id: &str) {
+    fn forget_if_unknown(&mut self, cx: &EventContext<'_>, id: &str) {
         let idle = |transaction: &super::transactions::Transaction| {
-            transaction.stage.is_none() && transaction.queue.is_empty() && transaction.ending.is_none()
+            transaction.stage.is_none() && transaction.queue.is_empty() && transaction.pending_end.is_none()
         };
-        if turn.machine.transactions().get(id).is_none() && self.transactions.by_id.get(id).is_some_and(idle) {
+        if cx.machine.transactions().get(id).is_none() && self.transactions.by_id.get(id).is_some_and(idle) {
             self.transactions.by_id.remove(id);
         }
     }
 
-    fn take_ending(&mut self, id: &str, ticket: Ticket) -> Option<Ending> {
+    fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<PendingEndTxn> {
         let transaction = self.transactions.by_id.get_mut(id)?;
-        transaction.ending.take_if(|ending| ending.ticket == ticket)
+        transaction.pending_end.take_if(|pending_end| pending_end.ticket == ticket)
     }
 
     /// Resumes the rebalances and OffsetFetches that waited for the result.
-    fn release(&mut self, turn: &mut Turn<'_>, ending: &Ending) {
-        for group in &ending.held {
-            self.groups.release(turn.now, group, &mut turn.out);
+    fn release(&mut self, cx: &mut EventContext<'_>, pending_end: &PendingEndTxn) {
+        for group in &pending_end.held {
+            self.groups.release(cx.now, group, &mut cx.out);
         }
-        self.answer_fetches(turn);
-        if !ending.held.is_empty() {
-            self.follow_groups(turn);
+        self.answer_fetches(cx);
+        if !pending_end.held.is_empty() {
+            self.follow_groups(cx);
         }
     }
 }
@@ -249,10 +271,10 @@ fn retry(state: Option<&TransactionalId>, request: &EndTxn) -> Result<ProducerId
         let same = last.result == result_of(request.commit);
         return if same { Ok(state.producer) } else { Err(Refusal::InvalidTxnState) };
     }
-    judge_pair(Some(state), request.producer).map(|state| state.producer)
+    validate_producer(Some(state), request.producer).map(|state| state.producer)
 }
 
-fn confirmed(turn: &mut Turn<'_>, token: Token, answer: Result<ProducerIdAndEpoch, Refusal>) {
+fn confirmed(cx: &mut EventContext<'_>, token: Token, answer: Result<ProducerIdAndEpoch, Refusal>) {
     let response = answer.map_or_else(Response::Refused, Response::Ended);
-    turn.reply_confirmed(token, response);
+    cx.reply_confirmed(token, response);
 }

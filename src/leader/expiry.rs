@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::proposals::Purpose;
 use super::transactions::Transaction;
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::command::{Command, Expire};
 use crate::types::TopicPartition;
@@ -85,55 +85,55 @@ impl Expiry {
 
 impl Leader {
     /// Proposes the removal of expired state, if the check is due.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
-        if self.expiry.next_ms.is_none_or(|next_ms| next_ms > turn.now.mono_ms) {
+    pub(super) fn expire(&mut self, cx: &mut EventContext<'_>) {
+        if self.expiry.next_ms.is_none_or(|next_ms| next_ms > cx.now.mono_ms) {
             return;
         }
-        self.expiry.next_ms = Some(turn.now.mono_ms + limits::EXPIRY_INTERVAL_MS);
-        self.write_again(turn);
+        self.expiry.next_ms = Some(cx.now.mono_ms + limits::EXPIRY_INTERVAL_MS);
+        self.write_again(cx);
         if self.expiry.in_flight > 0 {
             return;
         }
-        let now_ms = self.deletion_time.at(turn.now);
+        let now_ms = self.deletion_time.at(cx.now);
         let due = self.expiry.due.take();
         let due = |kind| due.as_ref().is_none_or(|due| due.contains(&kind));
         self.expiry.more.clear();
         if due(Kind::Producers) {
             let since = now_ms - self.settings.producer_id_expiration_ms;
-            self.propose_expired(turn, Kind::Producers, since, |leader, turn, since, list| Expire {
-                producers: leader.idle_producers(turn, since, list),
+            self.propose_expired(cx, Kind::Producers, since, |leader, cx, since, list| Expire {
+                producers: leader.idle_producers(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::TransactionalIds) {
             let since = now_ms - self.settings.transactional_id_expiration_ms;
-            self.propose_expired(turn, Kind::TransactionalIds, since, |leader, turn, since, list| Expire {
-                transactional_ids: leader.idle_transactional_ids(turn, since, list),
+            self.propose_expired(cx, Kind::TransactionalIds, since, |leader, cx, since, list| Expire {
+                transactional_ids: leader.idle_transactional_ids(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::Offsets) {
             let since = now_ms - self.settings.offsets_retention_ms;
-            self.propose_expired(turn, Kind::Offsets, since, |leader, turn, since, list| Expire {
-                offsets: leader.idle_offsets(turn, since, list),
+            self.propose_expired(cx, Kind::Offsets, since, |leader, cx, since, list| Expire {
+                offsets: leader.idle_offsets(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::Excess) {
-            self.propose_excess_producers(turn);
+            self.propose_excess_producers(cx);
         }
-        self.forget_idle_workers(turn, now_ms);
+        self.forget_idle_workers(cx, now_ms);
     }
 
     fn propose_expired(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         kind: Kind,
         idle_since_ms: i64,
-        find: impl FnOnce(&mut Self, &Turn<'_>, i64, &mut List) -> Expire,
+        find: impl FnOnce(&mut Self, &EventContext<'_>, i64, &mut List) -> Expire,
     ) {
         let mut list = List::default();
-        let expired = Expire { idle_since_ms, ..find(self, turn, idle_since_ms, &mut list) };
+        let expired = Expire { idle_since_ms, ..find(self, cx, idle_since_ms, &mut list) };
         if list.full {
             self.expiry.more.insert(kind);
         }
@@ -142,49 +142,49 @@ impl Leader {
         }
         self.expiry.in_flight += 1;
         self.expiry.expiring.extend(expired.transactional_ids.iter().map(|id| Arc::from(id.as_str())));
-        self.proposals.propose(turn, Command::Expire(expired), Purpose::Expire);
+        self.proposals.propose(cx, Command::Expire(expired), Purpose::Expire);
     }
 
     /// Returns the idle producer ids that can no longer write. Includes ids without partition state, because epoch
     /// wraparound can leave thousands of those behind each day.
-    fn idle_producers(&self, turn: &Turn<'_>, since_ms: i64, list: &mut List) -> Vec<i64> {
-        let (transactions, producers) = (turn.machine.transactions(), turn.machine.producers());
+    fn idle_producers(&self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<i64> {
+        let (transactions, producers) = (cx.machine.transactions(), cx.machine.producers());
         let idle = producers.iter().filter(|(_, producer)| producer.last_used_ms < since_ms).map(|(id, _)| id);
         let stateless = transactions.owned_producer_ids().map(|(id, _)| id).filter(|id| producers.get(*id).is_none());
         let gone = idle.chain(stateless).filter(|id| !transactions.may_still_write(*id));
         gone.take_while(|_| list.takes(0)).collect()
     }
 
-    fn idle_transactional_ids(&self, turn: &Turn<'_>, since_ms: i64, list: &mut List) -> Vec<String> {
+    fn idle_transactional_ids(&self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<String> {
         let in_use = |id: &str| {
             let transaction = self.transactions.by_id.get(id);
-            transaction.is_some_and(|transaction| transaction.live().is_some() || transaction.ending.is_some())
+            transaction.is_some_and(|transaction| transaction.live().is_some() || transaction.pending_end.is_some())
         };
-        let ids = turn.machine.transactions().iter();
+        let ids = cx.machine.transactions().iter();
         let idle = ids.filter(|(id, state)| state.last_used_ms < since_ms && !in_use(id));
         idle.take_while(|(id, _)| list.takes(id.len())).map(|(id, _)| id.to_owned()).collect()
     }
 
     /// Returns the expired offsets (Kafka's `cleanupExpiredOffsets`). An offset expires if it is older than the
     /// retention time and its group either has been empty for that long or does not subscribe to its topic.
-    fn idle_offsets(&mut self, turn: &Turn<'_>, since_ms: i64, list: &mut List) -> Vec<(String, TopicPartition)> {
+    fn idle_offsets(&mut self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<(String, TopicPartition)> {
         let mut last_members_ms = BTreeMap::new();
         let mut idle = Vec::new();
-        for (group, state) in turn.machine.group_offsets().iter() {
+        for (group, state) in cx.machine.group_offsets().iter() {
             let name: Arc<str> = group.into();
             if self.groups.has_members(group) {
-                last_members_ms.insert(name, turn.now.wall_ms);
+                last_members_ms.insert(name, cx.now.wall_ms);
                 let mut old =
                     state.offsets.iter().filter(|(_, committed)| committed.committed_ms < since_ms).peekable();
                 // Subscriptions are parsed only if there are old offsets. At feature level 0, some members may not have
                 // rejoined yet after a leader change.
                 if old.peek().is_some()
-                    && turn.now.mono_ms >= self.expiry.offsets_from_ms
+                    && cx.now.mono_ms >= self.expiry.offsets_from_ms
                     && !self.transactions.by_group.contains_key(group)
                     && self.groups.get(group).is_none_or(|group| group.is_stable() && group.is_of_consumers())
                     && let Some(reads) = self.groups.reads(group)
                 {
-                    let topics = turn.machine.topics();
+                    let topics = cx.machine.topics();
                     let left = old.filter(|(of, _)| topics.get(of.topic).is_some_and(|topic| !reads(&topic.name)));
                     let left = left.take_while(|_| !list.full && list.takes(group.len()));
                     idle.extend(left.map(|(partition, _)| (group.to_owned(), *partition)));
@@ -194,7 +194,7 @@ impl Leader {
             let last = self.expiry.last_members_ms.get(group).copied().filter(|last| *last >= since_ms);
             if let Some(last) = last {
                 last_members_ms.insert(name, last);
-            } else if turn.now.mono_ms >= self.expiry.offsets_from_ms
+            } else if cx.now.mono_ms >= self.expiry.offsets_from_ms
                 && !self.transactions.by_group.contains_key(group)
                 && !list.full
             {
@@ -208,8 +208,8 @@ impl Leader {
     }
 
     /// Proposes to remove the least recently used producer ids while there are too many ids or partition states.
-    fn propose_excess_producers(&mut self, turn: &mut Turn<'_>) {
-        let (transactions, producers) = (turn.machine.transactions(), turn.machine.producers());
+    fn propose_excess_producers(&mut self, cx: &mut EventContext<'_>) {
+        let (transactions, producers) = (cx.machine.transactions(), cx.machine.producers());
         let partitions: usize = producers.iter().map(|(_, producer)| producer.partitions.len()).sum();
         let mut ids_over = producers.len().saturating_sub(limits::PRODUCER_IDS_MAX);
         let mut partitions_over = partitions.saturating_sub(limits::PRODUCER_PARTITIONS_MAX);
@@ -232,12 +232,12 @@ impl Leader {
         by_use.truncate(count.min(limits::EXPIRED_PER_ENTRY_MAX));
         let Some((last_ms, ..)) = by_use.last().copied() else { return };
         let producers = by_use.into_iter().map(|(_, id, _)| id).collect();
-        self.propose_expired(turn, Kind::Excess, last_ms + 1, |_, _, _, _| Expire { producers, ..Expire::default() });
+        self.propose_expired(cx, Kind::Excess, last_ms + 1, |_, _, _, _| Expire { producers, ..Expire::default() });
     }
 
     /// Handles an expiry entry that was applied or, if `again` is false, discarded. Forgets the removed ids. If an
     /// applied entry was full, schedules the next check at once.
-    pub(super) fn expired(&mut self, turn: &Turn<'_>, again: bool) {
+    pub(super) fn expired(&mut self, cx: &EventContext<'_>, again: bool) {
         if !again {
             self.expiry.more.clear();
         }
@@ -248,12 +248,12 @@ impl Leader {
         let more = std::mem::take(&mut self.expiry.more);
         if !more.is_empty() {
             self.expiry.due = Some(more);
-            self.expiry.next_ms = Some(turn.now.mono_ms);
+            self.expiry.next_ms = Some(cx.now.mono_ms);
         }
-        let known = turn.machine.transactions();
+        let known = cx.machine.transactions();
         for id in std::mem::take(&mut self.expiry.expiring) {
             let busy = |transaction: &Transaction| {
-                transaction.live().is_some() || transaction.ending.is_some() || !transaction.queue.is_empty()
+                transaction.live().is_some() || transaction.pending_end.is_some() || !transaction.queue.is_empty()
             };
             if known.get(&id).is_none() && self.transactions.by_id.get(&id).is_some_and(|found| !busy(found)) {
                 self.transactions.by_id.remove(&id);

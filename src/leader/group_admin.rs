@@ -18,7 +18,7 @@ use super::groups::consumer::ConsumerGroup;
 use super::groups::view::{GroupView, MemberView};
 use super::proposals::Purpose;
 use super::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response, Token};
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, DeletedOffsets};
@@ -29,25 +29,25 @@ const EMPTY: &str = "Empty";
 
 impl Leader {
     /// Routes a group administration request.
-    pub(super) fn administer_groups(&mut self, turn: &mut Turn<'_>, token: Token, request: Request) {
+    pub(super) fn administer_groups(&mut self, cx: &mut EventContext<'_>, token: Token, request: Request) {
         match request {
             Request::ListGroups => {
                 let mut groups: Vec<ListedGroup> = self.groups.iter().map(listed).collect();
                 groups.extend(self.groups.consumers().map(listed_consumers));
                 groups.sort_by(|one, other| one.id.cmp(&other.id));
-                turn.reply(token, Response::Groups(groups));
+                cx.reply(token, Response::Groups(groups));
             }
             Request::DescribeGroups(ids) => {
-                let described = ids.iter().map(|id| self.describe(turn.machine, id)).collect();
-                turn.reply(token, Response::Described(described));
+                let described = ids.iter().map(|id| self.describe(cx.machine, id)).collect();
+                cx.reply(token, Response::Described(described));
             }
             Request::DescribeConsumerGroups(ids) => {
                 let describe = |id: &Arc<str>| Some(self.groups.consumer(id)?.describe());
-                turn.reply(token, Response::DescribedConsumers(ids.iter().map(describe).collect()));
+                cx.reply(token, Response::DescribedConsumers(ids.iter().map(describe).collect()));
             }
-            Request::DeleteGroups(ids) => self.delete_groups(turn, token, &ids),
-            Request::DeleteOffsets(request) => self.delete_offsets(turn, token, request),
-            other => unreachable!("dispatched as an operator's: {other:?}"),
+            Request::DeleteGroups(ids) => self.delete_groups(cx, token, &ids),
+            Request::DeleteOffsets(request) => self.delete_offsets(cx, token, request),
+            other => unreachable!("not a group administration request: {other:?}"),
         }
     }
 
@@ -68,7 +68,7 @@ impl Leader {
         })
     }
 
-    fn delete_groups(&mut self, turn: &mut Turn<'_>, token: Token, ids: &[Arc<str>]) {
+    fn delete_groups(&mut self, cx: &mut EventContext<'_>, token: Token, ids: &[Arc<str>]) {
         let (mut deleted, mut bytes) = (Vec::new(), 0);
         let mut delete = |id: &Arc<str>| {
             if deleted.len() >= limits::DELETED_PER_ENTRY_MAX || bytes + id.len() > limits::DELETED_NAME_BYTES_MAX {
@@ -77,13 +77,13 @@ impl Leader {
             if self.transactions.by_group.contains_key(id) {
                 return Err(Refusal::NonEmptyGroup);
             }
-            let stored = turn.machine.groups().get(id);
+            let stored = cx.machine.groups().get(id);
             if !self.groups.has_members(id) && stored.is_some_and(|group| !group.members.is_empty()) {
                 // The removal of its last member is not applied yet, so the next leader could still load that member.
                 return Err(Refusal::Overloaded);
             }
             match self.groups.delete(id) {
-                Err(Refusal::GroupIdNotFound) if turn.machine.group_offsets().group(id).is_some() => {}
+                Err(Refusal::GroupIdNotFound) if cx.machine.group_offsets().group(id).is_some() => {}
                 decided => decided?,
             }
             bytes += id.len();
@@ -91,13 +91,13 @@ impl Leader {
             Ok(())
         };
         let results = ids.iter().map(&mut delete).collect();
-        self.propose_deletion(turn, token, deleted, results);
+        self.propose_deletion(cx, token, deleted, results);
     }
 
-    fn delete_offsets(&mut self, turn: &mut Turn<'_>, token: Token, request: DeleteOffsets) {
-        let results = match self.judge_offset_delete(turn.machine, &request) {
+    fn delete_offsets(&mut self, cx: &mut EventContext<'_>, token: Token, request: DeleteOffsets) {
+        let results = match self.validate_offset_delete(cx.machine, &request) {
             Ok(results) => results,
-            Err(refusal) => return turn.reply(token, Response::Refused(refusal)),
+            Err(refusal) => return cx.reply(token, Response::Refused(refusal)),
         };
         let partitions = request.partitions.into_iter().zip(&results);
         let partitions: Vec<TopicPartition> = partitions.filter(|(_, ok)| ok.is_ok()).map(|(of, _)| of).collect();
@@ -105,12 +105,12 @@ impl Leader {
         if !partitions.is_empty() {
             deleted.push(DeletedOffsets { group: request.group.to_string(), partitions: Some(partitions) });
         }
-        self.propose_deletion(turn, token, deleted, results);
+        self.propose_deletion(cx, token, deleted, results);
     }
 
     /// Validates an OffsetDelete like Kafka's `ClassicGroup.validateOffsetDelete` and `isSubscribedToTopic`. Offsets of
     /// subscribed topics cannot be deleted, nor any offsets of a non-empty group of another protocol type.
-    fn judge_offset_delete(
+    fn validate_offset_delete(
         &self,
         machine: &Machine,
         request: &DeleteOffsets,
@@ -121,7 +121,7 @@ impl Leader {
         if request.partitions.len() > limits::DELETED_PER_ENTRY_MAX {
             return Err(Refusal::InvalidRequest);
         }
-        let judge = |reads: &dyn Fn(&str) -> bool, of: &TopicPartition| {
+        let validate = |reads: &dyn Fn(&str) -> bool, of: &TopicPartition| {
             let topic = machine.topics().get(of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
             if reads(&topic.name) { Err(Refusal::GroupSubscribedToTopic) } else { Ok(()) }
         };
@@ -135,20 +135,20 @@ impl Leader {
         }
         let reads = self.groups.reads(&request.group);
         let reads = |name: &str| reads.as_ref().is_none_or(|reads| reads(name));
-        Ok(request.partitions.iter().map(|of| judge(&reads, of)).collect())
+        Ok(request.partitions.iter().map(|of| validate(&reads, of)).collect())
     }
 
     fn propose_deletion(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         token: Token,
         deleted: Vec<DeletedOffsets>,
         results: Vec<Result<(), Refusal>>,
     ) {
         if deleted.is_empty() {
-            return turn.reply(token, Response::Parts(results));
+            return cx.reply(token, Response::Parts(results));
         }
-        self.proposals.propose(turn, Command::DeleteOffsets(deleted), Purpose::Deletion(token, results));
+        self.proposals.propose(cx, Command::DeleteOffsets(deleted), Purpose::Deletion(token, results));
     }
 }
 

@@ -13,7 +13,7 @@ use super::placement::Mode;
 use super::proposals::Purpose;
 use super::request::{Response, Token};
 use super::stage::Stage;
-use super::{Action, Leader, Role, Turn};
+use super::{Action, EventContext, Leader, Role};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, HandOver};
@@ -24,48 +24,48 @@ const DRAIN_EVERY_MS: u64 = 10;
 
 /// The progress of a planned stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Parting {
+pub(super) enum HandoverState {
     /// No stop is planned.
     #[default]
     No,
     /// New transactions are logged. The remaining work is checked at `check_ms`.
     Draining { check_ms: u64 },
     /// The list is proposed. Transactional requests are refused for the rest of the term, even if the transfer fails.
-    Handed,
+    HandedOver,
 }
 
 impl Leader {
     /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
     pub fn begin_drain(&mut self) {
-        if self.parting == Parting::No {
-            self.parting = Parting::Draining { check_ms: 0 };
+        if self.handover == HandoverState::No {
+            self.handover = HandoverState::Draining { check_ms: 0 };
         }
     }
 
     pub(super) fn is_draining(&self) -> bool {
-        self.parting != Parting::No
+        self.handover != HandoverState::No
     }
 
     /// Returns when draining continues.
     pub(super) fn drain_ms(&self) -> Option<u64> {
-        match self.parting {
-            Parting::Draining { check_ms } => Some(check_ms),
-            Parting::No | Parting::Handed => None,
+        match self.handover {
+            HandoverState::Draining { check_ms } => Some(check_ms),
+            HandoverState::No | HandoverState::HandedOver => None,
         }
     }
 
     /// Promotes every stage and revokes every grant for which that is possible now.
-    pub(super) fn drain(&mut self, turn: &mut Turn<'_>) {
-        self.parting = Parting::Draining { check_ms: turn.now.mono_ms + DRAIN_EVERY_MS };
-        self.promote_all(turn);
-        self.revoke_grants(turn);
+    pub(super) fn drain(&mut self, cx: &mut EventContext<'_>) {
+        self.handover = HandoverState::Draining { check_ms: cx.now.mono_ms + DRAIN_EVERY_MS };
+        self.promote_all(cx);
+        self.revoke_grants(cx);
     }
 
     /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
     pub fn is_drained(&self) -> bool {
         let transactions = &self.transactions;
         let is_aborted = |id: &Arc<str>| {
-            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.ending.is_none());
+            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
             transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
         };
         transactions.by_number.values().filter_map(|id| transactions.live(id)).all(Stage::is_logged)
@@ -75,7 +75,7 @@ impl Leader {
     /// Stops draining, because the transfer was cancelled.
     pub fn end_drain(&mut self) -> Vec<Action> {
         if self.drain_ms().is_some() {
-            self.parting = Parting::No;
+            self.handover = HandoverState::No;
         }
         Vec::new()
     }
@@ -87,23 +87,23 @@ impl Leader {
             self.begin_drain();
             return Vec::new();
         }
-        self.parting = Parting::Handed;
+        self.handover = HandoverState::HandedOver;
         let queues =
             self.transactions.by_id.values_mut().flat_map(|transaction| std::mem::take(&mut transaction.queue));
-        let mut turn = Turn { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
-        self.list_open(&mut turn);
-        turn.out
+        let mut cx = EventContext { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
+        self.list_open(&mut cx);
+        cx.out
     }
 
     /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which has
     /// the effect of a crash.
-    fn list_open(&mut self, turn: &mut Turn<'_>) {
+    fn list_open(&mut self, cx: &mut EventContext<'_>) {
         let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
         let lost = stages.filter(|(_, stage)| !stage.is_logged());
         let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
         let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         if bytes <= limits::HAND_OVER_BYTES_MAX {
-            self.proposals.propose(turn, Command::HandOver(HandOver { open }), Purpose::Nothing);
+            self.proposals.propose(cx, Command::HandOver(HandOver { open }), Purpose::Nothing);
         }
     }
 }

@@ -7,68 +7,75 @@ use std::sync::Arc;
 
 use super::proposals::Purpose;
 use super::request::{InitProducerId, Response, Token};
-use super::transactions::{Ending, EndingKind};
-use super::{Leader, Turn};
+use super::transactions::{PendingEndKind, PendingEndTxn};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::command::{self, Command, Outcome};
 use crate::types::Refusal;
 
 impl Leader {
     /// Handles InitProducerId without a transactional id.
-    pub(super) fn init_idempotent(&mut self, turn: &mut Turn<'_>, token: Token, request: &InitProducerId) {
+    pub(super) fn init_idempotent(&mut self, cx: &mut EventContext<'_>, token: Token, request: &InitProducerId) {
         let command =
             command::InitProducerId { transactional_id: None, timeout_ms: request.timeout_ms, given: request.given };
-        self.proposals.propose(turn, Command::InitProducerId(command), Purpose::ProducerId(token));
+        self.proposals.propose(cx, Command::InitProducerId(command), Purpose::ProducerId(token));
     }
 
     /// Handles InitProducerId with a transactional id.
     pub(super) fn init_transactional(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         token: Token,
         request: &InitProducerId,
     ) {
         if !(1..=self.settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
-            return turn.reply(token, Response::Refused(Refusal::InvalidTransactionTimeout));
+            return cx.reply(token, Response::Refused(Refusal::InvalidTransactionTimeout));
         }
-        let transactions = turn.machine.transactions();
+        let transactions = cx.machine.transactions();
         let full = transactions.len() >= limits::TRANSACTIONAL_IDS_MAX
             || transactions.name_bytes() + id.len() > limits::TRANSACTIONAL_ID_BYTES_MAX;
         if full && transactions.get(id).is_none() {
-            return turn.reply(token, Response::Refused(Refusal::Overloaded));
+            return cx.reply(token, Response::Refused(Refusal::Overloaded));
         }
         let command = command::InitProducerId {
             transactional_id: Some(id.to_string()),
             timeout_ms: request.timeout_ms,
             given: request.given,
         };
-        let ticket = self.proposals.propose(turn, Command::InitProducerId(command), Purpose::Ending(id.clone()));
+        let ticket = self.proposals.propose(cx, Command::InitProducerId(command), Purpose::PendingEndTxn(id.clone()));
         let transaction = self.transactions.entry(id);
-        let (kind, waiters, proposed_ms) = (EndingKind::Init, vec![token], turn.now.mono_ms);
-        transaction.ending = Some(Ending { ticket, kind, waiters, held: Vec::new(), proposed_ms, unknown: false });
+        let (kind, waiters, proposed_ms) = (PendingEndKind::Init, vec![token], cx.now.mono_ms);
+        transaction.pending_end =
+            Some(PendingEndTxn { ticket, kind, waiters, held: Vec::new(), proposed_ms, unknown: false });
         transaction.activity.reset();
         self.transactions.stop_clock(id);
     }
 
     /// Handles an applied InitProducerId. A new producer id or epoch ends the open stage; a retry leaves it unchanged.
-    pub(super) fn init_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ending: &Ending, outcome: &Outcome) {
+    pub(super) fn init_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        pending_end: &PendingEndTxn,
+        outcome: &Outcome,
+    ) {
         let Outcome::ProducerId(result) = outcome else { unreachable!("InitProducerId has a ProducerId outcome") };
         let stage = self.transactions.entry(id).stage.as_ref();
         match *result {
-            Ok(pair) if stage.is_none_or(|stage| stage.producer != pair) => {
+            Ok(producer) if stage.is_none_or(|stage| stage.producer != producer) => {
                 // As in Kafka, this aborts the open transaction. One that the broker aborted is already counted.
                 let aborted = self.close_stage(id).is_some_and(|stage| stage.is_live());
                 self.stats.aborted += u64::from(aborted);
-                self.transactions.entry(id).handled = Some(pair);
-                self.answer_fetches(turn);
+                self.transactions.entry(id).handled = Some(producer);
+                self.answer_fetches(cx);
             }
-            Ok(_) | Err(_) => self.thaw(turn, id),
+            Ok(_) | Err(_) => self.resume_stage(cx, id),
         }
         let response = result.map_or_else(Response::Refused, Response::ProducerId);
         self.stats.fenced += u64::from(*result == Err(Refusal::ProducerFenced));
-        for token in &ending.waiters {
-            turn.reply_applied(*token, response.clone());
+        for token in &pending_end.waiters {
+            cx.reply_applied(*token, response.clone());
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::request::{Response, Token};
 use super::stage::Stage;
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 use crate::state::transactions::{Phase, TransactionalId, Transactions};
 use crate::types::{ProducerIdAndEpoch, TopicPartition};
 
@@ -75,17 +75,17 @@ fn held(stage: &Stage) -> Held {
 
 impl Leader {
     /// Handles ListTransactions.
-    pub(super) fn list_transactions(&self, turn: &mut Turn<'_>, token: Token) {
+    pub(super) fn list_transactions(&self, cx: &mut EventContext<'_>, token: Token) {
         let staged = self.transactions.by_id.iter();
         let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_ref()?))));
-        let listed = ListedTransactions { known: turn.machine.transactions().clone(), held: held.collect() };
-        turn.reply(token, Response::Transactions(Box::new(listed)));
+        let listed = ListedTransactions { known: cx.machine.transactions().clone(), held: held.collect() };
+        cx.reply(token, Response::Transactions(Box::new(listed)));
     }
 
     /// Handles DescribeTransactions.
-    pub(super) fn describe_transactions(&self, turn: &mut Turn<'_>, token: Token, ids: &[Arc<str>]) {
+    pub(super) fn describe_transactions(&self, cx: &mut EventContext<'_>, token: Token, ids: &[Arc<str>]) {
         let one = |id: &Arc<str>| {
-            let state = turn.machine.transactions().get(id)?;
+            let state = cx.machine.transactions().get(id)?;
             let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
             let standing = standing(state, stage.map(held));
             let open = stage.filter(|_| standing.phase == Phase::Ongoing);
@@ -93,6 +93,6 @@ impl Leader {
             Some(DescribedTransaction { standing, timeout_ms: state.timeout_ms, partitions })
         };
         let described = ids.iter().map(one).collect();
-        turn.reply(token, Response::DescribedTransactions(described));
+        cx.reply(token, Response::DescribedTransactions(described));
     }
 }

@@ -181,14 +181,14 @@ enum Role {
 
 /// The inputs of the event being handled, and the actions collected for it.
 #[derive(Debug)]
-struct Turn<'a> {
+struct EventContext<'a> {
     machine: &'a Machine,
     now: Now,
     term: Term,
     out: Vec<Action>,
 }
 
-impl Turn<'_> {
+impl EventContext<'_> {
     fn reply(&mut self, token: Token, response: Response) {
         self.out.push(Action::Reply(token, response));
     }
@@ -228,7 +228,7 @@ pub struct Leader {
     groups: Groups,
     expiry: expiry::Expiry,
     deletion_time: deletion_time::DeletionTime,
-    parting: handover::Parting,
+    handover: handover::HandoverState,
     outbox: outbox::Outbox,
     stats: LeaderStats,
     staging_stats: StagingStats,
@@ -255,7 +255,7 @@ impl Leader {
             earlier_terms: connections::EarlierTerms::default(),
             expiry: expiry::Expiry::default(),
             deletion_time: deletion_time::DeletionTime::default(),
-            parting: handover::Parting::default(),
+            handover: handover::HandoverState::default(),
             outbox: outbox::Outbox::default(),
             stats: LeaderStats::default(),
             staging_stats: StagingStats::default(),
@@ -285,38 +285,38 @@ impl Leader {
         self.role = Role::Leading(term);
         self.expiry = expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
         self.taint_all(machine, now.mono_ms);
-        let mut turn = Turn { machine, now, term, out };
+        let mut cx = EventContext { machine, now, term, out };
         self.proposals.start_term(machine);
-        self.start_placement(&mut turn);
-        self.take_up_stages(&mut turn);
-        self.expel_tainted(&mut turn);
-        turn.out
+        self.start_placement(&mut cx);
+        self.recover_stages(&mut cx);
+        self.expel_tainted(&mut cx);
+        cx.out
     }
 
     /// Ends the term and drops its in-memory state. Every waiting request gets a retriable refusal, never a definitive
     /// one.
     pub fn end_term(&mut self) -> Vec<Action> {
         let mut out = Vec::new();
-        let mut tell = |token, refusal| out.push(Action::Reply(token, Response::Refused(refusal)));
+        let mut refuse = |token, refusal| out.push(Action::Reply(token, Response::Refused(refusal)));
         for purpose in self.proposals.drain() {
             if let Some(token) = purpose.waits() {
-                tell(token, Refusal::FateUnknown);
+                refuse(token, Refusal::FateUnknown);
             }
         }
         for token in std::mem::take(&mut self.calls).into_keys() {
-            tell(token, Refusal::FateUnknown);
+            refuse(token, Refusal::FateUnknown);
         }
         for transaction in std::mem::take(&mut self.transactions).by_id.into_values() {
             let acks = transaction.stage.into_iter().flat_map(|mut stage| stage.take_acks());
-            acks.for_each(|(token, _)| tell(token, Refusal::FateUnknown));
-            let waiters = transaction.ending.into_iter().flat_map(|ending| ending.waiters);
-            waiters.for_each(|token| tell(token, Refusal::FateUnknown));
-            transaction.queue.into_iter().for_each(|queued| tell(queued.token, Refusal::NotLeader));
+            acks.for_each(|(token, _)| refuse(token, Refusal::FateUnknown));
+            let waiters = transaction.pending_end.into_iter().flat_map(|pending_end| pending_end.waiters);
+            waiters.for_each(|token| refuse(token, Refusal::FateUnknown));
+            transaction.queue.into_iter().for_each(|queued| refuse(queued.token, Refusal::NotLeader));
         }
-        self.end_outbox().into_iter().for_each(|(token, refusal)| tell(token, refusal));
-        std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| tell(fetching.token, Refusal::NotLeader));
-        self.groups.clear().into_iter().for_each(|token| tell(token, Refusal::NotLeader));
-        self.parting = handover::Parting::No;
+        self.end_outbox().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
+        std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| refuse(fetching.token, Refusal::NotLeader));
+        self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
+        self.handover = handover::HandoverState::No;
         self.placement = placement::Placement::default();
         self.admission.clear();
         self.dedupe.clear();
@@ -343,10 +343,10 @@ impl Leader {
             Role::Loading => Refusal::Loading,
             Role::Following => Refusal::NotLeader,
             Role::Leading(term) => {
-                let mut turn = Turn { machine, now, term, out: Vec::new() };
-                self.abort_expired(&mut turn);
-                self.dispatch(&mut turn, caller, token, request);
-                return turn.out;
+                let mut cx = EventContext { machine, now, term, out: Vec::new() };
+                self.abort_expired(&mut cx);
+                self.dispatch(&mut cx, caller, token, request);
+                return cx.out;
             }
         };
         vec![Action::Reply(token, Response::Refused(refusal))]
@@ -361,34 +361,34 @@ impl Leader {
         index: LogIndex,
         outcome: Outcome,
     ) -> Vec<Action> {
-        self.fate(machine, now, ticket, |leader, turn, purpose| {
-            leader.was_applied(turn, ticket, purpose, index, outcome);
+        self.handle_result(machine, now, ticket, |leader, cx, purpose| {
+            leader.was_applied(cx, ticket, purpose, index, outcome);
         })
     }
 
     /// Handles a proposal that will certainly never be applied.
     pub fn discarded(&mut self, machine: &Machine, now: Now, ticket: Ticket) -> Vec<Action> {
-        self.fate(machine, now, ticket, |leader, turn, purpose| leader.was_discarded(turn, ticket, purpose))
+        self.handle_result(machine, now, ticket, |leader, cx, purpose| leader.was_discarded(cx, ticket, purpose))
     }
 
     /// Handles a proposal that timed out but may still be applied. Requests that wait for it are refused, and its
     /// transactional id stays blocked.
     pub fn fate_unknown(&mut self, machine: &Machine, now: Now, ticket: Ticket) -> Vec<Action> {
-        self.fate(machine, now, ticket, |leader, turn, purpose| leader.is_unknown(turn, ticket, purpose))
+        self.handle_result(machine, now, ticket, |leader, cx, purpose| leader.timed_out(cx, ticket, purpose))
     }
 
     /// Runs `handler` for a proposal of this term. Ignores proposals of earlier terms.
-    fn fate(
+    fn handle_result(
         &mut self,
         machine: &Machine,
         now: Now,
         ticket: Ticket,
-        tell: impl FnOnce(&mut Self, &mut Turn<'_>, Purpose),
+        handler: impl FnOnce(&mut Self, &mut EventContext<'_>, Purpose),
     ) -> Vec<Action> {
         let (Role::Leading(term), Some(purpose)) = (self.role, self.proposals.take(ticket)) else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
-        tell(self, &mut turn, purpose);
-        turn.out
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        handler(self, &mut cx, purpose);
+        cx.out
     }
 
     /// Proposes to raise the feature level to `level`, unless the cluster has reached it or a raise is in flight.
@@ -396,30 +396,30 @@ impl Leader {
     /// The caller must know that every member supports `level`.
     pub fn raise_feature_level(&mut self, machine: &Machine, now: Now, level: FeatureLevel) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
         if machine.feature_level() < level && !self.proposals.raises_feature_level() {
-            self.proposals.propose(&mut turn, Command::RaiseFeatureLevel(level), Purpose::FeatureLevel);
+            self.proposals.propose(&mut cx, Command::RaiseFeatureLevel(level), Purpose::FeatureLevel);
         }
-        turn.out
+        cx.out
     }
 
     /// Runs the timers that are due: transaction timeouts, promotions, idle grants, group timers, outbox flushes,
     /// expiry.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
-        self.abort_expired(&mut turn);
-        self.promote_silent(&mut turn);
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.abort_expired(&mut cx);
+        self.promote_silent(&mut cx);
         if self.drain_ms().is_some_and(|due_ms| due_ms <= now.mono_ms) {
-            self.drain(&mut turn);
+            self.drain(&mut cx);
         } else if self.placement.sweep_ms.is_some_and(|due_ms| due_ms <= now.mono_ms) {
-            self.revoke_grants(&mut turn);
+            self.revoke_grants(&mut cx);
         }
-        self.groups.handle_timeout(machine, now, &mut turn.out);
-        self.follow_groups(&mut turn);
-        self.flush_due(&mut turn);
-        self.expire(&mut turn);
-        turn.out
+        self.groups.handle_timeout(machine, now, &mut cx.out);
+        self.follow_groups(&mut cx);
+        self.flush_due(&mut cx);
+        self.expire(&mut cx);
+        cx.out
     }
 
     /// Returns when [`Leader::handle_timeout`] is due next (monotonic ms), if ever.

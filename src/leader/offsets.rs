@@ -12,8 +12,8 @@ use super::proposals::Purpose;
 use super::request::{Caller, FetchedOffset, OffsetCommit, OffsetFetch, Response, Token};
 use super::stage::Stage;
 use super::staging::check_offset;
-use super::transactions::{EndingKind, Transaction};
-use super::{Leader, Ticket, Turn};
+use super::transactions::{PendingEndKind, Transaction};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, GroupOffsets, OffsetWrite, Outcome};
@@ -51,7 +51,7 @@ impl Commits {
 }
 
 /// A validated OffsetCommit with at least one offset to propose.
-pub(super) struct Judged {
+pub(super) struct ValidatedOffsets {
     pub group: Arc<str>,
     /// The valid offsets.
     pub offsets: Vec<OffsetWrite>,
@@ -84,47 +84,60 @@ pub(super) struct Fetching {
 
 impl Leader {
     /// Handles OffsetCommit.
-    pub(super) fn offset_commit(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: OffsetCommit) {
-        let Some(request) = self.outbox_commit(turn, caller, token, request) else { return };
+    pub(super) fn offset_commit(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        token: Token,
+        request: OffsetCommit,
+    ) {
+        let Some(request) = self.outbox_commit(cx, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
-        if let Err(refusal) = self.groups.check_offset_commit(turn.now, &request.member, partitions) {
-            return turn.reply(token, Response::Refused(refusal));
+        if let Err(refusal) = self.groups.check_offset_commit(cx.now, &request.member, partitions) {
+            return cx.reply(token, Response::Refused(refusal));
         }
         if !self.groups.note_commit_connection(&request.member, caller.connection) {
-            return turn.reply(token, Response::Close);
+            return cx.reply(token, Response::Close);
         }
-        let Some(Judged { group, offsets, refused, .. }) = self.judge_offsets(turn, token, request) else { return };
+        let Some(ValidatedOffsets { group, offsets, refused, .. }) = self.validate_offsets(cx, token, request) else {
+            return;
+        };
         let command = Command::OffsetCommit(GroupOffsets { group: group.to_string(), offsets });
-        let ticket = self.proposals.propose(turn, command, Purpose::OffsetCommit(token, group.clone(), refused));
+        let ticket = self.proposals.propose(cx, command, Purpose::OffsetCommit(token, group.clone(), refused));
         self.commits.proposed(&group, ticket);
     }
 
     /// Validates the offsets of an OffsetCommit. If none can be proposed, replies and returns `None`.
-    pub(super) fn judge_offsets(&self, turn: &mut Turn<'_>, token: Token, request: OffsetCommit) -> Option<Judged> {
+    pub(super) fn validate_offsets(
+        &self,
+        cx: &mut EventContext<'_>,
+        token: Token,
+        request: OffsetCommit,
+    ) -> Option<ValidatedOffsets> {
         let metadata_max = self.settings.offset_metadata_max_bytes;
         let group = request.member.group;
-        let judge = |write| check_offset(turn.machine, metadata_max, &group, write).err();
-        let refused: Vec<Option<Refusal>> = request.offsets.iter().map(judge).collect();
+        let validate = |write| check_offset(cx.machine, metadata_max, &group, write).err();
+        let refused: Vec<Option<Refusal>> = request.offsets.iter().map(validate).collect();
         let writes = request.offsets.into_iter().zip(&refused);
         let offsets: Vec<_> = writes.filter(|(_, refused)| refused.is_none()).map(|(write, _)| write).collect();
         if offsets.is_empty() {
             let parts = refused.into_iter().map(|refused| refused.map_or(Ok(()), Err)).collect();
-            turn.reply(token, Response::Parts(parts));
+            cx.reply(token, Response::Parts(parts));
             return None;
         }
         let bytes: usize = offsets.iter().map(|write| write.metadata.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         let bytes = bytes + group.len();
         // An entry this large would be discarded on every retry.
         if bytes > limits::ENTRY_BYTES_MAX {
-            turn.reply(token, Response::Refused(Refusal::OffsetMetadataTooLarge));
+            cx.reply(token, Response::Refused(Refusal::OffsetMetadataTooLarge));
             return None;
         }
-        Some(Judged { group, offsets, refused, bytes })
+        Some(ValidatedOffsets { group, offsets, refused, bytes })
     }
 
     /// Replies to an applied OffsetCommit, merging its outcome with the parts that were refused earlier.
     pub(super) fn offset_commit_applied(
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         token: Token,
         refused: Vec<Option<Refusal>>,
         outcome: Outcome,
@@ -136,43 +149,49 @@ impl Leader {
         };
         let mut applied = applied.into_iter();
         let part = |refused: Option<Refusal>| refused.map_or_else(|| applied.next().unwrap_or(Ok(())), Err);
-        turn.reply_applied(token, Response::Parts(refused.into_iter().map(part).collect()));
+        cx.reply_applied(token, Response::Parts(refused.into_iter().map(part).collect()));
     }
 
     /// Handles OffsetFetch.
-    pub(super) fn offset_fetch(&mut self, turn: &mut Turn<'_>, caller: Caller, token: Token, request: OffsetFetch) {
+    pub(super) fn offset_fetch(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: Caller,
+        token: Token,
+        request: OffsetFetch,
+    ) {
         if let Err(refusal) = self.groups.check_offset_fetch(&request) {
-            return turn.reply(token, Response::Refused(refusal));
+            return cx.reply(token, Response::Refused(refusal));
         }
-        self.write_lost_aborts(turn, &request.group);
+        self.write_lost_aborts(cx, &request.group);
         let after = self.proposals.last_ticket();
-        self.answer_fetch(turn, Fetching { caller, token, request, after });
+        self.answer_fetch(cx, Fetching { caller, token, request, after });
     }
 
-    fn answer_fetch(&mut self, turn: &mut Turn<'_>, fetching: Fetching) {
+    fn answer_fetch(&mut self, cx: &mut EventContext<'_>, fetching: Fetching) {
         let Fetching { caller, token, request, .. } = &fetching;
-        let ending = self.abort_former_owners(turn, caller, request);
-        let frozen = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_frozen);
-        let former = ending.iter().map(|id| if frozen(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
+        let pending = self.abort_former_owners(cx, caller, request);
+        let blocked = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_blocked);
+        let former = pending.iter().map(|id| if blocked(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
         match self.obstacle(&fetching).max(self.commit_before(&fetching)).max(former.unwrap_or(Obstacle::None)) {
-            Obstacle::Unknown => turn.reply(*token, Response::Refused(Refusal::FateUnknown)),
+            Obstacle::Unknown => cx.reply(*token, Response::Refused(Refusal::FateUnknown)),
             Obstacle::None => {
-                let response = self.fetched(turn, request);
-                if !self.outbox_fetch(turn, caller, *token, request, &response) {
-                    turn.reply(*token, response);
+                let response = self.fetched(cx, request);
+                if !self.outbox_fetch(cx, caller, *token, request, &response) {
+                    cx.reply(*token, response);
                 }
             }
             Obstacle::Waits if self.fetches.len() >= limits::WAITING_OFFSET_FETCHES_MAX => {
-                turn.reply(*token, Response::Refused(Refusal::Overloaded));
+                cx.reply(*token, Response::Refused(Refusal::Overloaded));
             }
             Obstacle::Waits => self.fetches.push(fetching),
         }
     }
 
     /// Retries the waiting OffsetFetches after a proposal was applied, was discarded or timed out.
-    pub(super) fn answer_fetches(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn answer_fetches(&mut self, cx: &mut EventContext<'_>) {
         for fetching in std::mem::take(&mut self.fetches) {
-            self.answer_fetch(turn, fetching);
+            self.answer_fetch(cx, fetching);
         }
     }
 
@@ -197,18 +216,18 @@ impl Leader {
     /// could wait forever in a busy group.
     fn obstacle(&self, fetching: &Fetching) -> Obstacle {
         let Fetching { request, after, .. } = fetching;
-        let asks_for = |stage: &Stage| {
+        let is_requested = |stage: &Stage| {
             let Some(staged) = stage.offsets.get(&request.group) else { return false };
-            let asked = request.partitions.as_ref();
-            asked.is_none_or(|asked| asked.iter().any(|partition| staged.contains_key(partition)))
+            let requested = request.partitions.as_ref();
+            requested.is_none_or(|requested| requested.iter().any(|partition| staged.contains_key(partition)))
         };
-        let in_the_way = |(transaction, stage): (&Transaction, &Stage)| match &transaction.ending {
-            Some(ending)
-                if ending.ticket <= *after
-                    && matches!(ending.kind, EndingKind::End { commit: true, .. })
-                    && asks_for(stage) =>
+        let in_the_way = |(transaction, stage): (&Transaction, &Stage)| match &transaction.pending_end {
+            Some(pending_end)
+                if pending_end.ticket <= *after
+                    && matches!(pending_end.kind, PendingEndKind::End { commit: true, .. })
+                    && is_requested(stage) =>
             {
-                if ending.unknown {
+                if pending_end.unknown {
                     Obstacle::Unknown
                 } else {
                     Obstacle::Waits
@@ -225,8 +244,8 @@ impl Leader {
         self.stages_of(&request.group).map(in_the_way).max().unwrap_or(Obstacle::None).max(others)
     }
 
-    pub(super) fn fetched(&self, turn: &Turn<'_>, request: &OffsetFetch) -> Response {
-        let table = turn.machine.group_offsets();
+    pub(super) fn fetched(&self, cx: &EventContext<'_>, request: &OffsetFetch) -> Response {
+        let table = cx.machine.group_offsets();
         let all = || table.group(&request.group).map(|group| group.offsets.keys().copied().collect());
         let partitions: Vec<TopicPartition> = request.partitions.clone().or_else(all).unwrap_or_default();
         let staged = |partition: &TopicPartition| {
@@ -249,16 +268,16 @@ impl Leader {
 
     /// Aborts the transactions of expelled members, updates outbox workers and logs group changes. Must follow every
     /// call that may change a group.
-    pub(super) fn follow_groups(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn follow_groups(&mut self, cx: &mut EventContext<'_>) {
         for (group, member_id) in self.groups.drain_expelled() {
-            self.abort_stages_of_member(turn, &group, &member_id);
+            self.abort_stages_of_member(cx, &group, &member_id);
         }
         for group in self.groups.drain_changed() {
             // Its last member may have joined and left between two expiry checks.
-            self.expiry.saw_members(&group, turn.now.wall_ms);
-            self.follow_lives(turn, &group);
+            self.expiry.saw_members(&group, cx.now.wall_ms);
+            self.update_workers(cx, &group);
         }
-        self.log_groups(turn);
+        self.log_groups(cx);
     }
 
     /// Notifies consumer groups that topics were created, grown or deleted, so that they update their assignments.

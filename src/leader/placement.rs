@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::proposals::Purpose;
 use super::request::Caller;
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
@@ -25,9 +25,9 @@ const IDLE_MS: u64 = 9_000;
 /// How often grants are checked for idle producers, and how soon a revocation that was not applied is repeated.
 const SWEEP_MS: u64 = 500;
 /// The base threshold: a transaction is short below this time, and a client is silent beyond it.
-const PATIENCE_MS: u64 = 100;
+const THRESHOLD_MS: u64 = 100;
 /// The upper limit of that threshold, which grows with commit latency.
-const PATIENCE_MS_MAX: u64 = 2_000;
+const THRESHOLD_MS_MAX: u64 = 2_000;
 /// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
 const TIMEOUT_MS_MAX: i32 = 60_000;
 /// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
@@ -123,8 +123,8 @@ impl Placement {
     /// Returns the time below which a transaction is short, and beyond which its client is silent.
     ///
     /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down further.
-    pub fn patience_ms(&self) -> u64 {
-        (PATIENCE_MS + self.latency_x8_ms).min(PATIENCE_MS_MAX)
+    pub fn threshold_ms(&self) -> u64 {
+        (THRESHOLD_MS + self.latency_x8_ms).min(THRESHOLD_MS_MAX)
     }
 }
 
@@ -149,14 +149,14 @@ impl Leader {
     }
 
     /// Fixes the mode of a term that starts.
-    pub(super) fn start_placement(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn start_placement(&mut self, cx: &mut EventContext<'_>) {
         let mode = match (self.settings.replicated_staging, self.staging.auto) {
             (true, _) => Mode::Replicated,
             (false, true) => Mode::Auto,
             (false, false) => Mode::Memory,
         };
         self.placement = Placement { mode, ..Placement::default() };
-        self.declare_staging(turn);
+        self.declare_staging(cx);
     }
 
     /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
@@ -165,38 +165,38 @@ impl Leader {
     }
 
     /// Proposes this leader's staging mode, unless the log has it already. A repeated entry changes nothing.
-    pub(super) fn declare_staging(&mut self, turn: &mut Turn<'_>) {
-        let replicated = self.mode(turn.machine) != Mode::Memory;
-        if turn.machine.transactions().staging_is_replicated() != replicated {
-            self.proposals.propose(turn, Command::TxnStaging { replicated }, Purpose::Nothing);
+    pub(super) fn declare_staging(&mut self, cx: &mut EventContext<'_>) {
+        let replicated = self.mode(cx.machine) != Mode::Memory;
+        if cx.machine.transactions().staging_is_replicated() != replicated {
+            self.proposals.propose(cx, Command::TxnStaging { replicated }, Purpose::Nothing);
         }
     }
 
     /// Returns whether a transaction that this id opens now is kept in memory.
-    pub(super) fn opens_in_memory(&self, turn: &Turn<'_>, id: &str, tv1: bool) -> bool {
-        let transactions = turn.machine.transactions();
-        match self.mode(turn.machine) {
+    pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
+        let transactions = cx.machine.transactions();
+        match self.mode(cx.machine) {
             _ if self.is_draining() => false,
             Mode::Replicated => false,
             Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
             Mode::Auto => {
-                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(turn.now.mono_ms));
-                busy && (tv1 || transactions.grant(id) == Some(turn.term))
+                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
+                busy && (tv1 || transactions.grant(id) == Some(cx.term))
             }
         }
     }
 
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
-    pub(super) fn note_end(&mut self, turn: &Turn<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
-        if self.mode(turn.machine) != Mode::Auto {
+    pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
+        if self.mode(cx.machine) != Mode::Auto {
             return false;
         }
-        let (now_ms, patience_ms) = (turn.now.mono_ms, self.placement.patience_ms());
-        let eligible = !self.is_draining() && self.is_eligible(turn.machine, id, caller);
+        let (now_ms, threshold_ms) = (cx.now.mono_ms, self.placement.threshold_ms());
+        let eligible = !self.is_draining() && self.is_eligible(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.live();
         let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
-        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + patience_ms);
+        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
         let activity = &mut transaction.activity;
         activity.short_commits = match (eligible, in_memory, short) {
             (true, true, _) => BUSY_AFTER_COMMITS,
@@ -220,24 +220,24 @@ impl Leader {
     }
 
     /// Notes that a commit with a grant is proposed.
-    pub(super) fn note_grant(&mut self, turn: &Turn<'_>, id: &Arc<str>) {
+    pub(super) fn note_grant(&mut self, cx: &EventContext<'_>, id: &Arc<str>) {
         self.placement.granted.insert(id.clone());
-        self.placement.sweep_ms.get_or_insert(turn.now.mono_ms + SWEEP_MS);
+        self.placement.sweep_ms.get_or_insert(cx.now.mono_ms + SWEEP_MS);
     }
 
     /// Revokes the grants of idle ids, or of all ids before a planned stop.
     ///
     /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
     /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
-    pub(super) fn revoke_grants(&mut self, turn: &mut Turn<'_>) {
-        let (now_ms, draining) = (turn.now.mono_ms, self.is_draining());
+    pub(super) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
+        let (now_ms, draining) = (cx.now.mono_ms, self.is_draining());
         let (mut ids, mut bytes) = (Vec::new(), 0);
         self.placement.granted.retain(|id| {
             let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
-            if transaction.ending.is_some() {
+            if transaction.pending_end.is_some() {
                 return true;
             }
-            if turn.machine.transactions().grant(id) != Some(turn.term) {
+            if cx.machine.transactions().grant(id) != Some(cx.term) {
                 return false;
             }
             let activity = &mut transaction.activity;
@@ -251,7 +251,7 @@ impl Leader {
             true
         });
         if !ids.is_empty() {
-            self.proposals.propose(turn, Command::RevokeGrants(ids), Purpose::Nothing);
+            self.proposals.propose(cx, Command::RevokeGrants(ids), Purpose::Nothing);
         }
         let next_ms = if bytes < limits::EXPIRED_NAME_BYTES_MAX { now_ms + SWEEP_MS } else { now_ms };
         self.placement.sweep_ms = (!self.placement.granted.is_empty()).then_some(next_ms);

@@ -4,10 +4,10 @@
 //! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
 
 use super::admission::Admitted;
-use super::outbox::Early;
+use super::outbox::ProduceMode;
 use super::proposals::Purpose;
 use super::request::{Acked, Caller, Produce, Response, Token};
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Batch, Command, Gap, Outcome, ProduceBehind};
@@ -50,28 +50,28 @@ pub(super) fn check_size(
 
 impl Leader {
     /// Handles a Produce without a transactional id.
-    pub(super) fn produce(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, mut request: Produce) {
+    pub(super) fn produce(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, mut request: Produce) {
         if self.calls.len() >= limits::WAITING_PRODUCES_MAX {
-            return self.produce_later(turn, token, &request);
+            return self.produce_later(cx, token, &request);
         }
-        let early = self.early(turn, caller, &request);
-        if early == Early::Late {
-            return turn.reply(token, Response::Close);
+        let mode = self.produce_mode(cx, caller, &request);
+        if mode == ProduceMode::Late {
+            return cx.reply(token, Response::Close);
         }
         let mut parts = vec![None; request.batches.len()];
         let mut proposed = Vec::new();
         for (part, (at, batch)) in request.batches.into_iter().enumerate() {
             let keys = request.keys.remove(&part);
-            if let Some(taken) = self.take_early(turn, &early, at, &batch, keys.as_ref()) {
+            if let Some(taken) = self.stage_or_drop(cx, &mode, at, &batch, keys.as_ref()) {
                 parts[part] = Some(taken);
                 continue;
             }
-            match self.admit(turn.machine, at, &batch) {
-                Admitted::Propose if !self.admission.may_begin(turn.machine, turn.now.mono_ms, at, &batch) => {
+            match self.admit(cx.machine, at, &batch) {
+                Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, &batch) => {
                     parts[part] = Some(Err(Refusal::Overloaded));
                 }
-                Admitted::Propose => match self.sift(turn, at, &batch, keys) {
-                    Ok(sifted) => proposed.push(Part { number: part, sent: batch, batch: sifted }),
+                Admitted::Propose => match self.deduplicate(cx, at, &batch, keys) {
+                    Ok(filtered) => proposed.push(Part { number: part, sent: batch, batch: filtered }),
                     Err(stored) => parts[part] = Some(Ok(stored)),
                 },
                 Admitted::Written(outcome) => parts[part] = Some(Ok(Acked::Written(outcome))),
@@ -88,18 +88,18 @@ impl Leader {
         self.count_fenced(parts.iter().flatten());
         let missing = parts.iter().filter(|part| part.is_none()).count();
         if missing == 0 {
-            return turn.reply(token, Response::Produced(parts.into_iter().flatten().collect()));
+            return cx.reply(token, Response::Produced(parts.into_iter().flatten().collect()));
         }
         self.calls.insert(token, ProduceCall { parts, missing, proved: false });
-        self.propose_split(turn, token, proposed);
+        self.propose_split(cx, token, proposed);
     }
 
     /// Refuses a Produce with a retriable error.
-    pub(super) fn produce_later(&mut self, turn: &mut Turn<'_>, token: Token, request: &Produce) {
+    pub(super) fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
         for (at, batch) in &request.batches {
-            self.admission.wait_for(turn.machine, turn.now.mono_ms, *at, batch);
+            self.admission.wait_for(cx.machine, cx.now.mono_ms, *at, batch);
         }
-        turn.reply(token, Response::Refused(Refusal::Overloaded));
+        cx.reply(token, Response::Refused(Refusal::Overloaded));
     }
 
     pub(super) fn admit(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
@@ -109,40 +109,40 @@ impl Leader {
         if batch.is_transactional() {
             return Admitted::Refused(Refusal::InvalidTxnState);
         }
-        self.admission.judge(machine, at, batch)
+        self.admission.validate(machine, at, batch)
     }
 
     /// Proposes batches in as few entries as the entry size limit allows.
-    fn propose_split(&mut self, turn: &mut Turn<'_>, token: Token, parts: Vec<Part>) {
+    fn propose_split(&mut self, cx: &mut EventContext<'_>, token: Token, parts: Vec<Part>) {
         let mut entry: Vec<Part> = Vec::new();
         let mut entry_bytes = 0;
         for part in parts {
             let cost = part.batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
             if !entry.is_empty() && entry_bytes + cost > self.settings.entry_bytes_max {
-                self.propose_batches(turn, token, std::mem::take(&mut entry));
+                self.propose_batches(cx, token, std::mem::take(&mut entry));
                 entry_bytes = 0;
             }
             entry_bytes += cost;
             entry.push(part);
         }
         if !entry.is_empty() {
-            self.propose_batches(turn, token, entry);
+            self.propose_batches(cx, token, entry);
         }
     }
 
-    fn propose_batches(&mut self, turn: &mut Turn<'_>, token: Token, entry: Vec<Part>) {
+    fn propose_batches(&mut self, cx: &mut EventContext<'_>, token: Token, entry: Vec<Part>) {
         let batches = entry.iter().map(|part| part.batch.clone()).collect();
-        let gap = |part: &Part| self.admission.gap_before(turn.machine, part.batch.to, &part.sent);
+        let gap = |part: &Part| self.admission.gap_before(cx.machine, part.batch.to, &part.sent);
         let gaps: Vec<Gap> = entry.iter().filter_map(gap).collect();
         let waiters = entry.iter().map(|part| vec![(token, part.number)]).collect();
         let command = match gaps.is_empty() {
             true => Command::Produce(batches),
             false => Command::ProduceBehind(ProduceBehind { gaps, batches }),
         };
-        let ticket = self.proposals.propose(turn, command, Purpose::Produce(waiters));
+        let ticket = self.proposals.propose(cx, command, Purpose::Produce(waiters));
         self.dedupe.proposed(ticket, entry.iter().map(|part| &part.batch));
         for (slot, part) in entry.iter().enumerate() {
-            self.admission.proposed(turn.machine, ticket, slot, part.batch.to, &part.sent);
+            self.admission.proposed(cx.machine, ticket, slot, part.batch.to, &part.sent);
             if part.batch.keys.as_ref().is_some_and(|keys| !keys.dropped().is_empty()) {
                 self.admission.was_cut(part.batch.to, &part.sent);
             }
@@ -152,7 +152,7 @@ impl Leader {
     /// Handles an applied Produce entry.
     pub(super) fn produce_applied(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         ticket: Ticket,
         slots: Vec<Vec<(Token, usize)>>,
         outcome: Outcome,
@@ -161,18 +161,18 @@ impl Leader {
         let gap = Err(Refusal::OutOfOrderSequenceNumber);
         if results.contains(&gap) {
             // If the broker dropped the missing batches, return a retriable error: a gap is fatal for some producers.
-            let behind = self.admission.behind_dropped(turn.machine, ticket);
+            let behind = self.admission.behind_dropped(cx.machine, ticket);
             let ours = results.iter_mut().enumerate().filter(|(slot, result)| **result == gap && behind.contains(slot));
             ours.for_each(|(_, result)| *result = Err(Refusal::Overloaded));
         }
-        self.settle_produce(turn.machine, ticket);
+        self.settle_produce(cx.machine, ticket);
         self.count_fenced(results.iter());
         for (waiters, result) in slots.into_iter().zip(results) {
             for (token, part) in waiters {
                 if let Some(call) = self.calls.get_mut(&token) {
                     call.proved = true;
                 }
-                self.resolve(turn, token, part, result.map(Acked::Written));
+                self.resolve(cx, token, part, result.map(Acked::Written));
             }
         }
     }
@@ -180,12 +180,12 @@ impl Leader {
     /// Refuses the requests that wait for a Produce entry that was discarded or timed out.
     pub(super) fn produce_failed(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         slots: impl IntoIterator<Item = Vec<(Token, usize)>>,
         refusal: Refusal,
     ) {
         for (token, part) in slots.into_iter().flatten() {
-            self.resolve(turn, token, part, Err(refusal));
+            self.resolve(cx, token, part, Err(refusal));
         }
     }
 
@@ -195,7 +195,7 @@ impl Leader {
         self.admission.settled(machine, ticket);
     }
 
-    fn resolve(&mut self, turn: &mut Turn<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
+    fn resolve(&mut self, cx: &mut EventContext<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
         let Some(call) = self.calls.get_mut(&token) else { return };
         if call.parts[part].replace(result).is_none() {
             call.missing -= 1;
@@ -205,7 +205,7 @@ impl Leader {
         {
             let response = Response::Produced(call.parts.into_iter().flatten().collect());
             // Unless an applied batch proves leadership, the response must wait for the lease.
-            if call.proved { turn.reply_applied(token, response) } else { turn.reply(token, response) }
+            if call.proved { cx.reply_applied(token, response) } else { cx.reply(token, response) }
         }
     }
 

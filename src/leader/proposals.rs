@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::groups::ClientKey;
 use super::request::Token;
-use super::{Action, Ticket, Turn};
+use super::{Action, EventContext, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::{LogIndex, Refusal};
@@ -20,7 +20,7 @@ pub(super) enum Purpose {
     /// InitProducerId without a transactional id.
     ProducerId(Token),
     /// EndTxn or InitProducerId of that transactional id. The waiting requests are in its `PendingEndTxn`.
-    Ending(Arc<str>),
+    PendingEndTxn(Arc<str>),
     /// The begin marker of that id's stage.
     Begin(Arc<str>),
     /// A step of that id's logged transaction.
@@ -80,8 +80,8 @@ impl Proposals {
     }
 
     /// Proposes an entry. Offsets that it commits outside a transaction are stamped here.
-    pub fn propose(&mut self, turn: &mut Turn<'_>, command: Command, purpose: Purpose) -> Ticket {
-        let stamps = turn.machine.feature_level() >= FeatureLevel::RESTARTS;
+    pub fn propose(&mut self, cx: &mut EventContext<'_>, command: Command, purpose: Purpose) -> Ticket {
+        let stamps = cx.machine.feature_level() >= FeatureLevel::RESTARTS;
         let command = match command {
             Command::OffsetCommit(commit) if stamps => Command::StampedOffsetCommit(self.next_stamp(), commit),
             Command::Fused(fused) if stamps && fused.offsets.is_some() => {
@@ -89,11 +89,11 @@ impl Proposals {
             }
             other => other,
         };
-        assert!(command.feature_level() <= turn.machine.feature_level(), "every member can read what is proposed");
+        assert!(command.feature_level() <= cx.machine.feature_level(), "every member can read what is proposed");
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
         self.in_flight.insert(ticket, purpose);
-        turn.out.push(Action::Propose(ticket, Entry { now_ms: turn.now.wall_ms, command }));
+        cx.out.push(Action::Propose(ticket, Entry { now_ms: cx.now.wall_ms, command }));
         ticket
     }
 

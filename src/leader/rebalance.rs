@@ -266,7 +266,7 @@ pub(super) fn expel(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_
 pub(super) fn remove_member(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)));
     let Some((member, joining)) = group.remove(member_id) else { return };
-    cx.shared.clients.went(&group.id, &member.client(), member_id);
+    cx.shared.clients.remove_member(&group.id, &member.client(), member_id);
     cx.shared.writes.mark_group(&group.id);
     for token in joining.into_iter().chain(member.syncing) {
         cx.refuse(token, Refusal::UnknownMemberId);
@@ -286,7 +286,7 @@ pub(super) fn members_left(group: &mut Group, cx: &mut Context<'_>) {
 /// Handles a session timer: forgets an unused member id, or expels the member. A member with a parked request stays,
 /// unless that is its first join (see [`limits::GROUP_NEW_MEMBER_JOIN_MS`]).
 pub(super) fn session_is_up(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
-    if group.take_back(member_id) {
+    if group.remove_pending(member_id) {
         return;
     }
     let Some(member) = group.members.get(member_id) else { return };

@@ -39,13 +39,13 @@ pub struct Caller {
 impl Caller {
     /// Returns the caller of a request that this node makes itself.
     pub fn this_node() -> Self {
-        let nobody: Arc<str> = "".into();
+        let empty: Arc<str> = "".into();
         Self {
             connection: ConnectionId(0),
-            software: nobody.clone(),
-            client_id: nobody.clone(),
-            principal: nobody.clone(),
-            host: nobody,
+            software: empty.clone(),
+            client_id: empty.clone(),
+            principal: empty.clone(),
+            host: empty,
         }
     }
 }

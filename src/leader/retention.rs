@@ -5,7 +5,7 @@
 //! once it has expired and no records are still to be written to it. Timestamps in the future delay deletion.
 
 use super::proposals::Purpose;
-use super::{Action, Leader, LeaderSettings, Role, Turn};
+use super::{Action, EventContext, Leader, LeaderSettings, Role};
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::state::Machine;
 use crate::state::command::{Command, Trim};
@@ -66,20 +66,20 @@ impl Leader {
     /// A repeated proposal is harmless, because a log start offset only increases.
     pub fn retain(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
         let now_ms = self.deletion_time.at(now);
-        let trims: Vec<Trim> = facts.iter().filter_map(|of| self.no_longer_kept(machine, now_ms, of)).collect();
+        let trims: Vec<Trim> = facts.iter().filter_map(|of| self.due_trim(machine, now_ms, of)).collect();
         for part in trims.chunks(TRIMS_PER_ENTRY_MAX) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {
                 // The next check finds the rest.
                 break;
             }
-            self.proposals.propose(&mut turn, Command::TrimPartitions(part.to_vec()), Purpose::Nothing);
+            self.proposals.propose(&mut cx, Command::TrimPartitions(part.to_vec()), Purpose::Nothing);
         }
-        turn.out
+        cx.out
     }
 
-    fn no_longer_kept(&self, machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<Trim> {
+    fn due_trim(&self, machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<Trim> {
         let topic = machine.topics().get(facts.of.topic)?;
         let partition = machine.topics().partition(facts.of)?;
         let kept = Kept::by(self.settings.kept(), machine, topic);

@@ -9,22 +9,22 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::request::{Caller, OffsetFetch};
 use super::stage::StagedOffset;
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 
 impl Leader {
     /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only marked.
-    pub(super) fn abort_stages_of_member(&mut self, turn: &mut Turn<'_>, group: &str, member_id: &str) {
+    pub(super) fn abort_stages_of_member(&mut self, cx: &mut EventContext<'_>, group: &str, member_id: &str) {
         for id in self.ids_with_offset(group, |offset| *offset.member.member_id == *member_id) {
             self.transactions.update(&id, |stage| stage.member_expelled = true);
-            self.abort_stage(turn, &id, AbortCause::MemberExpelled);
+            self.abort_stage(cx, &id, AbortCause::MemberExpelled);
         }
     }
 
     /// Resumes a stage that an EndTxn or InitProducerId left unchanged. Aborts it if its member was expelled meanwhile.
-    pub(super) fn thaw(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+    pub(super) fn resume_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         self.transactions.start_clock(id);
         if self.transactions.live(id).is_some_and(|stage| stage.member_expelled) {
-            self.abort_stage(turn, id, AbortCause::MemberExpelled);
+            self.abort_stage(cx, id, AbortCause::MemberExpelled);
         }
     }
 
@@ -34,7 +34,7 @@ impl Leader {
     /// A client that is not a member of the group, such as a lag monitor, aborts nothing.
     pub(super) fn abort_former_owners(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         caller: &Caller,
         request: &OffsetFetch,
     ) -> Vec<Arc<str>> {
@@ -45,23 +45,23 @@ impl Leader {
         if request.member.is_none() && !self.groups.live(&client).any(|(group, _)| *group == request.group) {
             return Vec::new();
         }
-        let mut asked = request.partitions.clone();
-        asked.iter_mut().for_each(|asked| asked.sort_unstable());
+        let mut requested = request.partitions.clone();
+        requested.iter_mut().for_each(|requested| requested.sort_unstable());
         let mut ids = self.ids_with_offset(&request.group, |StagedOffset { write, member, .. }| {
-            asked.as_ref().is_none_or(|asked| asked.binary_search(&write.of).is_ok())
-                && !self.groups.still_owns(turn.machine, member, &[write.of])
+            requested.as_ref().is_none_or(|requested| requested.binary_search(&write.of).is_ok())
+                && !self.groups.still_owns(cx.machine, member, &[write.of])
         });
-        ids.iter().for_each(|id| self.abort_stage(turn, id, AbortCause::OffsetsRead));
+        ids.iter().for_each(|id| self.abort_stage(cx, id, AbortCause::OffsetsRead));
         ids.retain(|id| self.transactions.live(id).is_some());
         ids
     }
 
     /// Returns the ids whose live stage has an offset of the group that matches the predicate.
-    fn ids_with_offset(&self, group: &str, such: impl Fn(&StagedOffset) -> bool) -> Vec<Arc<str>> {
+    fn ids_with_offset(&self, group: &str, matches: impl Fn(&StagedOffset) -> bool) -> Vec<Arc<str>> {
         let ids = self.transactions.by_group.get(group).into_iter().flatten();
         let has_one = |id: &&Arc<str>| {
             let offsets = self.transactions.live(id).and_then(|stage| stage.offsets.get(group));
-            offsets.is_some_and(|offsets| offsets.values().any(&such))
+            offsets.is_some_and(|offsets| offsets.values().any(&matches))
         };
         ids.filter(has_one).cloned().collect()
     }

@@ -13,8 +13,8 @@ use super::connections::Class;
 use super::produce::check_size;
 use super::request::{Acked, AddOffsetsToTxn, AddPartitionsToTxn, Caller, Produce, Response, Token, TxnOffsetCommit};
 use super::stage::{Inserted, Stage, StagedOffset, offset_cost};
-use super::transactions::{Asked, judge_pair};
-use super::{Leader, Turn};
+use super::transactions::{TxnCaller, validate_producer};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{FeatureLevel, OffsetWrite};
@@ -29,86 +29,86 @@ impl Leader {
     /// Handles AddPartitionsToTxn.
     pub(super) fn add_partitions(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         caller: &Caller,
         token: Token,
         request: AddPartitionsToTxn,
     ) {
-        let asked = coordinator(caller, request.producer, true);
-        if !self.enter(turn, id, token, asked) {
+        let txn_caller = coordinator(caller, request.producer, true);
+        if !self.enter(cx, id, token, txn_caller) {
             return;
         }
-        let topics = turn.machine.topics();
+        let topics = cx.machine.topics();
         let known = |at: &TopicPartition| topics.partition(*at).is_some();
         let parts = request.partitions.iter().map(|at| known(at).then_some(()).ok_or(Refusal::UnknownTopicOrPartition));
         let response = Response::Parts(parts.collect());
         self.transactions.update(id, |stage| stage.add_partitions(request.partitions.into_iter().filter(known)));
-        self.bound_staged(turn, id);
-        self.acknowledge(turn, id, token, response);
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, response);
     }
 
     /// Handles AddOffsetsToTxn.
     pub(super) fn add_offsets(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         caller: &Caller,
         token: Token,
         request: &AddOffsetsToTxn,
     ) {
-        let asked = coordinator(caller, request.producer, true);
-        if !self.enter(turn, id, token, asked) {
+        let txn_caller = coordinator(caller, request.producer, true);
+        if !self.enter(cx, id, token, txn_caller) {
             return;
         }
         self.transactions.update(id, |stage| stage.add_group(&request.group));
-        self.bound_staged(turn, id);
-        self.acknowledge(turn, id, token, Response::Done);
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Done);
     }
 
     /// Handles TxnOffsetCommit (KIP-447).
     pub(super) fn stage_offsets(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         caller: &Caller,
         token: Token,
         request: TxnOffsetCommit,
     ) {
         let tv1 = request.version <= TXN_OFFSET_COMMIT_TV1_MAX;
-        let asked = Asked { class: Class::Offsets, ..coordinator(caller, request.producer, tv1) };
+        let txn_caller = TxnCaller { class: Class::Offsets, ..coordinator(caller, request.producer, tv1) };
         let group = request.member.group.clone();
-        if let Err(refusal) = judge_pair(turn.machine.transactions().get(id), asked.producer) {
-            return self.refuse_pair(turn, token, refusal);
+        if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
+            return self.refuse_producer(cx, token, refusal);
         }
-        if !self.is_in_time(id, asked) {
-            return turn.reply(token, Response::Close);
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
         }
         let added = |stage: &Stage| stage.added_groups.contains(&group);
-        if asked.tv1 && self.is_phantom(id, asked.producer, added) {
-            return turn.reply(token, Response::Refused(Refusal::InvalidTxnState));
+        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, added) {
+            return cx.reply(token, Response::Refused(Refusal::InvalidTxnState));
         }
-        if let Err(refusal) = self.open_stage(turn, id, asked) {
-            return turn.reply(token, Response::Refused(refusal));
+        if let Err(refusal) = self.open_stage(cx, id, txn_caller) {
+            return cx.reply(token, Response::Refused(refusal));
         }
         let partitions = request.offsets.iter().map(|write| write.of);
         if let Err(refusal) = self.groups.check_txn_offset_commit(&request.member, partitions) {
-            return self.answer_opened(turn, id, token, Response::Refused(refusal));
+            return self.answer_opened(cx, id, token, Response::Refused(refusal));
         }
         let Some(staged_bytes) = self.transactions.live(id).map(|stage| stage.offset_bytes) else {
-            return self.acknowledge(turn, id, token, Response::Parts(vec![Ok(()); request.offsets.len()]));
+            return self.acknowledge(cx, id, token, Response::Parts(vec![Ok(()); request.offsets.len()]));
         };
         let stamp = self.proposals.next_stamp();
         let metadata_max = self.settings.offset_metadata_max_bytes;
-        let asked_bytes: usize = request.offsets.iter().map(|write| offset_cost(&group, write)).sum();
-        if staged_bytes + asked_bytes > self.settings.entry_bytes_max {
+        let request_bytes: usize = request.offsets.iter().map(|write| offset_cost(&group, write)).sum();
+        if staged_bytes + request_bytes > self.settings.entry_bytes_max {
             // All offsets must fit into the commit entry, and these would not.
             let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
-            return self.acknowledge(turn, id, token, Response::Parts(parts));
+            return self.acknowledge(cx, id, token, Response::Parts(parts));
         }
         let mut parts = Vec::with_capacity(request.offsets.len());
         for write in request.offsets {
-            let part = check_offset(turn.machine, metadata_max, &group, &write);
+            let part = check_offset(cx.machine, metadata_max, &group, &write);
             parts.push(part);
             if part.is_ok() {
                 let offset = StagedOffset { write, member: request.member.clone(), stamp };
@@ -116,98 +116,97 @@ impl Leader {
                 self.transactions.by_group.entry(group.clone()).or_default().insert(id.clone());
             }
         }
-        self.bound_staged(turn, id);
-        self.acknowledge(turn, id, token, Response::Parts(parts));
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Parts(parts));
     }
 
     /// Handles a transactional Produce.
     pub(super) fn stage_produce(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         caller: &Caller,
         token: Token,
         request: Produce,
     ) {
         let tv1 = request.version <= PRODUCE_TV1_MAX;
-        let judge = |(_, batch): &(TopicPartition, RecordBatch)| judge_batch(turn.machine, id, batch);
-        let judged: Vec<Result<ProducerIdAndEpoch, Refusal>> = request.batches.iter().map(judge).collect();
-        self.count_fenced(judged.iter());
-        let Some(producer) = judged.iter().find_map(|part| part.ok()) else {
+        let validate = |(_, batch): &(TopicPartition, RecordBatch)| validate_batch(cx.machine, id, batch);
+        let validated: Vec<Result<ProducerIdAndEpoch, Refusal>> = request.batches.iter().map(validate).collect();
+        self.count_fenced(validated.iter());
+        let Some(producer) = validated.iter().find_map(|part| part.ok()) else {
             if let Some(producer) = request.refused.filter(|_| !tv1) {
-                self.open_empty(turn, id, caller, producer);
+                self.open_empty(cx, id, caller, producer);
             }
-            let parts = judged.into_iter().map(|part| part.map(|_| unreachable!("none was accepted")));
-            return self.answer_opened(turn, id, token, Response::Produced(parts.collect()));
+            let parts = validated.into_iter().map(|part| part.map(|_| unreachable!("none was accepted")));
+            return self.answer_opened(cx, id, token, Response::Produced(parts.collect()));
         };
-        let asked = Asked { producer, tv1, class: Class::Produce, connection: caller.connection };
-        if !self.is_in_time(id, asked) {
-            return turn.reply(token, Response::Close);
+        let txn_caller = TxnCaller { producer, tv1, class: Class::Produce, connection: caller.connection };
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
         }
-        let mut parts = Vec::with_capacity(judged.len());
-        for (number, ((at, batch), pair)) in request.batches.iter().zip(judged).enumerate() {
+        let mut parts = Vec::with_capacity(validated.len());
+        for (number, ((at, batch), producer_epoch)) in request.batches.iter().zip(validated).enumerate() {
             let keys = request.keys.get(&number);
-            parts.push(pair.and_then(|_| self.stage_batch(turn, id, asked, (*at, batch), keys)));
+            parts.push(producer_epoch.and_then(|_| self.stage_batch(cx, id, txn_caller, (*at, batch), keys)));
         }
-        self.bound_staged(turn, id);
-        self.acknowledge(turn, id, token, Response::Produced(parts));
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Produced(parts));
     }
 
     /// Opens the transaction for a TV2 Produce whose batches were all refused, so that its EndTxn finds one.
-    fn open_empty(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
-        let asked = Asked { producer, tv1: false, class: Class::Produce, connection: caller.connection };
-        if judge_pair(turn.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, asked) {
+    fn open_empty(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
+        let txn_caller = TxnCaller { producer, tv1: false, class: Class::Produce, connection: caller.connection };
+        if validate_producer(cx.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, txn_caller) {
             // If this fails there is no transaction, and the batches keep their own errors.
-            let _opened = self.open_stage(turn, id, asked);
+            let _opened = self.open_stage(cx, id, txn_caller);
         }
     }
 
     /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
     /// response waits until the log shows it as open.
-    fn answer_opened(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, response: Response) {
+    fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
         if stage.is_some_and(|stage| stage.steps.is_some()) {
-            self.acknowledge(turn, id, token, response);
+            self.acknowledge(cx, id, token, response);
         } else {
-            turn.reply(token, response);
+            cx.reply(token, response);
         }
     }
 
     fn stage_batch(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        asked: Asked,
+        txn_caller: TxnCaller,
         (at, batch): (TopicPartition, &RecordBatch),
         keys: Option<&SentKeys>,
     ) -> Result<Acked, Refusal> {
-        if let Some(written) = committed_before(turn.machine, at, batch) {
+        if let Some(written) = committed_before(cx.machine, at, batch) {
             return Ok(written);
         }
-        if asked.tv1 && self.is_phantom(id, asked.producer, |stage| stage.added_partitions.contains(&at)) {
+        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, |stage| stage.added_partitions.contains(&at)) {
             return Err(Refusal::InvalidTxnState);
         }
-        self.open_stage(turn, id, asked)?;
-        check_size(turn.machine, at, batch, self.settings.message_max_bytes)?;
+        self.open_stage(cx, id, txn_caller)?;
+        check_size(cx.machine, at, batch, self.settings.message_max_bytes)?;
         let Some(stage) = self.transactions.entry(id).stage.as_mut() else { unreachable!("opened above") };
         // librdkafka treats an ack as covering all earlier batches, and would commit without any that were refused.
-        if stage.begins_in_the_unknown(turn.machine, at, batch)
-            && !self.admission.may_begin_staged(turn.now.mono_ms, at, batch)
+        if stage.begins_in_the_unknown(cx.machine, at, batch)
+            && !self.admission.may_begin_staged(cx.now.mono_ms, at, batch)
         {
             return Err(Refusal::Overloaded);
         }
-        let insert = |stage: &mut Stage| (stage.insert(turn.machine, at, batch, keys), stage.aborted);
+        let insert = |stage: &mut Stage| (stage.insert(cx.machine, at, batch, keys), stage.aborted);
         let Some((inserted, aborted)) = self.transactions.update(id, insert) else { unreachable!("opened above") };
         if inserted == Inserted::Overlap {
-            self.abort_stage(turn, id, AbortCause::Overlap);
+            self.abort_stage(cx, id, AbortCause::Overlap);
         }
-        if aborted == Some(AbortCause::TooLarge) || inserted == Inserted::Stored && self.is_too_large(turn.machine, id)
-        {
-            self.abort_stage(turn, id, AbortCause::TooLarge);
+        if aborted == Some(AbortCause::TooLarge) || inserted == Inserted::Stored && self.is_too_large(cx.machine, id) {
+            self.abort_stage(cx, id, AbortCause::TooLarge);
             return Err(Refusal::PolicyViolation);
         }
-        let least_offset = self.transactions.live(id).and_then(|stage| stage.least_offset(turn.machine, at, batch));
-        Ok(staged(turn.machine, at, batch, least_offset))
+        let least_offset = self.transactions.live(id).and_then(|stage| stage.least_offset(cx.machine, at, batch));
+        Ok(staged(cx.machine, at, batch, least_offset))
     }
 
     /// Returns whether a stage that has just grown is over a size limit.
@@ -226,25 +225,25 @@ impl Leader {
     }
 
     /// Validates the producer and the connection, and opens the stage. Returns false if the request was refused.
-    fn enter(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, asked: Asked) -> bool {
-        if let Err(refusal) = judge_pair(turn.machine.transactions().get(id), asked.producer) {
-            self.refuse_pair(turn, token, refusal);
+    fn enter(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, txn_caller: TxnCaller) -> bool {
+        if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
+            self.refuse_producer(cx, token, refusal);
             return false;
         }
-        if !self.is_in_time(id, asked) {
-            turn.reply(token, Response::Close);
+        if !self.is_in_time(id, txn_caller) {
+            cx.reply(token, Response::Close);
             return false;
         }
-        if let Err(refusal) = self.open_stage(turn, id, asked) {
-            turn.reply(token, Response::Refused(refusal));
+        if let Err(refusal) = self.open_stage(cx, id, txn_caller) {
+            cx.reply(token, Response::Refused(refusal));
             return false;
         }
         true
     }
 
-    pub(super) fn refuse_pair(&mut self, turn: &mut Turn<'_>, token: Token, refusal: Refusal) {
+    pub(super) fn refuse_producer(&mut self, cx: &mut EventContext<'_>, token: Token, refusal: Refusal) {
         self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
-        turn.reply(token, Response::Refused(refusal));
+        cx.reply(token, Response::Refused(refusal));
     }
 
     /// Returns whether a TV1 Produce or TxnOffsetCommit arrived after its transaction ended. That is so if this term
@@ -258,16 +257,16 @@ impl Leader {
     }
 
     /// Aborts or promotes a stage that has grown beyond a limit.
-    fn bound_staged(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+    fn bound_staged(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
-            self.abort_stage(turn, id, AbortCause::TooWide);
+            self.abort_stage(cx, id, AbortCause::TooWide);
         }
-        self.promote_if_large(turn, id);
+        self.promote_if_large(cx, id);
     }
 }
 
-fn coordinator(caller: &Caller, producer: ProducerIdAndEpoch, tv1: bool) -> Asked {
-    Asked { producer, tv1, class: Class::Coordinator, connection: caller.connection }
+fn coordinator(caller: &Caller, producer: ProducerIdAndEpoch, tv1: bool) -> TxnCaller {
+    TxnCaller { producer, tv1, class: Class::Coordinator, connection: caller.connection }
 }
 
 /// Validates one offset of a commit.
@@ -290,15 +289,15 @@ pub(super) fn check_offset(
 }
 
 /// Returns the producer id and epoch of a transactional batch, if they are exactly the id's current ones.
-fn judge_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<ProducerIdAndEpoch, Refusal> {
+fn validate_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<ProducerIdAndEpoch, Refusal> {
     let state = machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
-    let pair = batch.producer().filter(|_| batch.is_transactional()).ok_or(Refusal::InvalidTxnState)?;
-    if pair == state.producer {
-        return Ok(pair);
+    let producer_epoch = batch.producer().filter(|_| batch.is_transactional()).ok_or(Refusal::InvalidTxnState)?;
+    if producer_epoch == state.producer {
+        return Ok(producer_epoch);
     }
-    let fenced = pair.producer_id == state.producer.producer_id
-        || state.previous.is_some_and(|previous| previous.producer_id == pair.producer_id)
-        || machine.transactions().owner_of(pair.producer_id) == Some(id);
+    let fenced = producer_epoch.producer_id == state.producer.producer_id
+        || state.previous.is_some_and(|previous| previous.producer_id == producer_epoch.producer_id)
+        || machine.transactions().owner_of(producer_epoch.producer_id) == Some(id);
     Err(if fenced { Refusal::InvalidProducerEpoch } else { Refusal::InvalidProducerIdMapping })
 }
 

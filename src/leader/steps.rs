@@ -18,7 +18,7 @@ use super::proposals::Purpose;
 use super::request::{Response, Token};
 use super::stage::Stage;
 use super::transactions::{Transaction, Transactions};
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::command::{Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
@@ -70,62 +70,68 @@ fn step_command(level: FeatureLevel, stamped: StampedStep) -> Command {
 
 impl Leader {
     /// Resumes the logged transactions when a term starts, each with its full timeout.
-    pub(super) fn take_up_stages(&mut self, turn: &mut Turn<'_>) {
-        let machine = turn.machine;
+    pub(super) fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
+        let machine = cx.machine;
         for (id, _) in machine.transactions().replicated_stages() {
-            self.take_up(turn, &id.into(), None);
+            self.recover(cx, &id.into(), None);
         }
     }
 
     /// Rebuilds the id's stage from the replicated state, or removes it if the log has none.
-    fn take_up(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, deadline_ms: Option<u64>) {
+    fn recover(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, deadline_ms: Option<u64>) {
         self.close_stage(id);
-        let transactions = turn.machine.transactions();
-        let (Some(state), Some(kept)) = (transactions.get(id), transactions.replicated_stage(id)) else { return };
+        let transactions = cx.machine.transactions();
+        let (Some(state), Some(replicated)) = (transactions.get(id), transactions.replicated_stage(id)) else { return };
         let timeout_ms = u64::try_from(state.timeout_ms).unwrap_or(0);
-        let deadline_ms = deadline_ms.unwrap_or(turn.now.mono_ms + timeout_ms);
-        let mut stage = Stage::new(kept.producer, self.transactions.next_number(), turn.now, deadline_ms);
-        stage.take_up(turn.machine, id, kept);
+        let deadline_ms = deadline_ms.unwrap_or(cx.now.mono_ms + timeout_ms);
+        let mut stage = Stage::new(replicated.producer, self.transactions.next_number(), cx.now, deadline_ms);
+        stage.recover(cx.machine, id, replicated);
         self.transactions.entry(id).stage = Some(stage);
         self.transactions.list(id);
     }
 
     /// Sends a response once everything staged before it is applied.
-    pub(super) fn acknowledge_applied(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, response: Response) {
+    pub(super) fn acknowledge_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        token: Token,
+        response: Response,
+    ) {
         let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.steps.as_mut()) else { return };
         steps.arrive(Arrival::Ack(token, response));
-        self.write_step(turn, id);
+        self.write_step(cx, id);
     }
 
     /// Proposes the next step of a logged stage, unless one is in flight.
-    pub(super) fn write_step(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+    pub(super) fn write_step(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         let Some(stage) = self.transactions.stage_mut(id) else { return };
         let Some(steps) = stage.steps.as_mut().filter(|steps| steps.in_flight.is_none()) else { return };
         let (stamped, acks) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
         let Some(mut stamped) = stamped else {
-            return acks.into_iter().for_each(|(token, response)| turn.reply(token, response));
+            return acks.into_iter().for_each(|(token, response)| cx.reply(token, response));
         };
         stage.acks = acks;
-        self.stats.duplicates += super::dedupe::sift_step(turn, &mut stamped.step.batches, &mut stage.logged_keys);
+        self.stats.duplicates += super::dedupe::deduplicate_step(cx, &mut stamped.step.batches, &mut stage.logged_keys);
         steps.note_proposed(&stamped.step.batches);
-        let command = step_command(turn.machine.feature_level(), stamped);
-        steps.in_flight = Some(self.proposals.propose(turn, command, Purpose::Step(id.clone())));
+        let command = step_command(cx.machine.feature_level(), stamped);
+        steps.in_flight = Some(self.proposals.propose(cx, command, Purpose::Step(id.clone())));
     }
 
     /// Answers the requests that waited for a step, and proposes the next.
     pub(super) fn step_applied(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &Arc<str>,
         ticket: Ticket,
         (index, outcome): (LogIndex, &Outcome),
     ) {
         if let Outcome::Staged(Err(refusal)) = outcome {
-            return self.step_lost(turn, id, ticket, *refusal);
+            return self.step_lost(cx, id, ticket, *refusal);
         }
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         for (token, response) in std::mem::take(&mut stage.acks) {
-            turn.reply_applied(token, response);
+            cx.reply_applied(token, response);
         }
         let live = stage.is_live();
         let Some(steps) = &mut stage.steps else { return };
@@ -133,10 +139,10 @@ impl Leader {
         let abort_is_logged = !live && !steps.owes_abort();
         self.stats.raft_entries += 1;
         if abort_is_logged && self.transactions.free_aborted_offsets(id) {
-            self.answer_fetches(turn);
+            self.answer_fetches(cx);
         }
-        self.write_step(turn, id);
-        self.run_queue(turn, id);
+        self.write_step(cx, id);
+        self.run_queue(cx, id);
     }
 
     /// Handles a step that was discarded or refused.
@@ -144,19 +150,19 @@ impl Leader {
     /// An ordinary step was not acknowledged yet, so the stage reverts to the logged state and the client retries. A
     /// step of a promotion held acknowledged data, so the transaction is aborted. The abort is written with the next
     /// request, or by the periodic expiry check.
-    pub(super) fn step_lost(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket, refusal: Refusal) {
+    pub(super) fn step_lost(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket, refusal: Refusal) {
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         for (token, _) in stage.take_acks() {
-            turn.reply(token, Response::Refused(refusal));
+            cx.reply(token, Response::Refused(refusal));
         }
         let (aborted, deadline_ms) = (stage.aborted, stage.deadline_ms);
         let cause = match stage.steps.as_mut().filter(|steps| steps.promoting) {
             Some(steps) => {
-                steps.rewind(turn.machine.transactions().replicated_stage(id).map(|kept| kept.named()));
+                steps.rewind(cx.machine.transactions().replicated_stage(id).map(|replicated| replicated.named()));
                 Some(aborted.unwrap_or(AbortCause::EntryLost))
             }
             None => {
-                self.take_up(turn, id, Some(deadline_ms));
+                self.recover(cx, id, Some(deadline_ms));
                 aborted
             }
         };
@@ -166,40 +172,42 @@ impl Leader {
                 self.aborts.report(id, cause);
             }
         }
-        self.answer_fetches(turn);
-        self.refuse_queue(turn, id, refusal);
+        self.answer_fetches(cx);
+        self.refuse_queue(cx, id, refusal);
     }
 
     /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
-    pub(super) fn step_unknown(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, ticket: Ticket) {
+    pub(super) fn step_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
         for (token, _) in stage.take_acks() {
-            turn.reply(token, Response::Refused(Refusal::FateUnknown));
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
-        self.refuse_queue(turn, id, Refusal::FateUnknown);
-        self.answer_fetches(turn);
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+        self.answer_fetches(cx);
     }
 
     /// Proposes again the lost aborts that an OffsetFetch of this group would wait for.
-    pub(super) fn write_lost_aborts(&mut self, turn: &mut Turn<'_>, group: &str) {
-        let aborting = self.transactions.aborting(group).filter(|(_, transaction, _)| transaction.ending.is_none());
+    pub(super) fn write_lost_aborts(&mut self, cx: &mut EventContext<'_>, group: &str) {
+        let aborting =
+            self.transactions.aborting(group).filter(|(_, transaction, _)| transaction.pending_end.is_none());
         let ids: Vec<Arc<str>> = aborting.map(|(id, ..)| id.clone()).collect();
-        ids.iter().for_each(|id| self.write_step(turn, id));
+        ids.iter().for_each(|id| self.write_step(cx, id));
     }
 
     /// Repeats lost proposals that no request waits for: the staging mode, and aborts. Without the abort, the log would
     /// keep the batches of a client that is gone.
-    pub(super) fn write_again(&mut self, turn: &mut Turn<'_>) {
-        self.declare_staging(turn);
+    pub(super) fn write_again(&mut self, cx: &mut EventContext<'_>) {
+        self.declare_staging(cx);
         let is_lost = |transaction: &Transaction| {
             let steps = transaction.stage.as_ref().and_then(|stage| stage.steps.as_ref());
-            steps.is_some_and(|steps| steps.in_flight.is_none() && steps.owes_abort()) && transaction.ending.is_none()
+            steps.is_some_and(|steps| steps.in_flight.is_none() && steps.owes_abort())
+                && transaction.pending_end.is_none()
         };
         let lost = self.transactions.by_id.iter().filter(|(_, transaction)| is_lost(transaction));
-        let room = limits::PROPOSALS_IN_FLIGHT_MAX.saturating_sub(self.proposals.len());
-        let ids: Vec<Arc<str>> = lost.map(|(id, _)| id.clone()).take(room).collect();
-        ids.iter().for_each(|id| self.write_step(turn, id));
+        let capacity = limits::PROPOSALS_IN_FLIGHT_MAX.saturating_sub(self.proposals.len());
+        let ids: Vec<Arc<str>> = lost.map(|(id, _)| id.clone()).take(capacity).collect();
+        ids.iter().for_each(|id| self.write_step(cx, id));
     }
 
     /// Returns whether an abort with offsets of this group is not logged yet, and whether one was lost or timed out.

@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use super::aborts::AbortCause;
 use super::connections::{Class, Newest};
-use super::handover::Parting;
+use super::handover::HandoverState;
 use super::placement::Activity;
 use super::proposals::Purpose;
 use super::request::{Caller, Request, Response, Token};
 use super::stage::{Begin, Stage, Usage};
 use super::steps::Steps;
-use super::{Leader, Ticket, Turn};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::command::{Command, TxnBegin};
 use crate::state::transactions::TransactionalId;
@@ -24,11 +24,11 @@ use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal};
 
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
-pub(super) struct Ending {
+pub(super) struct PendingEndTxn {
     /// The proposal's ticket.
     pub ticket: Ticket,
     /// The request that was proposed.
-    pub kind: EndingKind,
+    pub kind: PendingEndKind,
     /// The requests that wait for the outcome.
     pub waiters: Vec<Token>,
     /// Groups whose rebalances wait for the result.
@@ -41,7 +41,7 @@ pub(super) struct Ending {
 
 /// The request behind a [`PendingEndTxn`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EndingKind {
+pub(super) enum PendingEndKind {
     /// EndTxn.
     End {
         /// The producer id and epoch in the request.
@@ -69,7 +69,7 @@ pub(super) struct Transaction {
     /// The open transaction, live or aborted.
     pub stage: Option<Stage>,
     /// The EndTxn or InitProducerId in flight.
-    pub ending: Option<Ending>,
+    pub pending_end: Option<PendingEndTxn>,
     /// Requests that wait for a proposal, in arrival order.
     pub queue: VecDeque<Queued>,
     /// The producer id and epoch after the last EndTxn or InitProducerId of this term. Used to detect late TV1
@@ -83,11 +83,12 @@ pub(super) struct Transaction {
 
 impl Transaction {
     /// Returns whether a proposal of this id timed out and its result is still unknown.
-    pub fn is_frozen(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         let is_unknown = |stage: &Stage| {
             matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(|steps| steps.unknown)
         };
-        self.ending.as_ref().is_some_and(|ending| ending.unknown) || self.stage.as_ref().is_some_and(is_unknown)
+        self.pending_end.as_ref().is_some_and(|pending_end| pending_end.unknown)
+            || self.stage.as_ref().is_some_and(is_unknown)
     }
 
     /// Returns whether this request must wait for a proposal in flight.
@@ -96,12 +97,12 @@ impl Transaction {
         let is_writing = |stage: &Stage| {
             matches!(stage.begin, Begin::Proposed(_)) || stage.steps.as_ref().is_some_and(|of| of.in_flight.is_some())
         };
-        self.ending.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
+        self.pending_end.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
     }
 
     /// Counts the requests that wait in the queue, for the EndTxn in flight, or for a step.
     fn waiting(&self) -> usize {
-        let end = self.ending.as_ref().map_or(0, |end| end.waiters.len());
+        let end = self.pending_end.as_ref().map_or(0, |end| end.waiters.len());
         self.queue.len() + end + self.stage.as_ref().map_or(0, Stage::awaits_steps)
     }
 
@@ -232,7 +233,7 @@ impl Transactions {
 
 /// The producer and connection of a transactional request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked {
+pub(super) struct TxnCaller {
     /// The producer id and epoch in the request.
     pub producer: ProducerIdAndEpoch,
     /// Whether the request's version is TV1.
@@ -244,7 +245,7 @@ pub(super) struct Asked {
 }
 
 /// Returns the id's replicated state if `producer` is its current producer id and epoch.
-pub(super) fn judge_pair(
+pub(super) fn validate_producer(
     state: Option<&TransactionalId>,
     producer: ProducerIdAndEpoch,
 ) -> Result<&TransactionalId, Refusal> {
@@ -257,11 +258,11 @@ pub(super) fn judge_pair(
 
 /// For an id without a stage, returns whether an earlier leader may have acknowledged part of its transaction from
 /// memory.
-pub(super) fn is_lost(turn: &Turn<'_>, id: &str, state: &TransactionalId, tv1: bool) -> bool {
-    let transactions = turn.machine.transactions();
+pub(super) fn is_lost(cx: &EventContext<'_>, id: &str, state: &TransactionalId, tv1: bool) -> bool {
+    let transactions = cx.machine.transactions();
     state.open_begin.is_some()
-        || transactions.has_inherited_grant(id, turn.term)
-        || !tv1 && !transactions.is_clean(id, state, turn.term)
+        || transactions.has_inherited_grant(id, cx.term)
+        || !tv1 && !transactions.is_clean(id, state, cx.term)
 }
 
 fn transactional_id(request: &Request) -> Option<&Arc<str>> {
@@ -296,69 +297,71 @@ fn transactional_id(request: &Request) -> Option<&Arc<str>> {
 
 impl Leader {
     /// Runs a request of a transactional producer, or queues it.
-    pub(super) fn transactional(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: Request) {
+    pub(super) fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         let Some(id) = transactional_id(&request).cloned() else { unreachable!("dispatched as transactional") };
         if !self.earlier_terms.note(caller.connection) {
-            return turn.reply(token, Response::Close);
+            return cx.reply(token, Response::Close);
         }
-        if self.parting == Parting::Handed {
-            return turn.reply(token, Response::Refused(Refusal::NotLeader));
+        if self.handover == HandoverState::HandedOver {
+            return cx.reply(token, Response::Refused(Refusal::NotLeader));
         }
         if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
-            if transaction.is_frozen() {
-                return turn.reply(token, Response::Refused(Refusal::FateUnknown));
+            if transaction.is_blocked() {
+                return cx.reply(token, Response::Refused(Refusal::FateUnknown));
             }
             if transaction.waiting() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
-                return turn.reply(token, Response::Refused(Refusal::Overloaded));
+                return cx.reply(token, Response::Refused(Refusal::Overloaded));
             }
             // With other requests queued, an identical EndTxn may belong to the next TV1 transaction.
-            let ending = transaction.ending.as_mut().filter(|_| transaction.queue.is_empty());
-            if let Some(ending) = ending.filter(|ending| ending.is_same(&request)) {
-                return ending.waiters.push(token);
+            let pending_end = transaction.pending_end.as_mut().filter(|_| transaction.queue.is_empty());
+            if let Some(pending_end) = pending_end.filter(|pending_end| pending_end.is_same(&request)) {
+                return pending_end.waiters.push(token);
             }
             if !transaction.queue.is_empty() || transaction.must_wait(&request) {
                 let caller = caller.clone();
                 return transaction.queue.push_back(Queued { caller, token, request });
             }
         }
-        self.run(turn, &id, caller, token, request);
+        self.run(cx, &id, caller, token, request);
     }
 
     /// Runs the id's queued requests until one has to wait.
-    pub(super) fn run_queue(&mut self, turn: &mut Turn<'_>, id: &Arc<str>) {
+    pub(super) fn run_queue(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         while let Some(transaction) = self.transactions.by_id.get_mut(id) {
-            if transaction.is_frozen() {
-                return self.refuse_queue(turn, id, Refusal::FateUnknown);
+            if transaction.is_blocked() {
+                return self.refuse_queue(cx, id, Refusal::FateUnknown);
             }
             let Some(next) = transaction.queue.pop_front() else { return };
             // A queued retry joins the identical EndTxn that was just proposed.
-            if let Some(ending) = transaction.ending.as_mut().filter(|ending| ending.is_same(&next.request)) {
-                ending.waiters.push(next.token);
+            if let Some(pending_end) =
+                transaction.pending_end.as_mut().filter(|pending_end| pending_end.is_same(&next.request))
+            {
+                pending_end.waiters.push(next.token);
                 continue;
             }
             if transaction.must_wait(&next.request) {
                 return transaction.queue.push_front(next);
             }
-            self.run(turn, id, &next.caller, next.token, next.request);
+            self.run(cx, id, &next.caller, next.token, next.request);
         }
     }
 
     /// Refuses all queued requests of the id.
-    pub(super) fn refuse_queue(&mut self, turn: &mut Turn<'_>, id: &str, refusal: Refusal) {
+    pub(super) fn refuse_queue(&mut self, cx: &mut EventContext<'_>, id: &str, refusal: Refusal) {
         let Some(transaction) = self.transactions.by_id.get_mut(id) else { return };
         for queued in std::mem::take(&mut transaction.queue) {
-            turn.reply(queued.token, Response::Refused(refusal));
+            cx.reply(queued.token, Response::Refused(refusal));
         }
     }
 
-    fn run(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
+    fn run(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
         match request {
-            Request::Produce(produce) => self.stage_produce(turn, id, caller, token, produce),
-            Request::InitProducerId(init) => self.init_transactional(turn, id, token, &init),
-            Request::AddPartitionsToTxn(add) => self.add_partitions(turn, id, caller, token, add),
-            Request::AddOffsetsToTxn(add) => self.add_offsets(turn, id, caller, token, &add),
-            Request::TxnOffsetCommit(commit) => self.stage_offsets(turn, id, caller, token, commit),
-            Request::EndTxn(end) => self.end_txn(turn, id, caller, token, &end),
+            Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
+            Request::InitProducerId(init) => self.init_transactional(cx, id, token, &init),
+            Request::AddPartitionsToTxn(add) => self.add_partitions(cx, id, caller, token, add),
+            Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
+            Request::TxnOffsetCommit(commit) => self.stage_offsets(cx, id, caller, token, commit),
+            Request::EndTxn(end) => self.end_txn(cx, id, caller, token, &end),
             Request::JoinGroup(_)
             | Request::SyncGroup(_)
             | Request::Heartbeat(_)
@@ -383,34 +386,40 @@ impl Leader {
 
     /// Records the connection of a validated request. Returns false for a stale TV1 request, which must not be
     /// executed.
-    pub(super) fn is_in_time(&mut self, id: &Arc<str>, asked: Asked) -> bool {
-        let newest = self.transactions.entry(id).connections.note(asked.producer, asked.class, asked.connection);
-        newest || !asked.tv1
+    pub(super) fn is_in_time(&mut self, id: &Arc<str>, txn_caller: TxnCaller) -> bool {
+        let newest =
+            self.transactions.entry(id).connections.note(txn_caller.producer, txn_caller.class, txn_caller.connection);
+        newest || !txn_caller.tv1
     }
 
     /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction.
-    pub(super) fn open_stage(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, asked: Asked) -> Result<(), Refusal> {
-        let state = turn.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
+    pub(super) fn open_stage(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        txn_caller: TxnCaller,
+    ) -> Result<(), Refusal> {
+        let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
         let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
-        if open.is_none_or(|stage| stage.producer != asked.producer) {
+        if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
             if self.expiry.expiring.contains(id) {
                 return Err(Refusal::Overloaded);
             }
             // Close the stage of an older epoch. Its waiting requests get a retriable error.
             for (token, _) in self.close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default() {
-                turn.reply(token, Response::Refused(Refusal::FateUnknown));
+                cx.reply(token, Response::Refused(Refusal::FateUnknown));
             }
-            let lost = is_lost(turn, id, state, asked.tv1);
+            let lost = is_lost(cx, id, state, txn_caller.tv1);
             if !lost && self.transactions.by_number.len() >= limits::STAGES_MAX {
                 return Err(Refusal::Overloaded);
             }
             let number = self.transactions.next_number();
-            let deadline_ms = turn.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
-            let mut stage = Stage::new(asked.producer, number, turn.now, deadline_ms);
+            let deadline_ms = cx.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
+            let mut stage = Stage::new(txn_caller.producer, number, cx.now, deadline_ms);
             if lost {
                 stage.abort(AbortCause::LeaderLost);
                 self.aborts.report(id, AbortCause::LeaderLost);
-            } else if !self.opens_in_memory(turn, id, asked.tv1) {
+            } else if !self.opens_in_memory(cx, id, txn_caller.tv1) {
                 stage.steps = Some(Steps::default());
             }
             let promotion_ms = self.promotion_ms(&stage).filter(|_| !lost);
@@ -421,12 +430,12 @@ impl Leader {
             }
         }
         let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
-        if asked.tv1 && !stage.gated {
+        if txn_caller.tv1 && !stage.gated {
             stage.gated = true;
             // A logged stage needs no begin marker: its steps show that it was open.
             if stage.is_live() && stage.steps.is_none() {
-                let begin = TxnBegin { transactional_id: id.to_string(), producer: asked.producer };
-                let ticket = self.proposals.propose(turn, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
+                let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
+                let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
                 stage.begin = Begin::Proposed(ticket);
             }
         }
@@ -434,21 +443,21 @@ impl Leader {
     }
 
     /// Acknowledges a staged request: at once, when the begin marker is applied, or when the log has what it staged.
-    pub(super) fn acknowledge(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, token: Token, response: Response) {
+    pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut());
         match stage {
-            Some(stage) if stage.steps.is_some() => self.acknowledge_applied(turn, id, token, response),
+            Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
             Some(stage) if matches!(stage.begin, Begin::Proposed(_)) => {
                 if stage.acks.len() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
-                    return turn.reply(token, Response::Refused(Refusal::Overloaded));
+                    return cx.reply(token, Response::Refused(Refusal::Overloaded));
                 }
                 stage.acks.push((token, response));
             }
             Some(stage) => {
-                (stage.acknowledged, stage.active_ms) = (true, turn.now.mono_ms);
-                turn.reply(token, response);
+                (stage.acknowledged, stage.active_ms) = (true, cx.now.mono_ms);
+                cx.reply(token, response);
             }
-            None => turn.reply(token, response),
+            None => cx.reply(token, response),
         }
     }
 
@@ -464,11 +473,11 @@ impl Leader {
     }
 }
 
-impl Ending {
+impl PendingEndTxn {
     /// Returns whether `request` is a retry of the EndTxn in flight.
     fn is_same(&self, request: &Request) -> bool {
         let Request::EndTxn(end) = request else { return false };
-        let same = EndingKind::End { producer: end.producer, commit: end.commit, bump: end.version >= 5 };
+        let same = PendingEndKind::End { producer: end.producer, commit: end.commit, bump: end.version >= 5 };
         self.kind == same && !self.unknown
     }
 }

@@ -53,7 +53,7 @@ impl Window {
 
 /// A segment with totals over its neighbours.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct SegmentTotals {
     of: SegmentFacts,
     /// The maximum timestamp of this segment and all earlier ones.
     greatest_ms: i64,
@@ -63,23 +63,23 @@ struct Step {
 
 /// A partition's segments, prepared for finding the window of an offset by binary search.
 #[derive(Debug)]
-struct Standing<'a> {
+struct PartitionSegments<'a> {
     kept: Kept,
     partition: &'a Partition,
     now_ms: i64,
-    steps: Vec<Step>,
+    steps: Vec<SegmentTotals>,
     /// There may be holes between segments.
     compacted: bool,
 }
 
-impl<'a> Standing<'a> {
+impl<'a> PartitionSegments<'a> {
     fn new(kept: Kept, partition: &'a Partition, segments: &[SegmentFacts], now_ms: i64) -> Self {
         let mut greatest_ms = i64::MIN;
         let up_to = |of: &SegmentFacts| {
             greatest_ms = greatest_ms.max(of.greatest_ms);
-            Step { of: *of, greatest_ms, bytes_behind: 0 }
+            SegmentTotals { of: *of, greatest_ms, bytes_behind: 0 }
         };
-        let mut steps: Vec<Step> = segments.iter().map(up_to).collect();
+        let mut steps: Vec<SegmentTotals> = segments.iter().map(up_to).collect();
         let mut behind = 0i64;
         for step in steps.iter_mut().rev() {
             step.bytes_behind = behind;
@@ -90,7 +90,7 @@ impl<'a> Standing<'a> {
 
     /// Returns the window of an offset. `unwritten_ms` is its batch's timestamp, used if it is not in a segment yet.
     fn window(&self, committed: Offset, unwritten_ms: Option<i64>) -> Window {
-        let all = kept_all(self.kept, self.partition, committed);
+        let all = window_not_at_risk(self.kept, self.partition, committed);
         if !is_at_risk(self.kept, self.partition, committed) {
             return all;
         }
@@ -126,7 +126,7 @@ fn is_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> bool {
 }
 
 /// Returns the window of an offset that is not at risk.
-fn kept_all(kept: Kept, partition: &Partition, committed: Offset) -> Window {
+fn window_not_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> Window {
     let lost_records = (partition.log_start_offset.0 - committed.0).max(0);
     let left = (lost_records > 0).then_some(0);
     Window {
@@ -192,7 +192,7 @@ pub fn each<'a>(
     now_ms: i64,
     only: &Only,
     facts_at: FactsAt<'_>,
-    mut look: impl FnMut(Found<'a>),
+    mut visit: impl FnMut(Found<'a>),
 ) {
     let mut at_risk: Vec<(TopicPartition, &str, Offset)> = Vec::new();
     for (group, state) in only.groups(machine) {
@@ -202,24 +202,24 @@ pub fn each<'a>(
             if is_at_risk(kept, partition, committed.offset) {
                 at_risk.push((*of, group, committed.offset));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
-                    judge((machine, node), now_ms, &mut at_risk, facts_at, &mut look);
+                    visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
                 }
             } else {
-                let window = kept_all(kept, partition, committed.offset);
-                look(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
+                let window = window_not_at_risk(kept, partition, committed.offset);
+                visit(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
             }
         }
     }
-    judge((machine, node), now_ms, &mut at_risk, facts_at, &mut look);
+    visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
 }
 
 /// Computes and visits the windows of these offsets, then clears the list.
-fn judge<'a>(
+fn visit_at_risk<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
     at_risk: &mut Vec<(TopicPartition, &'a str, Offset)>,
     facts_at: FactsAt<'_>,
-    look: &mut impl FnMut(Found<'a>),
+    visit: &mut impl FnMut(Found<'a>),
 ) {
     at_risk.sort_unstable();
     for same in at_risk.chunk_by(|(one, ..), (other, ..)| one == other) {
@@ -228,28 +228,28 @@ fn judge<'a>(
         let partition = machine.topics().partition(of).expect("it was just found");
         let offsets: Vec<Offset> = same.iter().map(|(_, _, committed)| *committed).collect();
         let kept = Kept::by(node, machine, topic);
-        let (standing, times) = standing(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
+        let (segments, times) = segments_of(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
         for (at, (_, group, committed)) in same.iter().enumerate() {
-            let window = standing.window(*committed, times.get(at).copied().flatten());
-            look(found(group, topic, partition, (of.partition, Some(*committed)), window));
+            let window = segments.window(*committed, times.get(at).copied().flatten());
+            visit(found(group, topic, partition, (of.partition, Some(*committed)), window));
         }
     }
     at_risk.clear();
 }
 
 /// Loads a partition's segments, and the batch timestamps of those offsets that may not be in a segment yet.
-fn standing<'a>(
+fn segments_of<'a>(
     kept: Kept,
     (topic, partition): (&Topic, &'a Partition),
     (of, offsets): (TopicPartition, &[Offset]),
     now_ms: i64,
     facts_at: FactsAt<'_>,
-) -> (Standing<'a>, Vec<Option<i64>>) {
+) -> (PartitionSegments<'a>, Vec<Option<i64>>) {
     // A topic that was deleted meanwhile has neither segments nor timestamps.
     let (segments, times) =
         facts_at(of, offsets).map_or_else(Default::default, |(facts, times)| (facts.segments, times));
-    let standing = Standing::new(kept, partition, &segments, now_ms);
-    (Standing { compacted: topic.settings.compact, ..standing }, times)
+    let prepared = PartitionSegments::new(kept, partition, &segments, now_ms);
+    (PartitionSegments { compacted: topic.settings.compact, ..prepared }, times)
 }
 
 fn found<'a>(

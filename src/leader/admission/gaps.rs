@@ -23,7 +23,7 @@ pub(super) struct Dropped {
     last: i32,
     /// The first sequence that this leader acknowledged and dropped. Earlier ones are presumed lost with another
     /// leader.
-    told_from: i32,
+    acked_from: i32,
 }
 
 /// Returns whether `to` is at or after `from`, allowing for wraparound.
@@ -33,13 +33,13 @@ fn reaches(from: i32, to: i32) -> bool {
 
 impl Dropped {
     /// Decides on a batch that starts inside the gap: it is either a retry of a dropped batch, or out of order.
-    pub(super) fn judge(&self, batch: &RecordBatch) -> Option<Admitted> {
+    pub(super) fn validate(&self, batch: &RecordBatch) -> Option<Admitted> {
         let first = batch.base_sequence();
         if !(reaches(self.first, first) && reaches(first, self.last)) {
             return None;
         }
-        let told = reaches(self.told_from, first) && reaches(batch.last_sequence(), self.last);
-        Some(if told { Admitted::Dropped } else { Admitted::Refused(Refusal::OutOfOrderSequenceNumber) })
+        let acked = reaches(self.acked_from, first) && reaches(batch.last_sequence(), self.last);
+        Some(if acked { Admitted::Dropped } else { Admitted::Refused(Refusal::OutOfOrderSequenceNumber) })
     }
 
     /// Shrinks the gap so that it starts after the batches that are written or in flight.
@@ -118,7 +118,7 @@ impl Admission {
             return false;
         }
         let last = if first == 0 { i32::MAX } else { first - 1 };
-        self.note(machine, key, Dropped { epoch: producer.epoch, first: expected, last, told_from: first });
+        self.note(machine, key, Dropped { epoch: producer.epoch, first: expected, last, acked_from: first });
         true
     }
 
@@ -133,7 +133,7 @@ impl Admission {
         let (first, last) = (batch.base_sequence(), batch.last_sequence());
         let expected = self.known(machine, producer.producer_id, at).and_then(|known| known.expected(producer.epoch));
         let from = expected.filter(|expected| reaches(*expected, first)).unwrap_or(first);
-        self.widen(machine, key, Dropped { epoch: producer.epoch, first: from, last, told_from: first });
+        self.widen(machine, key, Dropped { epoch: producer.epoch, first: from, last, acked_from: first });
         true
     }
 
@@ -151,7 +151,7 @@ impl Admission {
             let front = of_it().find(|pending| pending.epoch == epoch);
             let first = front.map_or(last, |front| front.batch.first_sequence);
             if overlay.gap.is_some() || self.gaps < limits::OUTBOX_GAPS_MAX {
-                self.widen(machine, key, Dropped { epoch, first, last, told_from: first });
+                self.widen(machine, key, Dropped { epoch, first, last, acked_from: first });
             }
         }
         self.settled(machine, ticket);
@@ -192,11 +192,12 @@ impl Admission {
         let widened = match gap.filter(|gap| gap.epoch == dropped.epoch) {
             Some(gap) => {
                 let in_front = !reaches(gap.first, dropped.first);
-                let told_from = if in_front && gap.told_from == gap.first { dropped.told_from } else { gap.told_from };
+                let acked_from =
+                    if in_front && gap.acked_from == gap.first { dropped.acked_from } else { gap.acked_from };
                 Dropped {
                     first: if in_front { dropped.first } else { gap.first },
                     last: if reaches(gap.last, dropped.last) { dropped.last } else { gap.last },
-                    told_from,
+                    acked_from,
                     ..gap
                 }
             }

@@ -30,7 +30,7 @@ impl Groups {
         let group = self.table.get(&member.group).ok_or(Refusal::UnknownMemberId)?;
         group.validate_generation(member)?;
         let state = group.state;
-        self.sign_of_life(now, member);
+        self.restart_session(now, member);
         match state {
             State::Empty => Err(Refusal::UnknownMemberId),
             State::PreparingRebalance => Err(Refusal::RebalanceInProgress),
@@ -63,7 +63,7 @@ impl Groups {
         let Some(group) = self.table.get(&member.group) else { return without_group(member) };
         validate_commit(group, member, false)?;
         if member.generation >= 0 {
-            self.sign_of_life(now, member);
+            self.restart_session(now, member);
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Groups {
         consumer_protocol::assigned(&found.assignment, &mut missing).is_some() && missing.is_empty()
     }
 
-    fn sign_of_life(&mut self, now: Now, member: &MemberRef) {
+    fn restart_session(&mut self, now: Now, member: &MemberRef) {
         let Self { settings, table, shared, .. } = self;
         if let Some(group) = table.get(&member.group) {
             let mut cx = Context { now, settings, shared, out: &mut Vec::new() };

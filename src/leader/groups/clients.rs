@@ -30,11 +30,11 @@ pub(in crate::leader) struct Clients {
 }
 
 impl Clients {
-    pub(in crate::leader) fn came(&mut self, group: &Arc<str>, client: ClientKey, member_id: &Arc<str>) {
+    pub(in crate::leader) fn add_member(&mut self, group: &Arc<str>, client: ClientKey, member_id: &Arc<str>) {
         self.live.entry(client).or_default().insert((Arc::clone(group), Arc::clone(member_id)));
     }
 
-    pub(in crate::leader) fn went(&mut self, group: &Arc<str>, client: &ClientKey, member_id: &Arc<str>) {
+    pub(in crate::leader) fn remove_member(&mut self, group: &Arc<str>, client: &ClientKey, member_id: &Arc<str>) {
         if let Some(members) = self.live.get_mut(client) {
             members.remove(&(Arc::clone(group), Arc::clone(member_id)));
             if members.is_empty() {

@@ -283,13 +283,13 @@ impl Group {
     }
 
     /// Records a member id issued with MEMBER_ID_REQUIRED.
-    pub(in crate::leader) fn give_out(&mut self, member_id: Arc<str>) {
+    pub(in crate::leader) fn add_pending(&mut self, member_id: Arc<str>) {
         self.bytes += member_id.len() + PENDING_BYTES;
         self.pending.push_back(member_id);
     }
 
     /// Forgets a pending member id. Returns whether it was pending.
-    pub(in crate::leader) fn take_back(&mut self, member_id: &str) -> bool {
+    pub(in crate::leader) fn remove_pending(&mut self, member_id: &str) -> bool {
         let Some(at) = self.pending.iter().position(|id| &**id == member_id) else { return false };
         self.pending.remove(at);
         self.bytes -= member_id.len() + PENDING_BYTES;
@@ -301,7 +301,7 @@ impl Group {
         if self.members.is_empty() {
             self.protocol_type = Some(Arc::clone(protocol_type));
         }
-        self.take_back(&member.id);
+        self.remove_pending(&member.id);
         self.leader.get_or_insert_with(|| Arc::clone(&member.id));
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(Arc::clone(instance_id), Arc::clone(&member.id));
@@ -350,7 +350,7 @@ impl Group {
     }
 
     /// Updates the member's client id, principal and host, which may change when it restarts.
-    pub(in crate::leader) fn is_now(&mut self, member_id: &str, caller: &Caller) {
+    pub(in crate::leader) fn update_client(&mut self, member_id: &str, caller: &Caller) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         self.bytes = self.bytes - member.client_id.len() + caller.client_id.len();
         member.client_id = Arc::clone(&caller.client_id);

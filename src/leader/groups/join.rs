@@ -61,7 +61,7 @@ fn forget(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
 }
 
 fn drop_pending(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) -> bool {
-    let known = group.take_back(member_id);
+    let known = group.remove_pending(member_id);
     if known {
         cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)));
     }
@@ -91,7 +91,7 @@ fn hand_out_id(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Co
     {
         drop_pending(group, &oldest, cx);
     }
-    group.give_out(Arc::clone(&fresh));
+    group.add_pending(Arc::clone(&fresh));
     let timer = Timer::Session(Arc::clone(&group.id), Arc::clone(&fresh));
     cx.shared.timers.set(timer, cx.now.mono_ms + timeout_ms(request.session_timeout_ms));
     cx.reply(token, Response::MemberIdRequired(fresh));
@@ -103,11 +103,11 @@ fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: 
     let instance_id = request.member.instance_id.clone();
     let mut member = Member::new(Arc::clone(&id), instance_id, client, Arc::clone(&caller.host));
     set_timeouts(&mut member, &request);
-    member.protocols = kept(&request.protocols);
+    member.protocols = copy_protocols(&request.protocols);
     if group.state == State::PreparingRebalance && group.generation == 0 {
         group.new_member_added = true;
     }
-    cx.shared.clients.came(&group.id, member.client(), &id);
+    cx.shared.clients.add_member(&group.id, member.client(), &id);
     group.add(member, &request.protocol_type);
     group.park_join(&id, token);
     rebalance::start_first_session(group, &id, cx);
@@ -118,7 +118,7 @@ fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: 
 fn join_known(group: &mut Group, token: Token, request: JoinGroup, cx: &mut Context<'_>) {
     let member_id = Arc::clone(&request.member.member_id);
     let unchanged = match group.validate(&member_id, request.member.instance_id.as_ref()) {
-        Ok(member) => member.protocols == kept(&request.protocols),
+        Ok(member) => member.protocols == copy_protocols(&request.protocols),
         Err(refusal) => return cx.refuse(token, refusal),
     };
     match group.state {
@@ -144,7 +144,7 @@ fn rejoin(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Context
 }
 
 fn update(group: &mut Group, member_id: &Arc<str>, token: Token, request: &JoinGroup, cx: &mut Context<'_>) {
-    group.set_protocols(member_id, kept(&request.protocols));
+    group.set_protocols(member_id, copy_protocols(&request.protocols));
     if let Some(member) = group.members.get_mut(member_id) {
         set_timeouts(member, request);
     }
@@ -167,12 +167,12 @@ fn replace_static(
     let old_leader = group.leader.clone();
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(old_id)));
     if let Some(old) = group.members.get(old_id) {
-        cx.shared.clients.went(&group.id, &old.client(), old_id);
+        cx.shared.clients.remove_member(&group.id, &old.client(), old_id);
     }
     let (joining, syncing) = group.replace(old_id, &new_id);
-    group.is_now(&new_id, caller);
+    group.update_client(&new_id, caller);
     if let Some(member) = group.members.get(&new_id) {
-        cx.shared.clients.came(&group.id, member.client(), &new_id);
+        cx.shared.clients.add_member(&group.id, member.client(), &new_id);
     }
     for fenced in joining.into_iter().chain(syncing) {
         cx.refuse(fenced, Refusal::FencedInstanceId);
@@ -218,7 +218,7 @@ pub(super) fn sync(group: &mut Group, token: Token, request: SyncGroup, cx: &mut
     if let Err(refusal) = group.validate_generation(&request.member) {
         return cx.refuse(token, refusal);
     }
-    let differs = |asked: &Option<Arc<str>>, ours: &Option<Arc<str>>| asked.is_some() && asked != ours;
+    let differs = |requested: &Option<Arc<str>>, ours: &Option<Arc<str>>| requested.is_some() && requested != ours;
     if differs(&request.protocol_type, &group.protocol_type) || differs(&request.protocol_name, &group.protocol_name) {
         return cx.refuse(token, Refusal::InconsistentGroupProtocol);
     }
@@ -298,13 +298,13 @@ pub(super) fn timeout_ms(given: i32) -> u64 {
 }
 
 /// Copies the protocols, so that they do not keep the request buffer alive. As in Kafka, the first of each name counts.
-pub(super) fn kept(protocols: &[(Arc<str>, Bytes)]) -> Vec<(Arc<str>, Bytes)> {
-    let mut kept: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(protocols.len());
+pub(super) fn copy_protocols(protocols: &[(Arc<str>, Bytes)]) -> Vec<(Arc<str>, Bytes)> {
+    let mut copies: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(protocols.len());
     let mut names = std::collections::BTreeSet::new();
     for (name, metadata) in protocols {
         if names.insert(name) {
-            kept.push((Arc::clone(name), Bytes::copy_from_slice(metadata)));
+            copies.push((Arc::clone(name), Bytes::copy_from_slice(metadata)));
         }
     }
-    kept
+    copies
 }

@@ -197,7 +197,7 @@ impl Groups {
         if bytes > limits::GROUP_METADATA_BYTES_MAX {
             return Err(Refusal::InvalidRequest);
         }
-        self.make_room_for(bytes + id.len(), id)?;
+        self.reserve_bytes(bytes + id.len(), id)?;
         if request.member.member_id.is_empty() { self.open(now, id) } else { Ok(()) }
     }
 
@@ -208,7 +208,7 @@ impl Groups {
         }
         // An empty group takes either protocol.
         self.forget(id);
-        self.make_room()?;
+        self.reserve_slot()?;
         let mut group = Group::new(Arc::clone(id), now.wall_ms);
         let Self { settings, shared, .. } = self;
         shared.bytes += group.bytes;
@@ -218,7 +218,7 @@ impl Groups {
     }
 
     /// Forgets the longest-empty groups, except `id`, until `bytes` more fit into the memory limit.
-    fn make_room_for(&mut self, bytes: usize, id: &str) -> Result<(), Refusal> {
+    fn reserve_bytes(&mut self, bytes: usize, id: &str) -> Result<(), Refusal> {
         while self.shared.bytes + bytes > limits::GROUPS_BYTES_MAX {
             let oldest = self.shared.empty.iter().map(|(_, oldest)| oldest).find(|oldest| ***oldest != *id);
             let oldest = Arc::clone(oldest.ok_or(Refusal::Overloaded)?);
@@ -228,7 +228,7 @@ impl Groups {
     }
 
     /// Forgets the longest-empty group if the table is full.
-    fn make_room(&mut self) -> Result<(), Refusal> {
+    fn reserve_slot(&mut self) -> Result<(), Refusal> {
         if self.table.len() + self.consumers.len() < limits::GROUPS_MAX {
             return Ok(());
         }
@@ -376,20 +376,21 @@ impl Groups {
             self.shared.timers.note_expired(&self.shared.expelled[expelled_before..], cause);
         }
         while let Some((since_ms, id)) = self.shared.empty.first().cloned() {
-            if since_ms.saturating_add(self.empty_kept_ms()) > now.mono_ms {
+            if since_ms.saturating_add(self.empty_retention_ms()) > now.mono_ms {
                 break;
             }
             self.forget(&id);
         }
     }
 
-    fn empty_kept_ms(&self) -> u64 {
+    fn empty_retention_ms(&self) -> u64 {
         u64::try_from(self.settings.offsets_retention_ms).unwrap_or(u64::MAX).max(1)
     }
 
     /// Returns when [`Groups::handle_timeout`] is due next (monotonic ms).
     pub fn next_deadline_ms(&self) -> Option<u64> {
-        let forget_ms = self.shared.empty.first().map(|(since_ms, _)| since_ms.saturating_add(self.empty_kept_ms()));
+        let forget_ms =
+            self.shared.empty.first().map(|(since_ms, _)| since_ms.saturating_add(self.empty_retention_ms()));
         self.shared.timers.next_ms().into_iter().chain(forget_ms).min()
     }
 

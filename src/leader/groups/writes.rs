@@ -18,7 +18,7 @@ use super::timers::Timer;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Response, Token};
-use crate::leader::{Action, Leader, Turn};
+use crate::leader::{Action, EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel, GroupChange};
 use crate::types::{Now, Refusal};
@@ -195,21 +195,21 @@ impl Groups {
 
 impl Leader {
     /// Proposes what has changed in groups. Must follow every call that may change a group.
-    pub(in crate::leader) fn log_groups(&mut self, turn: &mut Turn<'_>) {
-        while let Some(change) = self.groups.next_write(turn.machine, &mut turn.out) {
-            self.propose_group_change(turn, change);
+    pub(in crate::leader) fn log_groups(&mut self, cx: &mut EventContext<'_>) {
+        while let Some(change) = self.groups.next_write(cx.machine, &mut cx.out) {
+            self.propose_group_change(cx, change);
         }
     }
 
     /// Continues or completes the write whose entry was applied.
-    pub(in crate::leader) fn group_change_applied(&mut self, turn: &mut Turn<'_>, group: &Arc<str>) {
-        if let Some(change) = self.groups.write_applied(group, &mut turn.out) {
-            self.propose_group_change(turn, change);
+    pub(in crate::leader) fn group_change_applied(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>) {
+        if let Some(change) = self.groups.write_applied(group, &mut cx.out) {
+            self.propose_group_change(cx, change);
         }
     }
 
-    fn propose_group_change(&mut self, turn: &mut Turn<'_>, change: GroupChange) {
+    fn propose_group_change(&mut self, cx: &mut EventContext<'_>, change: GroupChange) {
         let purpose = Purpose::Group(Arc::clone(&change.group));
-        self.proposals.propose(turn, Command::Group(change), purpose);
+        self.proposals.propose(cx, Command::Group(change), purpose);
     }
 }

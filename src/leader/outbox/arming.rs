@@ -9,12 +9,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Arming, Asking, Change, Fallback, MovedOn, Outbox, Taint, Worker, key, worker_id};
+use super::{Arming, Change, Fallback, MovedOn, Outbox, PendingArm, Taint, Worker, key, worker_id};
 use crate::config::limits;
 use crate::leader::groups::{Assigned, ClientKey, Synced};
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Caller, OffsetFetch, Response, Token};
-use crate::leader::{Leader, Ticket, Turn};
+use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, FusedArm, FusedForget, Outcome};
 use crate::types::{ConnectionId, LogIndex, TopicPartition};
@@ -28,7 +28,7 @@ impl Leader {
     /// Processes an OffsetFetch that is about to be answered. Returns true if its response must wait for an arming.
     pub(in crate::leader) fn outbox_fetch(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         caller: &Caller,
         token: Token,
         request: &OffsetFetch,
@@ -48,17 +48,18 @@ impl Leader {
         }
         if live.is_empty() {
             if let Some(worker) = self.outbox.workers.get_mut(&key) {
-                worker.went_back |= worker.group == request.group && worker.told.contains(&caller.connection);
+                worker.fetched_before_join |=
+                    worker.group == request.group && worker.notified.contains(&caller.connection);
             }
             return false;
         }
-        self.asked_in_a_batch(turn, &key, caller.connection, request);
+        self.fetched_mid_batch(cx, &key, caller.connection, request);
         if let Some(worker) = self.outbox.workers.get_mut(&key) {
             // Across all groups, so that the assignments of former members do not accumulate.
             worker.retain_members(|member| live.iter().any(|(_, live)| live == member));
         }
         let of_group = live.iter().filter(|(group, _)| *group == request.group);
-        let synced = |group, member| self.groups.synced(turn.machine, group, member);
+        let synced = |group, member| self.groups.synced(cx.machine, group, member);
         let synced = of_group.filter_map(|(group, member)| Some((member.clone(), synced(group, member)?)));
         let here: Vec<(Arc<str>, Synced)> = synced.filter(|(_, synced)| synced.host == caller.host).collect();
         let mut ready = None;
@@ -68,22 +69,22 @@ impl Leader {
                     return false;
                 }
                 if self.outbox.workers.len() >= limits::OUTBOX_WORKERS_MAX {
-                    self.fall_back(turn, &key, Fallback::TooMany);
+                    self.fall_back(cx, &key, Fallback::TooMany);
                     return false;
                 }
                 let worker = Worker::new(request.group.clone(), synced.host.clone(), synced.session_timeout_ms);
                 self.outbox.insert(key.clone(), worker);
             }
-            if self.has_fetched_all(turn, &key, &member, &synced.assigned, request) {
+            if self.has_fetched_all(cx, &key, &member, &synced.assigned, request) {
                 ready = Some((member, synced));
             }
         }
         let Some((member, synced)) = ready.filter(|(_, synced)| named && synced.may_be_armed) else { return false };
         if live.len() > 1 {
-            self.become_ambiguous(turn, &key);
+            self.become_ambiguous(cx, &key);
             return false;
         }
-        self.ask_to_arm(turn, &key, (member, synced), (token, caller.connection), request)
+        self.propose_arm(cx, &key, (member, synced), (token, caller.connection), request)
     }
 
     /// Handles an OffsetFetch while records are staged.
@@ -91,9 +92,9 @@ impl Leader {
     /// After a failed Produce, a worker fetches its offsets and restarts from them, so the stage would be written
     /// twice. The stage is dropped and the worker tainted, in case it was only reading the offsets. A fetch for newly
     /// assigned partitions alone changes nothing.
-    fn asked_in_a_batch(
+    fn fetched_mid_batch(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         key: &ClientKey,
         connection: ConnectionId,
         request: &OffsetFetch,
@@ -101,29 +102,29 @@ impl Leader {
         let Some(worker) = self.outbox.workers.get_mut(key).filter(|worker| worker.stage.is_some()) else { return };
         let Some(arming) = worker.arming.as_ref().filter(|arming| arming.group == request.group) else { return };
         let fetched = worker.fetched.get(&arming.member);
-        let again = |asked: &Vec<TopicPartition>| {
-            let mut named = asked.iter().filter_map(|of| named(turn.machine, of));
+        let again = |requested: &Vec<TopicPartition>| {
+            let mut named = requested.iter().filter_map(|of| named(cx.machine, of));
             named.any(|of| fetched.is_none_or(|fetched| fetched.contains(&of)))
         };
         if !request.partitions.as_ref().is_none_or(again) {
             return;
         }
-        let itself = connection == arming.heard_on || connection == arming.newest_commit;
-        if itself && !worker.asked.1 {
-            worker.asked = (worker.asked.0 + 1, true);
+        let itself = connection == arming.heartbeat_connection || connection == arming.newest_commit;
+        if itself && !worker.mid_batch_fetches.1 {
+            worker.mid_batch_fetches = (worker.mid_batch_fetches.0 + 1, true);
         }
         // A worker that fetches in every batch could never commit, and another connection is probably just monitoring.
-        if itself && worker.asked.0 <= limits::OUTBOX_ASKED_IN_A_ROW_MAX {
-            self.taint(turn, key, Taint::AskedAgain);
+        if itself && worker.mid_batch_fetches.0 <= limits::OUTBOX_ASKED_IN_A_ROW_MAX {
+            self.taint(cx, key, Taint::AskedAgain);
         } else {
-            self.flush(turn, key);
+            self.flush(cx, key);
         }
     }
 
     /// Records the partitions that a member fetched. Returns whether it has fetched its whole assignment.
     fn has_fetched_all(
         &mut self,
-        turn: &Turn<'_>,
+        cx: &EventContext<'_>,
         key: &ClientKey,
         member: &Arc<str>,
         assigned: &Assigned,
@@ -134,12 +135,12 @@ impl Leader {
         match &request.partitions {
             None => fetched.clone_from(assigned),
             Some(partitions) => {
-                let named = partitions.iter().filter_map(|of| named(turn.machine, of));
+                let named = partitions.iter().filter_map(|of| named(cx.machine, of));
                 fetched.extend(named.filter(|one| assigned.contains(one)));
             }
         }
         let all = !assigned.is_empty() && assigned.is_subset(fetched);
-        if all && !worker.told.is_empty() {
+        if all && !worker.notified.is_empty() {
             worker.rewound.insert(member.clone());
             if worker.joined_there.contains(member) {
                 worker.cleared.insert(member.clone());
@@ -149,9 +150,9 @@ impl Leader {
     }
 
     /// Proposes the arming; the OffsetFetch waits for it.
-    fn ask_to_arm(
+    fn propose_arm(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         key: &ClientKey,
         (member, synced): (Arc<str>, Synced),
         (token, connection): (Token, ConnectionId),
@@ -159,7 +160,7 @@ impl Leader {
     ) -> bool {
         let Some(worker) = self.outbox.workers.get(key) else { return false };
         let armed = worker.arming.as_ref().is_some_and(|arming| arming.member == member && arming.ordered.is_none());
-        if armed || worker.asking.is_some() || self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX {
+        if armed || worker.pending_arm.is_some() || self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX {
             return false;
         }
         // Records acknowledged under the previous arming must be applied first.
@@ -173,31 +174,31 @@ impl Leader {
             host: synced.host.to_string(),
             session_timeout_ms: synced.session_timeout_ms,
         };
-        let ticket = self.proposals.propose(turn, Command::FusedArm(arm), Purpose::Arm(key.clone()));
+        let ticket = self.proposals.propose(cx, Command::FusedArm(arm), Purpose::Arm(key.clone()));
         self.outbox.bind(key, &request.group);
         let Some(worker) = self.outbox.workers.get_mut(key) else { return false };
         (worker.host, worker.session_timeout_ms) = (synced.host, synced.session_timeout_ms);
         let fetch = Some((token, request.clone()));
-        let (life, assigned) = (worker.life, synced.assigned);
-        worker.asking = Some(Asking { ticket, life, member, assigned, connection, fetch });
+        let (incarnation, assigned) = (worker.incarnation, synced.assigned);
+        worker.pending_arm = Some(PendingArm { ticket, incarnation, member, assigned, connection, fetch });
         true
     }
 
     /// Handles a FusedArm that was applied at the given index or, for `None`, was discarded or timed out.
     pub(in crate::leader) fn arm_settled(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         key: &ClientKey,
         ticket: Ticket,
         applied: Option<(LogIndex, Outcome)>,
     ) {
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
-        let Some(asking) = worker.asking.take_if(|asking| asking.ticket == ticket) else { return };
-        let (group, life) = (worker.group.clone(), worker.life);
-        let alone = self.groups.live(key).eq([&(group.clone(), asking.member.clone())]);
+        let Some(pending_arm) = worker.pending_arm.take_if(|pending_arm| pending_arm.ticket == ticket) else { return };
+        let (group, incarnation) = (worker.group.clone(), worker.incarnation);
+        let alone = self.groups.live(key).eq([&(group.clone(), pending_arm.member.clone())]);
         match applied {
-            Some((index, Outcome::Fused(Ok(())))) if alone && asking.life == life => {
-                let (member, assigned) = (asking.member, asking.assigned);
+            Some((index, Outcome::Fused(Ok(())))) if alone && pending_arm.incarnation == incarnation => {
+                let (member, assigned) = (pending_arm.member, pending_arm.assigned);
                 worker.arming = Some(Arming {
                     index,
                     group,
@@ -207,19 +208,19 @@ impl Leader {
                     next: 0,
                     ordered: None,
                     newest_commit: ConnectionId(0),
-                    heard_on: asking.connection,
+                    heartbeat_connection: pending_arm.connection,
                 });
                 worker.noted = None;
-                Outbox::note(turn, key, Change::Armed);
+                Outbox::note(cx, key, Change::Armed);
             }
             // The log has it as armed, but its membership changed meanwhile. Nothing was staged yet.
-            Some((_, Outcome::Fused(Ok(())))) => self.disarm_idle(turn, key),
-            Some((_, Outcome::Fused(Err(_)))) => self.fall_back(turn, key, Fallback::TooMany),
+            Some((_, Outcome::Fused(Ok(())))) => self.disarm_idle(cx, key),
+            Some((_, Outcome::Fused(Err(_)))) => self.fall_back(cx, key, Fallback::TooMany),
             Some(_) | None => {}
         }
-        if let Some((token, request)) = asking.fetch {
-            let response = self.fetched(turn, &request);
-            turn.reply(token, response);
+        if let Some((token, request)) = pending_arm.fetch {
+            let response = self.fetched(cx, &request);
+            cx.reply(token, response);
         }
     }
 
@@ -227,7 +228,12 @@ impl Leader {
     ///
     /// The existing stage waits until the first member commits or is removed. If the second member is a restart of a
     /// killed worker, it gets no partitions before that.
-    pub(in crate::leader) fn outbox_joined(&mut self, turn: &mut Turn<'_>, caller: &Caller, member: Option<&Arc<str>>) {
+    pub(in crate::leader) fn outbox_joined(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        member: Option<&Arc<str>>,
+    ) {
         if self.outbox.workers.is_empty() {
             return;
         }
@@ -236,81 +242,81 @@ impl Leader {
             && let Some(member) = member
             && self.groups.live(&key).any(|(_, live)| live == member)
         {
-            if worker.told.contains(&caller.connection) {
+            if worker.notified.contains(&caller.connection) {
                 worker.joined_there.insert(member.clone());
             }
-            if std::mem::take(&mut worker.went_back) {
+            if std::mem::take(&mut worker.fetched_before_join) {
                 worker.rewound.insert(member.clone());
             }
         }
         if self.outbox.workers.contains_key(&key) && self.groups.live(&key).nth(1).is_some() {
-            self.stage_no_more(turn, &key);
+            self.stage_no_more(cx, &key);
         }
     }
 
     /// Flushes the stage, and from then on serves the worker like any other client.
-    pub(super) fn become_ambiguous(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
-        self.flush(turn, key);
-        self.stage_no_more(turn, key);
+    pub(super) fn become_ambiguous(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+        self.flush(cx, key);
+        self.stage_no_more(cx, key);
     }
 
-    fn stage_no_more(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
-        self.end_staging(turn, key);
+    fn stage_no_more(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+        self.end_staging(cx, key);
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         worker.moved_on = MovedOn::No;
         if worker.noted.replace(Fallback::Ambiguous) != Some(Fallback::Ambiguous) {
-            Outbox::note(turn, key, Change::Ordered(Fallback::Ambiguous));
+            Outbox::note(cx, key, Change::Ordered(Fallback::Ambiguous));
         }
     }
 
     /// Flushes the stage and stops staging under this arming. Until the flush is applied, any commit depends on it.
-    pub(super) fn write_out(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
-        self.flush(turn, key);
-        self.end_staging(turn, key);
+    pub(super) fn write_out(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+        self.flush(cx, key);
+        self.end_staging(cx, key);
     }
 
-    fn end_staging(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
+    fn end_staging(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
         if let Some(arming) = self.outbox.workers.get_mut(key).and_then(|worker| worker.arming.as_mut()) {
             arming.ordered = Some(Fallback::Ambiguous);
         }
-        self.disarm_idle(turn, key);
+        self.disarm_idle(cx, key);
     }
 
     /// Ends an ambiguous arming once all its acknowledged records are applied. Also removes the worker from the
     /// replicated state, so that the next leader does not taint it. A tainted worker stays there, because one of its
     /// processes may not have been notified.
-    pub(super) fn disarm_idle(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
+    pub(super) fn disarm_idle(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         let stages = worker.arming.as_ref().is_some_and(|arming| arming.ordered != Some(Fallback::Ambiguous));
-        if stages || worker.is_open() || worker.asking.is_some() {
+        if stages || worker.is_open() || worker.pending_arm.is_some() {
             return;
         }
         worker.arming = None;
         let id = worker_id(key);
-        if worker.taint.is_none() && turn.machine.outbox().get(&id).is_some() {
+        if worker.taint.is_none() && cx.machine.outbox().get(&id).is_some() {
             let forget = FusedForget { workers: vec![id], idle_since_ms: i64::MAX };
-            self.proposals.propose(turn, Command::FusedForget(forget), Purpose::Nothing);
+            self.proposals.propose(cx, Command::FusedForget(forget), Purpose::Nothing);
         }
     }
 
     /// Proposes to remove workers that have been idle for `transactional.id.expiration.ms`, and forgets those that the
     /// replicated state no longer has.
-    pub(in crate::leader) fn forget_idle_workers(&mut self, turn: &mut Turn<'_>, now_ms: i64) {
-        let armed = turn.machine.outbox();
+    pub(in crate::leader) fn forget_idle_workers(&mut self, cx: &mut EventContext<'_>, now_ms: i64) {
+        let armed = cx.machine.outbox();
         let gone = |(key, worker): &(&ClientKey, &Worker)| {
-            let tainted_alone = worker.asking.is_none() && worker.arming.is_none() && worker.in_flight.is_empty();
+            let tainted_alone = worker.pending_arm.is_none() && worker.arming.is_none() && worker.in_flight.is_empty();
             tainted_alone && armed.get(&worker_id(key)).is_none() && self.groups.live(key).next().is_none()
         };
         let gone: Vec<ClientKey> = self.outbox.workers.iter().filter(gone).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| self.outbox.remove(key));
-        self.admission.forget_gaps(turn.machine);
+        self.admission.forget_gaps(cx.machine);
         let idle_since_ms = now_ms - self.settings.transactional_id_expiration_ms;
         let mut bytes = 0;
         let idle = armed.iter().filter(|(id, armed)| {
             let key = (id.principal.as_str().into(), id.client_id.as_str().into());
             let taint_kept = self.outbox.workers.get(&key).is_some_and(|worker| {
                 let until_ms = worker.drop_until_ms.saturating_add(limits::OUTBOX_TAINT_KEPT_MS);
-                worker.taint.is_some() && turn.now.mono_ms < until_ms
+                worker.taint.is_some() && cx.now.mono_ms < until_ms
             });
             armed.last_used_ms < idle_since_ms && !taint_kept && self.groups.live(&key).next().is_none()
         });
@@ -321,19 +327,19 @@ impl Leader {
         let workers: Vec<_> = idle.map(|(id, _)| id.clone()).collect();
         if !workers.is_empty() {
             let forget = FusedForget { workers, idle_since_ms };
-            self.proposals.propose(turn, Command::FusedForget(forget), Purpose::Nothing);
+            self.proposals.propose(cx, Command::FusedForget(forget), Purpose::Nothing);
         }
     }
 
     /// Updates a group's workers after a new assignment or the removal of members.
-    pub(in crate::leader) fn follow_lives(&mut self, turn: &mut Turn<'_>, group: &str) {
+    pub(in crate::leader) fn update_workers(&mut self, cx: &mut EventContext<'_>, group: &str) {
         let Some(keys) = self.outbox.by_group.get(group) else { return };
         for key in keys.clone() {
-            self.follow_life(turn, &key);
+            self.update_worker(cx, &key);
         }
     }
 
-    pub(super) fn follow_life(&mut self, turn: &mut Turn<'_>, key: &ClientKey) {
+    pub(super) fn update_worker(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
         let live: BTreeSet<Arc<str>> = self.groups.live(key).map(|(_, member)| member.clone()).collect();
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         worker.retain_members(|member| live.contains(member));
@@ -341,17 +347,17 @@ impl Leader {
             let ambiguous = arming.ordered == Some(Fallback::Ambiguous);
             if ambiguous && worker.stage.is_none() {
                 // Everything acknowledged has been flushed. If a flush is refused, that taints the worker.
-                self.disarm_idle(turn, key);
+                self.disarm_idle(cx, key);
             } else if !live.contains(&arming.member) {
-                self.taint(turn, key, Taint::MemberGone);
-            } else if let Some(assigned) = self.groups.assigned(turn.machine, &arming.group, &arming.member) {
+                self.taint(cx, key, Taint::MemberGone);
+            } else if let Some(assigned) = self.groups.assigned(cx.machine, &arming.group, &arming.member) {
                 let lost = !arming.assigned.is_subset(&assigned);
                 arming.lost.append(&mut std::mem::replace(&mut arming.assigned, assigned));
                 arming.lost.retain(|of| !arming.assigned.contains(of));
                 // Without a stage, the next owner repeats nothing that was acknowledged. Tainting anyway would cascade:
                 // each eviction starts a rebalance, which would taint other workers.
                 if lost && worker.stage.is_some() {
-                    self.taint(turn, key, Taint::PartitionLost);
+                    self.taint(cx, key, Taint::PartitionLost);
                 }
             }
         }

@@ -44,14 +44,14 @@ use std::sync::Arc;
 
 use super::groups::{Assigned, ClientKey};
 use super::request::{Caller, OffsetFetch, Token};
-use super::{Action, Leader, Ticket, Turn};
+use super::{Action, EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Batch, Gap, WorkerId};
 use crate::types::{ConnectionId, LogIndex, Refusal, TopicPartition};
 
 pub use notes::{Change, Fallback, OutboxNote, OutboxStats, Taint};
-pub(super) use staging::Early;
+pub(super) use staging::ProduceMode;
 
 /// Settings of the fused outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ struct Commit {
 #[derive(Debug)]
 struct InFlight {
     /// The worker's incarnation at the proposal. A failure taints the worker only if that is still current.
-    life: u64,
+    incarnation: u64,
     stage: Option<Ticket>,
     commit: Option<Commit>,
 }
@@ -122,14 +122,14 @@ struct Arming {
     /// The newest connection of its commits.
     newest_commit: ConnectionId,
     /// The connection of the member's last heartbeat, or of the OffsetFetch that armed it.
-    heard_on: ConnectionId,
+    heartbeat_connection: ConnectionId,
 }
 
 /// A FusedArm in flight, and the OffsetFetch that is answered when it is applied.
 #[derive(Debug)]
-struct Asking {
+struct PendingArm {
     ticket: Ticket,
-    life: u64,
+    incarnation: u64,
     member: Arc<str>,
     assigned: Assigned,
     connection: ConnectionId,
@@ -146,7 +146,7 @@ enum MovedOn {
     No,
     /// A rewound member was notified again, and its stage was written instead of dropped. So that commit was sent after
     /// the taint, and nothing acknowledged has been dropped since.
-    Asked,
+    Renotified,
     /// The worker produced after that. A member that joins from now on commits only records that were produced again.
     Produced {
         /// The member that had already joined at that time.
@@ -167,18 +167,18 @@ struct Worker {
     /// Why commits of members that are not cleared are refused.
     taint: Option<Taint>,
     /// Connections on which it was notified since the taint, oldest first.
-    told: Vec<ConnectionId>,
+    notified: Vec<ConnectionId>,
     /// Members that later joined on such a connection. Responses are ordered, so their client got the notification.
     joined_there: BTreeSet<Arc<str>>,
     /// It fetched its offsets on a notified connection before rejoining, which counts as rewinding. A client that keeps
     /// its partitions across a rebalance (franz-go's cooperative mode) fetches nothing after it joins.
-    went_back: bool,
+    fetched_before_join: bool,
     /// Members that joined and fetched their offsets after the first notification.
     rewound: BTreeSet<Arc<str>>,
     /// Members whose commits are accepted despite the taint.
     cleared: BTreeSet<Arc<str>>,
     /// A rewound member has been notified again since the last accepted commit.
-    told_anew: bool,
+    notified_again: bool,
     moved_on: MovedOn,
     /// Until this time, what it produces while tainted and not yet rewound is acknowledged and dropped.
     drop_until_ms: u64,
@@ -186,14 +186,14 @@ struct Worker {
     lost_until_ms: u64,
     /// The assigned partitions whose offsets each live member has fetched.
     fetched: BTreeMap<Arc<str>, Assigned>,
-    asking: Option<Asking>,
+    pending_arm: Option<PendingArm>,
     arming: Option<Arming>,
     stage: Option<Stage>,
     in_flight: BTreeMap<Ticket, InFlight>,
     /// Incremented by taints and evictions.
-    life: u64,
+    incarnation: u64,
     /// The number of consecutive batches during which it fetched its offsets, and whether the current batch is one.
-    asked: (u32, bool),
+    mid_batch_fetches: (u32, bool),
     /// The newest connection of each producer id; −1 stands for producers without idempotence.
     newest_produce: BTreeMap<i64, ConnectionId>,
     /// The fallback reason that was logged last.
@@ -208,22 +208,22 @@ impl Worker {
             session_timeout_ms,
             of_earlier_term: false,
             taint: None,
-            told: Vec::new(),
+            notified: Vec::new(),
             joined_there: BTreeSet::new(),
-            went_back: false,
+            fetched_before_join: false,
             rewound: BTreeSet::new(),
             cleared: BTreeSet::new(),
-            told_anew: false,
+            notified_again: false,
             moved_on: MovedOn::No,
             drop_until_ms: 0,
             lost_until_ms: 0,
             fetched: BTreeMap::new(),
-            asking: None,
+            pending_arm: None,
             arming: None,
             stage: None,
             in_flight: BTreeMap::new(),
-            life: 0,
-            asked: (0, false),
+            incarnation: 0,
+            mid_batch_fetches: (0, false),
             newest_produce: BTreeMap::new(),
             noted: None,
         }
@@ -237,15 +237,15 @@ impl Worker {
     fn may_commit(&self, now_ms: u64, member: &Arc<str>, caller: &Caller) -> bool {
         let moved_on = match &self.moved_on {
             MovedOn::Produced { before, host } => before.as_ref() != Some(member) && *host == caller.host,
-            MovedOn::No | MovedOn::Asked => false,
+            MovedOn::No | MovedOn::Renotified => false,
         };
-        let told = moved_on || self.told.contains(&caller.connection);
-        self.has_nothing_to_tell(now_ms) || self.cleared.contains(member) || told && self.rewound.contains(member)
+        let notified = moved_on || self.notified.contains(&caller.connection);
+        self.has_no_recent_loss(now_ms) || self.cleared.contains(member) || notified && self.rewound.contains(member)
     }
 
     /// Returns whether no acknowledged record was lost, or the loss is too old for a commit to depend on it. A worker
     /// that stopped between two batches can therefore continue at once when it restarts.
-    fn has_nothing_to_tell(&self, now_ms: u64) -> bool {
+    fn has_no_recent_loss(&self, now_ms: u64) -> bool {
         self.taint.is_none() || now_ms >= self.lost_until_ms
     }
 
@@ -256,17 +256,17 @@ impl Worker {
 
     fn lift_taint(&mut self) {
         self.taint = None;
-        self.forget_told();
+        self.forget_notifications();
         self.rewound.clear();
         self.cleared.clear();
-        self.told_anew = false;
+        self.notified_again = false;
     }
 
     /// Forgets earlier notifications after a new loss, so that the worker is notified again.
-    fn forget_told(&mut self) {
-        self.told.clear();
+    fn forget_notifications(&mut self) {
+        self.notified.clear();
         self.joined_there.clear();
-        self.went_back = false;
+        self.fetched_before_join = false;
         self.moved_on = MovedOn::No;
     }
 
@@ -285,7 +285,7 @@ impl Worker {
 
     /// Returns whether the worker can be forgotten without losing state.
     fn is_idle(&self) -> bool {
-        self.taint.is_none() && self.asking.is_none() && self.arming.is_none() && self.in_flight.is_empty()
+        self.taint.is_none() && self.pending_arm.is_none() && self.arming.is_none() && self.in_flight.is_empty()
     }
 }
 
@@ -361,8 +361,8 @@ impl Outbox {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 
-    fn note(turn: &mut Turn<'_>, key: &ClientKey, change: Change) {
-        turn.out.push(Action::Note(OutboxNote { client_id: Arc::clone(&key.1), change }));
+    fn note(cx: &mut EventContext<'_>, key: &ClientKey, change: Change) {
+        cx.out.push(Action::Note(OutboxNote { client_id: Arc::clone(&key.1), change }));
     }
 }
 
@@ -382,12 +382,12 @@ impl Leader {
 
     /// Expels the loaded members of the workers that [`Leader::taint_all`] found. They rejoin at their next heartbeat
     /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch twice.
-    pub(super) fn expel_tainted(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn expel_tainted(&mut self, cx: &mut EventContext<'_>) {
         let members: Vec<_> = self.outbox.workers.keys().flat_map(|key| self.groups.live(key)).cloned().collect();
         for (group, member) in members {
-            self.groups.evict(turn.machine, turn.now, &group, &[member], &mut turn.out);
+            self.groups.evict(cx.machine, cx.now, &group, &[member], &mut cx.out);
         }
-        self.follow_groups(turn);
+        self.follow_groups(cx);
     }
 
     /// Drops all workers at the end of a term. Returns the waiting requests, each with its refusal.
@@ -397,7 +397,10 @@ impl Leader {
         self.outbox.stats = stats;
         let workers = ended.workers.into_values();
         let waits = |worker: Worker| {
-            let fetch = worker.asking.and_then(|asking| asking.fetch).map(|(token, _)| (token, Refusal::NotLeader));
+            let fetch = worker
+                .pending_arm
+                .and_then(|pending_arm| pending_arm.fetch)
+                .map(|(token, _)| (token, Refusal::NotLeader));
             let commits = worker.in_flight.into_values().filter_map(|entry| entry.commit?.token);
             fetch.into_iter().chain(commits.map(|token| (token, Refusal::FateUnknown))).collect::<Vec<_>>()
         };
@@ -411,12 +414,12 @@ impl Leader {
     }
 
     /// Counts that a worker is served like any other client, and logs the reason if it has changed.
-    fn fall_back(&mut self, turn: &mut Turn<'_>, key: &ClientKey, why: Fallback) {
+    fn fall_back(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, why: Fallback) {
         self.outbox.stats.fallbacks[why as usize] += 1;
         if let Some(worker) = self.outbox.workers.get_mut(key)
             && worker.noted.replace(why) != Some(why)
         {
-            Outbox::note(turn, key, Change::Ordered(why));
+            Outbox::note(cx, key, Change::Ordered(why));
         }
     }
 

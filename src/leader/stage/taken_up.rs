@@ -9,7 +9,7 @@ use crate::state::stages::ReplicatedStage;
 
 impl Stage {
     /// Fills a new stage with what the log has of the transaction.
-    pub fn take_up(&mut self, machine: &Machine, id: &str, kept: &ReplicatedStage) {
+    pub fn recover(&mut self, machine: &Machine, id: &str, kept: &ReplicatedStage) {
         self.opened_wall_ms = kept.started_ms;
         // The sequences that the client sent to the earlier leader are not all known.
         self.skips_unknown = true;

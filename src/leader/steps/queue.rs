@@ -137,7 +137,7 @@ impl Steps {
         &mut self,
         id: &str,
         producer: ProducerIdAndEpoch,
-        mut room: usize,
+        mut capacity: usize,
     ) -> (Option<StampedStep>, Vec<(Token, Response)>) {
         let mut step = TxnStep {
             transactional_id: id.to_owned(),
@@ -154,11 +154,11 @@ impl Steps {
         while let Some(next) = self.waiting.pop_front() {
             let cost = next.size_bytes();
             // An item larger than the entry size limit gets a step of its own.
-            if cost > room && !is_empty {
+            if cost > capacity && !is_empty {
                 self.waiting.push_front(next);
                 break;
             }
-            room = room.saturating_sub(cost);
+            capacity = capacity.saturating_sub(cost);
             is_empty &= cost == 0;
             match next {
                 Arrival::Partition(at) => step.partitions.push(at),

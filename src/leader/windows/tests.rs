@@ -26,7 +26,7 @@ fn partition(start: i64, end: i64) -> Partition {
 
 fn window(log: &[(u64, i64)], kept: Kept, committed: i64, now_ms: i64) -> Window {
     let partition = partition(0, 10 * log.len() as i64);
-    Standing::new(kept, &partition, &segments(log), now_ms).window(Offset(committed), None)
+    PartitionSegments::new(kept, &partition, &segments(log), now_ms).window(Offset(committed), None)
 }
 
 const BY_AGE: Kept = Kept { ms: 50, bytes: -1 };
@@ -79,29 +79,31 @@ fn records_in_front_of_the_logs_start_are_lost() {
     let partition = partition(20, 30);
     let facts = &segments(&[(100, 300), (100, 200), (100, 900)])[2..];
     for kept in [BY_AGE, Kept::ALL] {
-        let found = Standing::new(kept, &partition, facts, 310).window(Offset(7), None);
+        let found = PartitionSegments::new(kept, &partition, facts, 310).window(Offset(7), None);
         assert_eq!((found.lost_records, found.lag_records, found.left_ms), (13, 23, Some(0)));
         assert_eq!((found.left_bytes, found.left_ratio()), (Some(0), Some(0.0)));
     }
-    assert_eq!(Standing::new(BY_AGE, &partition, facts, 310).window(Offset(20), None).lost_records, 0);
+    assert_eq!(PartitionSegments::new(BY_AGE, &partition, facts, 310).window(Offset(20), None).lost_records, 0);
 }
 
 #[test]
 fn a_record_that_no_segment_holds_yet_counts_by_its_batch() {
     let partition = partition(0, 12);
     let old = segments(&[(100, 300)]);
-    let age = |segments, own_ms| Standing::new(BY_AGE, &partition, segments, 310).window(Offset(11), own_ms).newest_ms;
+    let age = |segments, own_ms| {
+        PartitionSegments::new(BY_AGE, &partition, segments, 310).window(Offset(11), own_ms).newest_ms
+    };
     assert_eq!(age(&[], Some(290)), Some(290));
     assert_eq!(age(&old, Some(290)), Some(300), "what is in front must go first");
     assert_eq!(age(&old, Some(305)), Some(305));
-    let by_size_too = Standing::new(Kept { ms: 50, bytes: 500 }, &partition, &old, 310);
+    let by_size_too = PartitionSegments::new(Kept { ms: 50, bytes: 500 }, &partition, &old, 310);
     let found = by_size_too.window(Offset(11), Some(290));
     assert_eq!((found.newest_ms, found.left_bytes), (Some(290), Some(500)));
     // Segments that went since the state was looked at, with the record in them.
-    let gone = Standing::new(BY_AGE, &partition, &[], 310).window(Offset(11), None);
+    let gone = PartitionSegments::new(BY_AGE, &partition, &[], 310).window(Offset(11), None);
     assert_eq!((gone.newest_ms, gone.left_ms), (None, Some(0)));
     let behind = SegmentFacts { base: Offset(12), next: Offset(20), ..old[0] };
-    let gone = Standing::new(Kept { ms: 50, bytes: 500 }, &partition, &[behind], 310).window(Offset(11), None);
+    let gone = PartitionSegments::new(Kept { ms: 50, bytes: 500 }, &partition, &[behind], 310).window(Offset(11), None);
     assert_eq!((gone.newest_ms, gone.left_ms, gone.left_bytes), (None, Some(0), Some(0)));
 }
 

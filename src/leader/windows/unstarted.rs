@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FactsAt, Found, Only, Window, found, is_at_risk, kept_all, standing};
+use super::{FactsAt, Found, Only, Window, found, is_at_risk, segments_of, window_not_at_risk};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
 use crate::leader::Kept;
 use crate::state::Machine;
@@ -38,18 +38,18 @@ pub fn each_unstarted<'a>(
     now_ms: i64,
     only: &Only,
     facts_at: FactsAt<'_>,
-    mut look: impl FnMut(Found<'a>),
+    mut visit: impl FnMut(Found<'a>),
 ) -> usize {
     let topics = read(machine, only);
     let pairs = |of: &Read<'_>| of.topic.partitions.len() * of.groups.len() - of.committed;
     let mut others = topics.values().map(pairs).sum();
-    let mut room = RETENTION_WINDOWS_MAX;
+    let mut capacity = RETENTION_WINDOWS_MAX;
     for (of, window) in most_urgent((machine, node), now_ms, &topics, facts_at) {
         let read = &topics[&of.topic];
         let partition = machine.topics().partition(of).expect("it was just found");
-        for group in read.unstarted(of).take(room) {
-            look(found(group, read.topic, partition, (of.partition, None), window));
-            room -= 1;
+        for group in read.unstarted(of).take(capacity) {
+            visit(found(group, read.topic, partition, (of.partition, None), window));
+            capacity -= 1;
             others -= 1;
         }
     }
@@ -90,10 +90,10 @@ fn most_urgent(
             }
             let start = partition.log_start_offset;
             let window = if is_at_risk(kept, partition, start) {
-                let (standing, times) = standing(kept, (read.topic, partition), (of, &[start]), now_ms, facts_at);
-                standing.window(start, times.first().copied().flatten())
+                let (segments, times) = segments_of(kept, (read.topic, partition), (of, &[start]), now_ms, facts_at);
+                segments.window(start, times.first().copied().flatten())
             } else {
-                kept_all(kept, partition, start)
+                window_not_at_risk(kept, partition, start)
             };
             all.push((of, window));
             if all.len() == 2 * RETENTION_WINDOWS_MAX {

@@ -20,12 +20,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::heartbeat::{advance, expel, is_now, note_expelled, put_out, replace_static, session};
+use super::heartbeat::{advance, expel, note_expelled, remove_members, replace_static, session, update_client};
 use super::member::{Classic, Member, MemberState};
 use super::{ConsumerGroup, FIRST_EPOCH};
 use crate::leader::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use crate::leader::groups::group::{self, Group, State};
-use crate::leader::groups::join::{kept, rebalance_timeout_ms, timeout_ms};
+use crate::leader::groups::join::{copy_protocols, rebalance_timeout_ms, timeout_ms};
 use crate::leader::groups::timers::Timer;
 use crate::leader::groups::{Context, Groups};
 use crate::leader::request::{Caller, JoinGroup, Joined, MemberRef, Response, SyncGroup, Synced, Token};
@@ -174,7 +174,7 @@ fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<Consume
             },
         );
     }
-    upgraded.weigh();
+    upgraded.update_bytes();
     Some(upgraded)
 }
 
@@ -236,10 +236,10 @@ fn join(
     let Subscription { topics, owned } = subscription.ok_or(Refusal::InconsistentGroupProtocol)?;
     let member_id = admit(group, machine, caller, request, cx)?;
     let session_timeout_ms = timeout_ms(request.session_timeout_ms);
-    let protocols = kept(&request.protocols);
+    let protocols = copy_protocols(&request.protocols);
     let protocol_name = protocols.first().map(|(name, _)| Arc::clone(name)).unwrap_or_default();
     if let Some(member) = group.members.get_mut(&member_id) {
-        is_now(member, caller, &group.id, cx);
+        update_client(member, caller, &group.id, cx);
         member.rebalance_timeout_ms = rebalance_timeout_ms(request);
         member.assignor = None;
         member.classic = Some(Classic { session_timeout_ms, protocols });
@@ -247,7 +247,7 @@ fn join(
     let topics = topics.into_iter().map(Arc::from).collect();
     let changed = group.subscribe(machine, &member_id, Some(topics), Some(None));
     advance(group, machine, &member_id, changed, Some(&partitions(machine, &owned)), cx);
-    group.weigh();
+    group.update_bytes();
     cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + session_timeout_ms);
     // It must send SyncGroup within the rebalance timeout.
     let timer = Timer::Rebalance(Arc::clone(&group.id), Arc::clone(&member_id));
@@ -290,7 +290,7 @@ fn admit(
         _ => member_id,
     };
     let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
-    cx.shared.clients.came(&group.id, client.clone(), id);
+    cx.shared.clients.add_member(&group.id, client.clone(), id);
     group.insert(machine, Member::new(Arc::clone(id), instance_id.clone(), client, Arc::clone(&caller.host)));
     Ok(Arc::clone(id))
 }
@@ -305,7 +305,8 @@ pub(in crate::leader::groups) fn sync(
     let (member, classic) = group.validate_classic(&request.member)?;
     let protocol = classic.protocols.first();
     let name = protocol.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
-    let differs = |asked: &Option<Arc<str>>, ours: &str| asked.as_ref().is_some_and(|asked| **asked != *ours);
+    let differs =
+        |requested: &Option<Arc<str>>, ours: &str| requested.as_ref().is_some_and(|requested| **requested != *ours);
     if differs(&request.protocol_type, PROTOCOL_TYPE) || differs(&request.protocol_name, &name) {
         return Err(Refusal::InconsistentGroupProtocol);
     }
@@ -372,6 +373,6 @@ pub(in crate::leader::groups) fn leave(
         Ok(())
     };
     let outcomes = members.iter().map(&mut leaves).collect();
-    put_out(group, &gone, cx);
+    remove_members(group, &gone, cx);
     outcomes
 }

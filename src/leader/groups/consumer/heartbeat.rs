@@ -103,15 +103,15 @@ impl Groups {
             return Err(Refusal::InvalidRequest);
         }
         if request.bytes() > 0 {
-            self.make_room_for(request.bytes(), &id)?;
+            self.reserve_bytes(request.bytes(), &id)?;
         }
         if request.member_epoch == JOINS {
             self.open_consumer_group(machine, now, &id, out)?;
         }
-        let told = self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, cx));
+        let response = self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, cx));
         // If a classic group was converted for a member that was then refused, convert it back.
         self.follow_protocol(machine, now, &id, out);
-        told.unwrap_or(Err(Refusal::UnknownMemberId))
+        response.unwrap_or(Err(Refusal::UnknownMemberId))
     }
 
     /// Creates the consumer group, or converts the classic group with this id.
@@ -132,7 +132,7 @@ impl Groups {
                 ConsumerGroup::new(Arc::clone(id))
             }
             None => {
-                self.make_room()?;
+                self.reserve_slot()?;
                 ConsumerGroup::new(Arc::clone(id))
             }
         };
@@ -171,12 +171,12 @@ fn heartbeat(
     request: ConsumerGroupHeartbeat,
     cx: &mut Context<'_>,
 ) -> Result<ConsumerGroupStanding, Refusal> {
-    let told_all = request.member_epoch == JOINS || request.is_full();
+    let send_assignment = request.member_epoch == JOINS || request.is_full();
     admit(group, machine, caller, &request, cx)?;
     let member_id = request.member_id;
     let assignor = request.assignor.map(|_| group.assignor());
     if let Some(member) = group.members.get_mut(&member_id) {
-        is_now(member, caller, &group.id, cx);
+        update_client(member, caller, &group.id, cx);
         member.classic = None;
         member.rack_id = request.rack_id.or_else(|| member.rack_id.take());
         member.assignor = request.assignor.or(member.assignor);
@@ -195,7 +195,7 @@ fn heartbeat(
     Ok(ConsumerGroupStanding {
         member_epoch: member.epoch,
         heartbeat_interval_ms: cx.settings.group_consumer_heartbeat_interval_ms,
-        assignment: (told_all || reassigned).then(|| member.assigned.keys().copied().collect()),
+        assignment: (send_assignment || reassigned).then(|| member.assigned.keys().copied().collect()),
         member_id,
     })
 }
@@ -237,7 +237,7 @@ fn admit(
         None if joins && size >= cx.settings.group_consumer_max_size => Err(Refusal::GroupMaxSizeReached),
         None if joins => {
             let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
-            cx.shared.clients.came(&group.id, client.clone(), member_id);
+            cx.shared.clients.add_member(&group.id, client.clone(), member_id);
             let host = Arc::clone(&caller.host);
             group.insert(machine, Member::new(Arc::clone(member_id), instance_id.cloned(), client, host));
             Ok(())
@@ -249,10 +249,10 @@ fn admit(
 /// Validates the member epoch like Kafka's `throwIfConsumerGroupMemberEpochIsInvalid`. The previous epoch passes only
 /// if the response that raised it may have been lost.
 fn check_epoch(member: &Member, request: &ConsumerGroupHeartbeat) -> Result<(), Refusal> {
-    let asked = request.member_epoch;
+    let requested = request.member_epoch;
     let had = |owned: &BTreeSet<TopicPartition>| owned.iter().all(|of| member.assigned.contains_key(of));
-    let answer_lost = || asked == member.previous_epoch && request.owned.as_ref().is_some_and(had);
-    let valid = asked == JOINS || asked == member.epoch || asked < member.epoch && answer_lost();
+    let answer_lost = || requested == member.previous_epoch && request.owned.as_ref().is_some_and(had);
+    let valid = requested == JOINS || requested == member.epoch || requested < member.epoch && answer_lost();
     if valid { Ok(()) } else { Err(Refusal::FencedMemberEpoch) }
 }
 
@@ -267,8 +267,8 @@ pub(super) fn replace_static(
     cancel_timers(group, old_id, cx);
     note_expelled(group, old_id, cx);
     if let Some(old) = group.members.get(old_id) {
-        cx.shared.clients.went(&group.id, &old.client(), old_id);
-        cx.shared.clients.came(&group.id, old.client(), new_id);
+        cx.shared.clients.remove_member(&group.id, &old.client(), old_id);
+        cx.shared.clients.add_member(&group.id, old.client(), new_id);
     }
     group.replace(machine, old_id, new_id);
     cx.shared.writes.mark_member(&group.id, old_id);
@@ -276,12 +276,12 @@ pub(super) fn replace_static(
 }
 
 /// Updates the member's client id, principal and host, which may change when it restarts.
-pub(super) fn is_now(member: &mut Member, caller: &Caller, group: &Arc<str>, cx: &mut Context<'_>) {
+pub(super) fn update_client(member: &mut Member, caller: &Caller, group: &Arc<str>, cx: &mut Context<'_>) {
     if member.client_id != caller.client_id || member.principal != caller.principal {
-        cx.shared.clients.went(group, &member.client(), &member.id);
+        cx.shared.clients.remove_member(group, &member.client(), &member.id);
         member.client_id = Arc::clone(&caller.client_id);
         member.principal = Arc::clone(&caller.principal);
-        cx.shared.clients.came(group, member.client(), &member.id);
+        cx.shared.clients.add_member(group, member.client(), &member.id);
     }
     if member.host != caller.host {
         member.host = Arc::clone(&caller.host);
@@ -299,7 +299,7 @@ pub(super) fn advance(
     cx: &mut Context<'_>,
 ) -> bool {
     let outdated = changed || group.subscriptions.is_outdated(cx.shared.topic_changes);
-    let topics_differ = outdated && group.subscriptions.look(machine, cx.shared.topic_changes);
+    let topics_differ = outdated && group.subscriptions.refresh(machine, cx.shared.topic_changes);
     if changed || topics_differ {
         group.epoch += 1;
     }
@@ -313,7 +313,7 @@ pub(super) fn advance(
         cx.shared.changed.insert(Arc::clone(&group.id));
     }
     if step.taken || assigns {
-        group.weigh();
+        group.update_bytes();
     }
     let timer = Timer::Rebalance(Arc::clone(&group.id), Arc::clone(member_id));
     match group.members.get(member_id) {
@@ -340,7 +340,7 @@ fn leave(
         }
         cx.shared.timers.cancel(Timer::Rebalance(Arc::clone(&group.id), Arc::clone(&member_id)));
     } else {
-        put_out(group, std::slice::from_ref(&member_id), cx);
+        remove_members(group, std::slice::from_ref(&member_id), cx);
     }
     let member_epoch = request.member_epoch;
     Ok(ConsumerGroupStanding { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None })
@@ -351,7 +351,7 @@ pub(in crate::leader) fn expel(group: &mut ConsumerGroup, member_ids: &[Arc<str>
     for member_id in member_ids {
         note_expelled(group, member_id, cx);
     }
-    put_out(group, member_ids, cx);
+    remove_members(group, member_ids, cx);
 }
 
 /// Records a member as expelled, unless it is a static member that left by itself (epoch −2).
@@ -362,12 +362,12 @@ pub(super) fn note_expelled(group: &ConsumerGroup, member_id: &Arc<str>, cx: &mu
 }
 
 /// Removes members. Later heartbeats reassign their partitions (Kafka's `consumerGroupFenceMembers`).
-pub(in crate::leader) fn put_out(group: &mut ConsumerGroup, member_ids: &[Arc<str>], cx: &mut Context<'_>) {
+pub(in crate::leader) fn remove_members(group: &mut ConsumerGroup, member_ids: &[Arc<str>], cx: &mut Context<'_>) {
     let mut gone = false;
     for member_id in member_ids {
         cancel_timers(group, member_id, cx);
         if let Some(member) = group.remove(member_id) {
-            cx.shared.clients.went(&group.id, &member.client(), member_id);
+            cx.shared.clients.remove_member(&group.id, &member.client(), member_id);
             cx.shared.writes.mark_member(&group.id, member_id);
             gone = true;
         }
@@ -380,7 +380,7 @@ pub(in crate::leader) fn put_out(group: &mut ConsumerGroup, member_ids: &[Arc<st
     if group.members.is_empty() {
         group.assignment_epoch = group.epoch;
     }
-    group.weigh();
+    group.update_bytes();
 }
 
 fn cancel_timers(group: &ConsumerGroup, member_id: &Arc<str>, cx: &mut Context<'_>) {

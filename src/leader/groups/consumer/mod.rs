@@ -94,9 +94,9 @@ impl ConsumerGroup {
 
     /// Returns the assignor that most members request. A tie goes to the uniform assignor.
     pub(in crate::leader) fn assignor(&self) -> Assignor {
-        let asked = |assignor| self.members.values().filter(|member| member.assignor == Some(assignor)).count();
-        let uniform = asked(Assignor::Uniform);
-        if asked(Assignor::Range) > uniform { Assignor::Range } else { Assignor::Uniform }
+        let votes = |assignor| self.members.values().filter(|member| member.assignor == Some(assignor)).count();
+        let uniform = votes(Assignor::Uniform);
+        if votes(Assignor::Range) > uniform { Assignor::Range } else { Assignor::Uniform }
     }
 
     /// Returns the member with this id. For a static member, the id must be the current one of its instance id.
@@ -121,8 +121,8 @@ impl ConsumerGroup {
         transactional: bool,
         mut partitions: impl Iterator<Item = TopicPartition>,
     ) -> Result<(), Refusal> {
-        let nobody = member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none();
-        if member.generation < 0 && self.members.is_empty() || transactional && nobody {
+        let no_member = member.generation < 0 && member.member_id.is_empty() && member.instance_id.is_none();
+        if member.generation < 0 && self.members.is_empty() || transactional && no_member {
             return Ok(());
         }
         let found = self.members.get(&member.member_id).ok_or(Refusal::UnknownMemberId)?;
@@ -242,7 +242,7 @@ impl ConsumerGroup {
     }
 
     /// Recomputes its memory usage.
-    pub(super) fn weigh(&mut self) {
+    pub(super) fn update_bytes(&mut self) {
         let members: usize = self.members.values().map(Member::bytes).sum();
         self.bytes = GROUP_BYTES + self.id.len() + members + self.subscriptions.bytes();
     }

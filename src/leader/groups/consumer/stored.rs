@@ -47,14 +47,14 @@ impl Groups {
                 let timer = Timer::Rebalance(Arc::clone(id), Arc::clone(member_id));
                 self.shared.timers.set(timer, now.mono_ms + member.rebalance_timeout_ms);
             }
-            self.shared.clients.came(id, member.client(), member_id);
+            self.shared.clients.add_member(id, member.client(), member_id);
             group.insert(machine, member);
         }
-        group.subscriptions.look(machine, self.shared.topic_changes);
+        group.subscriptions.refresh(machine, self.shared.topic_changes);
         if group.epoch == group.assignment_epoch && !group.is_reconciled() {
             group.epoch += 1;
         }
-        group.weigh();
+        group.update_bytes();
         self.shared.bytes += group.bytes;
         self.consumers.insert(Arc::clone(id), group);
         // Lists the group among the empty ones if it has no members.

@@ -69,7 +69,7 @@ pub(in crate::leader) struct Subscriptions {
     topics: BTreeMap<TopicId, i32>,
     /// The topic change counter at the last refresh; `None` before the first. A group converted from the classic
     /// protocol needs a first refresh although no subscription has changed.
-    looked_at: Option<u64>,
+    refreshed_at: Option<u64>,
 }
 
 impl Subscriptions {
@@ -114,8 +114,8 @@ impl Subscriptions {
     }
 
     /// Refreshes the subscribed topics and their partition counts. Returns whether they changed.
-    pub(super) fn look(&mut self, machine: &Machine, changes: u64) -> bool {
-        self.looked_at = Some(changes);
+    pub(super) fn refresh(&mut self, machine: &Machine, changes: u64) -> bool {
+        self.refreshed_at = Some(changes);
         // Forget deleted topics. One that is created again is matched again.
         for followed in self.patterns.values_mut() {
             followed.topics.retain(|name| machine.topics().named(name).is_some());
@@ -130,7 +130,7 @@ impl Subscriptions {
 
     /// Returns whether a refresh is needed.
     pub(super) fn is_outdated(&self, changes: u64) -> bool {
-        self.looked_at != Some(changes)
+        self.refreshed_at != Some(changes)
     }
 
     /// Returns the partition count of each subscribed topic, as of the last refresh.

@@ -78,7 +78,7 @@ pub(super) fn assign(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, 
     let mut order: Vec<(&TopicId, &Vec<usize>)> = readers.iter().collect();
     order.sort_by_key(|(topic, readers)| (readers.len(), **topic));
     for (topic, readers) in &order {
-        balance.give_out(topic, readers);
+        balance.assign_unowned(topic, readers);
     }
     for _ in 0..ROUNDS_MAX {
         let moved = order.iter().filter(|(topic, readers)| balance.even_out(topic, readers)).count();
@@ -100,7 +100,7 @@ impl Balance {
     }
 
     /// Gives each unowned partition to the subscriber with the fewest.
-    fn give_out(&mut self, topic: &TopicId, readers: &[usize]) {
+    fn assign_unowned(&mut self, topic: &TopicId, readers: &[usize]) {
         let mut by_load: BinaryHeap<_> = readers.iter().map(|at| Reverse((self.loads[*at], *at))).collect();
         let free = self.owners.get_mut(topic).into_iter().flatten().filter(|owner| owner.is_none());
         for place in free {
@@ -130,20 +130,20 @@ impl Balance {
             }
         }
         // The members that own a partition of this topic.
-        let mut givers: BTreeSet<(usize, usize)> = held.keys().map(|at| (loads[*at], *at)).collect();
+        let mut donors: BTreeSet<(usize, usize)> = held.keys().map(|at| (loads[*at], *at)).collect();
         let mut moved = false;
-        while let (Some((most, from)), Some((least, to))) = (givers.pop_last(), by_load.first().copied())
+        while let (Some((most, from)), Some((least, to))) = (donors.pop_last(), by_load.first().copied())
             && most > least + 1
         {
             let Some(partition) = held.get_mut(&from).and_then(Vec::pop) else { continue };
             places[partition] = Some(to);
             by_load.remove(&(least, to));
             by_load.remove(&(most, from));
-            givers.remove(&(least, to));
+            donors.remove(&(least, to));
             (loads[from], loads[to]) = (most - 1, least + 1);
             by_load.extend([(most - 1, from), (least + 1, to)]);
             held.entry(to).or_default().push(partition);
-            givers.extend([(most - 1, from), (least + 1, to)]);
+            donors.extend([(most - 1, from), (least + 1, to)]);
             moved = true;
         }
         moved
