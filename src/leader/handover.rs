@@ -27,7 +27,7 @@ const DRAIN_EVERY_MS: u64 = 10;
 pub(super) enum HandoverState {
     /// No stop is planned.
     #[default]
-    No,
+    NotStarted,
     /// New transactions are logged. The remaining work is checked at `check_ms`.
     Draining { check_ms: u64 },
     /// The list is proposed. Transactional requests are refused for the rest of the term, even if the transfer fails.
@@ -37,20 +37,20 @@ pub(super) enum HandoverState {
 impl Leader {
     /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
     pub fn begin_drain(&mut self) {
-        if self.handover == HandoverState::No {
+        if self.handover == HandoverState::NotStarted {
             self.handover = HandoverState::Draining { check_ms: 0 };
         }
     }
 
     pub(super) fn is_draining(&self) -> bool {
-        self.handover != HandoverState::No
+        self.handover != HandoverState::NotStarted
     }
 
     /// Returns when draining continues.
     pub(super) fn drain_ms(&self) -> Option<u64> {
         match self.handover {
             HandoverState::Draining { check_ms } => Some(check_ms),
-            HandoverState::No | HandoverState::HandedOver => None,
+            HandoverState::NotStarted | HandoverState::HandedOver => None,
         }
     }
 
@@ -75,7 +75,7 @@ impl Leader {
     /// Stops draining, because the transfer was cancelled.
     pub fn end_drain(&mut self) -> Vec<Action> {
         if self.drain_ms().is_some() {
-            self.handover = HandoverState::No;
+            self.handover = HandoverState::NotStarted;
         }
         Vec::new()
     }
@@ -95,8 +95,8 @@ impl Leader {
         cx.out
     }
 
-    /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which has
-    /// the effect of a crash.
+    /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which
+    /// has the effect of a crash.
     fn list_open(&mut self, cx: &mut EventContext<'_>) {
         let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
         let lost = stages.filter(|(_, stage)| !stage.is_logged());

@@ -316,7 +316,7 @@ impl Leader {
         self.end_outbox().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
         std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| refuse(fetching.token, Refusal::NotLeader));
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
-        self.handover = handover::HandoverState::No;
+        self.handover = handover::HandoverState::NotStarted;
         self.placement = placement::Placement::default();
         self.admission.clear();
         self.dedupe.clear();

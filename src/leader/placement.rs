@@ -122,7 +122,8 @@ impl Placement {
 
     /// Returns the time below which a transaction is short, and beyond which its client is silent.
     ///
-    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down further.
+    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down
+    /// further.
     pub fn threshold_ms(&self) -> u64 {
         (THRESHOLD_MS + self.latency_x8_ms).min(THRESHOLD_MS_MAX)
     }

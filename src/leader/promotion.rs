@@ -15,7 +15,8 @@ use crate::config::limits;
 const AGE_MS_MAX: u64 = 1_000;
 
 impl Leader {
-    /// Promotes a stage that has grown too large for one entry, or for the memory budget that it shares with outbox workers.
+    /// Promotes a stage that has grown too large for one entry, or for the memory budget that it shares with outbox
+    /// workers.
     ///
     /// Only the stage that grew is promoted, so one producer never slows another down.
     pub(super) fn promote_if_large(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {

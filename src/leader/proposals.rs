@@ -73,7 +73,8 @@ impl Proposals {
         self.last_stamp = stamps.map(|stamp| stamp.0).fold(STAMPS_FROM, u64::max);
     }
 
-    /// Returns the stamp for offsets that are staged or committed now. Of two offsets of a partition, the later stamp wins.
+    /// Returns the stamp for offsets that are staged or committed now. Of two offsets of a partition, the later stamp
+    /// wins.
     pub fn next_stamp(&mut self) -> LogIndex {
         self.last_stamp += 1;
         LogIndex(self.last_stamp)

@@ -12,7 +12,8 @@ use super::stage::StagedOffset;
 use super::{EventContext, Leader};
 
 impl Leader {
-    /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only marked.
+    /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only
+    /// marked.
     pub(super) fn abort_stages_of_member(&mut self, cx: &mut EventContext<'_>, group: &str, member_id: &str) {
         for id in self.ids_with_offset(group, |offset| *offset.member.member_id == *member_id) {
             self.transactions.update(&id, |stage| stage.member_expelled = true);

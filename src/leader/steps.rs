@@ -25,8 +25,8 @@ use crate::types::{LogIndex, Refusal};
 pub(super) use queue::{Arrival, Steps};
 
 impl Transactions {
-    /// Aborts a live stage and takes it out of every index. OffsetFetch waits for the offsets of a logged one until the log
-    /// has the abort, because the next leader might still commit them.
+    /// Aborts a live stage and takes it out of every index. OffsetFetch waits for the offsets of a logged one until the
+    /// log has the abort, because the next leader might still commit them.
     pub fn abort(&mut self, id: &Arc<str>, cause: AbortCause) {
         self.unlist(id);
         let Some(stage) = self.stage_mut(id) else { return };

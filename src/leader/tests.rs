@@ -1,7 +1,6 @@
-//! The leader's rules as scripts, played against a real machine, and as properties of random interleavings.
+//! Tests the leader against the real state machine, with golden scripts and random interleavings.
 //!
-//! `scripts/<topic>/*.txt`: one script for each schedule that one node can play, each trap and each rule; [`player`] tells
-//! what the commands mean.
+//! Each of `scripts/<topic>/*.txt` covers one rule or one ordering of events. [`player`] documents their commands.
 
 mod duplicates;
 pub(super) mod player;
@@ -142,7 +141,7 @@ fn an_offset_delete_of_more_partitions_than_an_entry_takes_is_refused() {
     assert!(matches!(delete(limits::DELETED_PER_ENTRY_MAX)[..], [Action::Propose(..)]));
 }
 
-/// TX17: at ten transactions a second a producer of the newer protocol gets there within an hour.
+/// At ten transactions a second, a TV2 producer uses up its epochs within an hour.
 #[test]
 fn a_producer_goes_on_past_the_last_epoch_of_its_id() {
     let last = crate::state::transactions::EPOCH_MAX;

@@ -67,7 +67,7 @@ struct PartitionSegments<'a> {
     kept: Kept,
     partition: &'a Partition,
     now_ms: i64,
-    steps: Vec<SegmentTotals>,
+    totals: Vec<SegmentTotals>,
     /// There may be holes between segments.
     compacted: bool,
 }
@@ -79,13 +79,13 @@ impl<'a> PartitionSegments<'a> {
             greatest_ms = greatest_ms.max(of.greatest_ms);
             SegmentTotals { of: *of, greatest_ms, bytes_behind: 0 }
         };
-        let mut steps: Vec<SegmentTotals> = segments.iter().map(up_to).collect();
+        let mut totals: Vec<SegmentTotals> = segments.iter().map(up_to).collect();
         let mut behind = 0i64;
-        for step in steps.iter_mut().rev() {
-            step.bytes_behind = behind;
-            behind = behind.saturating_add_unsigned(step.of.bytes);
+        for segment in totals.iter_mut().rev() {
+            segment.bytes_behind = behind;
+            behind = behind.saturating_add_unsigned(segment.of.bytes);
         }
-        Self { kept, partition, now_ms, steps, compacted: false }
+        Self { kept, partition, now_ms, totals, compacted: false }
     }
 
     /// Returns the window of an offset. `unwritten_ms` is its batch's timestamp, used if it is not in a segment yet.
@@ -95,15 +95,15 @@ impl<'a> PartitionSegments<'a> {
             return all;
         }
         let by_size_too = self.kept.bytes >= 0;
-        let at = self.steps.partition_point(|step| step.of.next <= committed);
-        let found = match (self.steps.get(at), unwritten_ms) {
+        let at = self.totals.partition_point(|segment| segment.of.next <= committed);
+        let found = match (self.totals.get(at), unwritten_ms) {
             // If compaction removed the record at the committed offset, the next record counts.
-            (Some(step), _) if step.of.base <= committed || self.compacted => {
-                Some((if by_size_too { step.of.greatest_ms } else { step.greatest_ms }, step.bytes_behind))
+            (Some(segment), _) if segment.of.base <= committed || self.compacted => {
+                Some((if by_size_too { segment.of.greatest_ms } else { segment.greatest_ms }, segment.bytes_behind))
             }
             (None, Some(own_ms)) => {
-                let in_front = self.steps.last().filter(|_| !by_size_too);
-                Some((in_front.map_or(own_ms, |step| step.greatest_ms.max(own_ms)), 0))
+                let in_front = self.totals.last().filter(|_| !by_size_too);
+                Some((in_front.map_or(own_ms, |segment| segment.greatest_ms.max(own_ms)), 0))
             }
             // The segment was deleted after the state was read.
             _ => None,

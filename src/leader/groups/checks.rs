@@ -68,7 +68,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Records the connection of a valid OffsetCommit. Returns false if the member has already committed on a newer one.
+    /// Records the connection of a valid OffsetCommit. Returns false if the member has already committed on a newer
+    /// one.
     ///
     /// A client that times out retries on a new connection, but TCP may still deliver the first request seconds later.
     /// Applying it then would move the offsets back behind later commits.

@@ -399,8 +399,9 @@ impl Groups {
         std::mem::take(&mut self.shared.changed).into_iter().collect()
     }
 
-    /// Returns (group, member id) of the members removed since the last call other than by their own leave: by a session or
-    /// rebalance timeout, a static replacement, an administrator who names their instance id, or [`Groups::evict`].
+    /// Returns (group, member id) of the members removed since the last call other than by their own leave: by a
+    /// session or rebalance timeout, a static replacement, an administrator who names their instance id, or
+    /// [`Groups::evict`].
     pub(in crate::leader) fn drain_expelled(&mut self) -> Vec<(Arc<str>, Arc<str>)> {
         std::mem::take(&mut self.shared.expelled)
     }

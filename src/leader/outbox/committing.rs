@@ -65,8 +65,7 @@ impl Leader {
         let lost = itself && has_stage && self.commits_what_it_lost(cx, &key, &request);
         if let Err(refusal) = if lost { Err(Refusal::UnknownMemberId) } else { checked } {
             if itself && has_stage {
-                // After other errors the application may rewind or just commit again. UNKNOWN_MEMBER_ID forces a
-                // rewind.
+                // After other errors the application might just commit again. UNKNOWN_MEMBER_ID forces a rewind.
                 self.taint(cx, &key, Taint::CommitRefused);
                 self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
                 cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
@@ -135,13 +134,13 @@ impl Leader {
         worker.fetched.retain(|member, _| !members.iter().any(|(_, evicted)| evicted == member));
         // The first time, this may be a process that was never notified. The second time, it exits on each
         // UNKNOWN_MEMBER_ID or changes connections.
-        let has_rewound = worker.rewound.remove(committer.1) && std::mem::replace(&mut worker.notified_again, true);
+        let notified_twice = worker.rewound.remove(committer.1) && std::mem::replace(&mut worker.notified_again, true);
         let keeps = |arming: &Arming| {
             // A late commit of an old member does not disarm a rewound one, and does not affect entries in flight.
             let ambiguous = arming.ordered == Some(Fallback::Ambiguous) && worker.stage.is_none();
             worker.rewound.contains(&arming.member) || ambiguous
         };
-        if has_rewound {
+        if notified_twice {
             // Any earlier notification was on another connection. Write what it has produced since, instead of dropping
             // it.
             if worker.moved_on == MovedOn::No {

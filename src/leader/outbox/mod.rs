@@ -381,7 +381,8 @@ impl Leader {
     }
 
     /// Expels the loaded members of the workers that [`Leader::taint_all`] found. They rejoin at their next heartbeat
-    /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch twice.
+    /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch
+    /// twice.
     pub(super) fn expel_tainted(&mut self, cx: &mut EventContext<'_>) {
         let members: Vec<_> = self.outbox.workers.keys().flat_map(|key| self.groups.live(key)).cloned().collect();
         for (group, member) in members {

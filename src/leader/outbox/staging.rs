@@ -20,9 +20,9 @@ use crate::types::{ConnectionId, RecordBatch, Refusal, SentKeys, TopicPartition}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::leader) enum ProduceMode {
     /// Like any other client's.
-    No,
+    Plain,
     /// Like any other client's, but after the batches that this worker had staged.
-    Behind(ClientKey),
+    Ordered(ClientKey),
     /// Staged and acknowledged.
     Stage(ClientKey),
     /// Acknowledged and dropped, because the worker will produce it again.
@@ -73,20 +73,20 @@ impl Leader {
     ) -> ProduceMode {
         let named = self.is_outbox(&caller.client_id);
         if !named && self.outbox.workers.is_empty() {
-            return ProduceMode::No;
+            return ProduceMode::Plain;
         }
         let key = key(caller);
         let Some(worker) = self.outbox.workers.get_mut(&key) else {
             if named {
                 self.fall_back(cx, &key, Fallback::NotArmed);
             }
-            return ProduceMode::No;
+            return ProduceMode::Plain;
         };
         if worker.host != caller.host {
             self.fall_back(cx, &key, Fallback::OtherProducer);
-            return ProduceMode::No;
+            return ProduceMode::Plain;
         }
-        let served = ProduceMode::Behind(key.clone());
+        let served = ProduceMode::Ordered(key.clone());
         let stages = worker.arming.as_ref().map(|arming| arming.ordered);
         // If fusing is off for this client, nothing guarantees that it produces dropped records again.
         let drops = named && worker.awaits_rewind(cx.now.mono_ms);
@@ -133,8 +133,8 @@ impl Leader {
         keys: Option<&SentKeys>,
     ) -> Option<Result<Acked, Refusal>> {
         let (key, stages, mut drops) = match mode {
-            ProduceMode::No | ProduceMode::Late => return None,
-            ProduceMode::Behind(key) => (key, false, false),
+            ProduceMode::Plain | ProduceMode::Late => return None,
+            ProduceMode::Ordered(key) => (key, false, false),
             ProduceMode::Stage(key) => (key, true, false),
             ProduceMode::Drop(key) => (key, false, true),
         };

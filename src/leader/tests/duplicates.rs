@@ -1,10 +1,10 @@
-//! Random producers that send the same ids again and again to a deduplicated topic: plain and idempotent, retries and replays,
-//! some in transactions, which are kept in memory or in the log; proposals applied, discarded, of unknown fate; new terms that
-//! lose a suffix of the proposals.
+//! Random producers repeatedly send the same ids to a deduplicated topic: with and without idempotence, as retries and
+//! replays, and in transactions that are in memory or logged. Proposals are applied, discarded or time out, and new
+//! terms lose a suffix of the proposals.
 //!
-//! The promise: no id is stored twice (the window is longer than the run), every id that was acknowledged is stored, and
-//! an acknowledgement names an offset at which the log has what was asked for. Another machine that applies the same log
-//! agrees. The one exception is a logged transaction whose record another producer stored first: that duplicate is counted.
+//! Checked: no id is stored twice (the window is longer than the run), every acknowledged id is stored, and the offset
+//! in an acknowledgement holds the record that was sent. A second state machine that applies the same log agrees. The
+//! one exception is a logged transaction whose record another producer stored first. That duplicate is counted.
 
 use std::collections::BTreeMap;
 

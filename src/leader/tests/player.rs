@@ -1,35 +1,65 @@
-//! Plays golden scripts: a leader, the real machine, and a log of proposals that are applied on command.
+//! Interprets golden scripts with a leader, the real state machine, and a list of proposals that are applied on
+//! command.
 //!
-//! Requests (`c=` connection, `v=` version, `client=` software name; each request gets the next number, `#1`, `#2`, …):
-//!   init ID|- [timeout=MS] [given=PID/EPOCH]        add ID PID/EPOCH a-0 b-1 …          addoffsets ID PID/EPOCH GROUP
-//!   produce ID|- PID/EPOCH|- a-0:SEQUENCE+COUNT[=BODY] … [plain|txn]      `+@k,l,-[/CODEC]`: real records with these ids, `-`: none
-//!     later=MS: as it is sent again by a client that stamps records when it sends them (kafkajs)
-//!   txnoffsets ID PID/EPOCH GROUP a-0=OFFSET … [member=M gen=N]                         end ID PID/EPOCH commit|abort
-//!   commit GROUP a-0=OFFSET … [member=M gen=N]      fetch GROUP [a-0 …] [stable]
-//!   Of outbox workers: `as=` client.id, `host=`, `principal=`; `instance=` of a static member; `set fused 1`, `set flush_ms N`.
-//!   heartbeat GROUP GENERATION MEMBER
-//!   beat GROUP EPOCH MEMBER [reads=a,b] [owned=a-0,a-1] [full=1: it says everything]      of the consumer protocol; `fetch … member=M epoch=E`
-//!   groups    describe GROUP …    deletegroups GROUP …    deleteoffsets GROUP a-0 …
-//!   join GROUP MEMBER|- [type=T] [reads=a,b] [session=MS]    sync GROUP GENERATION MEMBER [MEMBER=a-0,a-1 …]    leave GROUP MEMBER
-//!   txns    txn ID …
-//!   create NAME PARTITIONS    delete NAME    trim a-0=OFFSET …
-//! The log: `apply` the oldest proposal (`apply all`: until none is left), `discard` it, `unknown`: its deadline passes.
-//! The world: `restart`: the node leads a new term, proposals not applied are lost; `deposed`: it leads no more; `loading`: a
-//!   new leader whose first entry is not applied yet;
-//!   `at +MS`: time passes; `behind`: the machine applies the oldest proposal, the leader is told by the next `apply`.
-//! Nodes, the first of which is A (more in `nodes`): `elect B [with N]`: B leads the next term and has the first N proposals of
-//!   the one before, who knows nothing of it; `on A COMMAND`: asked of another node; `learns A`: it hears that it was deposed.
-//!   `cut` and `heal`: nobody hears this leader meanwhile, and nobody is elected.
-//!   A planned transfer: `drain`, `drained`, `undrain`, `handover`.
-//! `group_entries`: entries of group membership are proposals like any other from here on; by default they are hidden.
-//! Many: `flood N COMMAND`: the request N times over, all of which wait.
-//! `staging auto|memory|replicated`: how nodes stage from their next term on; `prefix P`: ids that are always logged.
-//! `busy ID [v=3] [client=C] [as=A]`: three short transactions of an eligible client.
-//! `quietly COMMAND; COMMAND …`: plays them and shows nothing. To see: `aborts` since the last call, `grant ID`, `placed`.
-//! `level N`: the feature level that the cluster starts with, by default the latest; `raise`: every member supports the latest.
-//! Set-up: `topic NAME PARTITIONS [SETTING=VALUE …]`, `alter NAME SETTING=VALUE|SETTING …`, `set NAME VALUE` (leader settings),
-//!   `epoch_max N`.
-//! To see: `outbox`, `log a-0` (records), `keys` (how many are remembered), `show ID`, `offsets GROUP`, `stats`, `deadline`.
+//! Requests are numbered `#1`, `#2` and so on. `c=` sets the connection, `v=` the version and `client=` the software
+//! name. For outbox workers, `as=` sets the client id; `host=`, `principal=` and `instance=` are also available.
+//!
+//! ```text
+//! init ID|- [timeout=MS] [given=PID/EPOCH]
+//! add ID PID/EPOCH a-0 b-1 …
+//! addoffsets ID PID/EPOCH GROUP
+//! produce ID|- PID/EPOCH|- a-0:SEQUENCE+COUNT[=BODY] … [plain|txn]
+//!     +@k,l,-[/CODEC]     real records with these ids; `-` is a record without one
+//!     later=MS            a retry with new timestamps, as kafkajs sends it
+//! txnoffsets ID PID/EPOCH GROUP a-0=OFFSET … [member=M gen=N]
+//! end ID PID/EPOCH commit|abort
+//! commit GROUP a-0=OFFSET … [member=M gen=N]
+//! fetch GROUP [a-0 …] [stable] [member=M epoch=E]
+//! join GROUP MEMBER|- [type=T] [reads=a,b] [session=MS]
+//! sync GROUP GENERATION MEMBER [MEMBER=a-0,a-1 …]
+//! heartbeat GROUP GENERATION MEMBER
+//! leave GROUP MEMBER
+//! beat GROUP EPOCH MEMBER [reads=a,b] [owned=a-0,a-1] [full=1]     ConsumerGroupHeartbeat; `full` sends all fields
+//! groups | describe GROUP … | deletegroups GROUP … | deleteoffsets GROUP a-0 …
+//! txns | txn ID …
+//! create NAME PARTITIONS | delete NAME | trim a-0=OFFSET …
+//! flood N COMMAND         sends the request N times; all of them wait
+//! busy ID [v=3] [client=C] [as=A]     three short transactions of a client that may stage in memory
+//! quietly COMMAND; COMMAND …          runs the commands without output
+//! ```
+//!
+//! The log, time and leadership. The first node is A; see also `nodes`.
+//!
+//! ```text
+//! apply [all]             applies the oldest proposal, or all until none is left
+//! discard | unknown       the oldest proposal is discarded, or times out
+//! behind                  applies the oldest proposal, but reports it to the leader only with the next `apply`
+//! at +MS                  advances the clock
+//! restart                 the node leads a new term; proposals that were not applied are lost
+//! deposed                 the node stops leading
+//! loading                 a new leader whose first entry is not applied yet
+//! elect B [with N]        B leads the next term with the old leader's first N proposals; the old leader is unaware
+//! on A COMMAND            sends the command to another node
+//! learns A                A learns that it was deposed
+//! cut | heal              disconnects the leader without an election, and reconnects it
+//! drain | drained | undrain | handover        the steps of a planned transfer
+//! ```
+//!
+//! Setup and inspection:
+//!
+//! ```text
+//! topic NAME PARTITIONS [SETTING=VALUE …] | alter NAME SETTING=VALUE|SETTING … | epoch_max N
+//! set NAME VALUE          a leader setting, such as `set fused 1` or `set flush_ms N`
+//! staging auto|memory|replicated      the staging mode from each node's next term on
+//! prefix P                transactional ids with this prefix are always logged
+//! level N                 the initial feature level; the default is the latest
+//! raise                   every member supports the latest feature level
+//! group_entries           treats group membership entries like other proposals; by default they are hidden
+//! log a-0                 shows a partition's records
+//! keys                    shows the number of remembered deduplication keys
+//! aborts                  shows the aborts since the last call
+//! show ID | grant ID | placed | offsets GROUP | outbox | stats | deadline
+//! ```
 
 mod groups;
 mod nodes;

@@ -1,12 +1,13 @@
-//! Random interleavings of well-behaved producers: requests, retries on new connections, late copies of requests that were
-//! retried, proposals applied in order, discarded or of unknown fate, leader changes that lose a suffix of the proposals.
+//! Random interleavings of well-behaved producers: requests, retries on new connections, and late copies of retried
+//! requests. Proposals are applied in order, discarded or time out, and leader changes lose a suffix of them. Two
+//! producers write transactions (TV1 and TV2), and a third writes plain batches.
 //!
-//! The promise: a transaction whose commit was answered with success is in the log, whole and once; one that was aborted or
-//! reported lost left nothing; one whose end is not known is whole or absent. Offsets go with it. And a well-behaved
-//! producer never meets a fatal code. Two producers write transactions (TV1, TV2), a third one plain batches.
+//! Checked: a transaction whose commit succeeded is in the log completely and once. One that was aborted or reported
+//! lost left nothing. One with an unknown result is complete or absent. The same holds for its offsets, and no producer
+//! gets a fatal error.
 //!
-//! All of it holds wherever open transactions are kept. Where that is the log, a change of leader alone costs no transaction,
-//! and a planned stop costs none in any mode. Entries are small, so that promotions take several steps.
+//! This holds in every staging mode. A leader change alone aborts no logged transaction, and a planned stop aborts none
+//! in any mode. Entries are small, so that promotions take several steps.
 
 mod client;
 

@@ -1,22 +1,28 @@
-//! Random interleavings of outbox workers that keep to A1 (outbox.md): a background thread that joins, beats and fetches, an
-//! application that produces and commits and knows nothing of it, answers that are lost, entries that are discarded or of
-//! unknown fate, leader changes, sessions that end, processes that die (in some worlds of each 25), connections that change with each
-//! generation, two processes with one `client.id`, in one group or two, at one address or two.
+//! Random interleavings of outbox workers that keep the fused contract (`docs/outbox.md`).
 //!
-//! The law: no committed offset without the record that each input before it stands for. And while nothing was flushed or served
-//! as any client's, each of those records is there once; where the topic is deduplicated, always. None is there before the first copy of one
-//! that its worker produced earlier, unless a batch goes on when what the worker produces is not dropped any more, or two processes
-//! have one `client.id`. When the world heals, everything is processed.
+//! Each process has a background thread that joins, sends heartbeats and fetches offsets, and an independent
+//! application that produces and commits. Responses get lost, entries are discarded or time out, leaders change,
+//! sessions expire and processes die. In some cases a process exits on each UNKNOWN_MEMBER_ID, or reconnects with each
+//! generation. Two processes may share a `client.id`, in one group or two, and at one address or two.
 //!
-//! Guards of outbox.md were removed one by one. This test finds (in its 400 cases) the loss where a taint is looked up by group, is not kept by
-//! a new term, counts as told on every connection, is forgotten in the log while it stands here, where what is produced after the answer is
-//! dropped and not told of again, and where a stage is dropped when its worker becomes ambiguous; and a record before the one before it, where what follows a
-//! lost part of a batch is not dropped. A script in `scripts/outbox` fails for each of these, except the ambiguous one, and for:
-//! g1 second member, second at its fetch, second before the arming is applied, armed behind what is in flight, fetched offsets, address;
-//! g2 rewound, put out, of all groups, cleared one by one, moved on (five parts), taint kept, told and cleared for one taint; g3 drop, its end;
-//! g4 number, lost entry, timer; g5 gone, lost partition; g6 gap, presumed lost; g7 older connection, of an earlier term (Produce and
-//! commit), entry cap; what others commit, and its group. A script of `state` fails for the number and the arming's index at apply.
-//! Neither finds what is there twice over: members that a new taint leaves as rewound (told stands before it), an ambiguous arming ended by a 25.
+//! Checked:
+//!
+//! - No offset is committed without the records derived from all inputs before it.
+//! - Each record is stored once if nothing was flushed or served like any other client's, and always if the topic is
+//!   deduplicated.
+//! - A worker's records first appear in the order in which it produced them, unless a batch continues after the drop
+//!   period or two processes share a `client.id`.
+//! - Once the faults stop, all input is processed.
+//!
+//! This test fails if a taint is looked up by group, is not kept by a new term, or is removed from the log while the
+//! leader still has it. It also fails if a notification counts on every connection, if records dropped after a
+//! notification cause no new one, if an ambiguous worker's stage is dropped, or if records that follow lost ones are
+//! not dropped. The scripts in `scripts/outbox` cover these rules, except the ambiguous stage, and the other rules of
+//! arming, taint, flushes, gaps and stale connections. A script of `state` covers the entry numbers and the arming's
+//! index.
+//!
+//! No test covers two redundant safeguards: that a new taint resets the rewound members, and that UNKNOWN_MEMBER_ID
+//! leaves an ambiguous arming in place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,7 +69,7 @@ struct Kind {
     one_client_id: bool,
     one_host: bool,
     two_groups: bool,
-    /// A process dies of each 25.
+    /// A process exits on each UNKNOWN_MEMBER_ID.
     dies: bool,
     /// A client opens a new connection to the coordinator with each generation.
     reconnects: bool,
@@ -77,7 +83,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
     let flags = any::<(bool, bool, bool, bool, bool)>();
     (1usize..3, flags, any::<(bool, bool)>()).prop_map(|(processes, flags, (deduplicated, instances))| {
         let (one_client_id, one_host, two_groups, dies, reconnects) = flags;
-        // What two members with one client.id are told never counts for another connection (outbox.md).
+        // With two members under one client id, a notification never counts for another connection.
         let shared = one_client_id && processes > 1;
         let (dies, reconnects) = (dies && !shared, reconnects && !shared);
         // Twice the inputs are more keys than a partition remembers under test.
@@ -318,7 +324,8 @@ impl World {
                     session_timeout_ms: SESSION_TIMEOUT_MS,
                     rebalance_timeout_ms: 5_000,
                     protocol_type: "consumer".into(),
-                    // So that the assignment is the same again after a worker rejoined, as with ids of the form client-uuid.
+                    // This keeps the assignment the same after a worker rejoins, as member ids of the form client-uuid
+                    // do.
                     protocols: vec![("range".into(), Bytes::from(self.processes[at].client_id.to_string()))],
                     reason: None,
                 })
@@ -456,7 +463,8 @@ impl World {
                     };
                 }
                 Err(refusal) if refusal.is_of_the_moment() => {}
-                // What it was acknowledged is told from a gap only where the worker was armed last; it begins anew, as clients do.
+                // Dropped sequences are accepted as a gap only from the address where the worker was armed last.
+                // Elsewhere the producer resets, as real clients do.
                 Err(Refusal::OutOfOrderSequenceNumber) if two_addresses => {
                     (process.producer_id, process.sequence) = (fresh, 0);
                 }
@@ -475,7 +483,7 @@ impl World {
                 process.background = Background::Out;
             }
             (App::Committing { .. }, Response::Refused(Refusal::RebalanceInProgress)) if process.sequence % 2 == 0 => {
-                // Others keep their positions, and commit once more (O3).
+                // These clients drop their positions. The others keep them and commit again.
                 process.app = App::Idle;
                 process.positions.clear();
                 process.background = Background::Out;
@@ -485,8 +493,8 @@ impl World {
             }
             (_, Response::Refused(Refusal::FencedInstanceId)) => self.processes[at] = self.process(at),
             (App::Committing { partition, to }, Response::Refused(Refusal::UnknownMemberId)) => {
-                // It failed: everything past the committed offset is produced again; by some from memory, before the client has
-                // joined again.
+                // The commit failed, so everything after the committed offset is produced again. Some applications do
+                // that from memory, before their client has rejoined.
                 let next = committed[&partition];
                 let from_memory = process.sequence % 2 == 0 && next < to && !self.healed;
                 process.app = if from_memory { App::Producing { partition, next, to } } else { App::Idle };

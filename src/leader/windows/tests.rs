@@ -1,4 +1,4 @@
-//! The windows against what retention then really does, and who is looked at.
+//! Compares retention windows with what retention then deletes, and tests which offsets are reported.
 
 use proptest::prelude::*;
 
@@ -108,8 +108,8 @@ fn a_record_that_no_segment_holds_yet_counts_by_its_batch() {
 }
 
 proptest! {
-    /// Whatever is written meanwhile, as long as time and bytes are left the record stays; and where time alone rules, and
-    /// nothing is written, it goes as soon as none is left.
+    /// Whatever is written meanwhile, the record stays while time and bytes are left. With only an age limit and no
+    /// writes, it is deleted as soon as no time is left.
     #[test]
     fn what_is_left_is_a_lower_bound(
         log in prop::collection::vec((1u64..200, 0i64..1_000), 1..6),

@@ -1,4 +1,4 @@
-//! Every bound has a behaviour when it is reached.
+//! Tests what happens when each limit on groups is reached.
 
 use std::sync::Arc;
 
@@ -177,7 +177,7 @@ fn too_large_an_assignment_is_refused_and_the_leader_may_send_another() {
 
 #[test]
 fn members_that_join_anew_at_each_try_are_gone_after_their_session() {
-    // GR03: 5,000 joins of v3 without an id, while a slow member holds up the rebalance.
+    // 5,000 v3 joins without a member id, while a slow member delays the rebalance.
     let mut chosen = settings();
     chosen.group_max_size = 10_000;
     let mut groups = Groups::new(chosen);

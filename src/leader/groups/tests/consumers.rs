@@ -1,5 +1,5 @@
-//! Random histories of consumer groups: members of both protocols come, go, die, restart and lose answers, and leaders
-//! change with and without their last write. At no time do two members read one partition, and in the end each is read by one.
+//! Random histories of consumer groups. Members of both protocols join, leave, crash, restart and lose responses, and
+//! leaders change with and without their last write. No partition ever has two readers, and in the end each has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, GroupChange, NewPartitions, NewTopic};
 use crate::types::{LogIndex, Refusal, Term, TopicId, TopicPartition};
 
-/// Clients 0 to 2 speak the consumer protocol, 3 to 5 the classic one; 0, 1 and 3 are static members, and 1 and 3 of one instance id.
+/// Clients 0 to 2 use the consumer protocol, and 3 to 5 the classic one. Clients 0, 1 and 3 are static members, and 1
+/// and 3 share an instance id.
 const CLIENTS: usize = 6;
 const TOPIC: TopicId = TopicId([7; 16]);
 
@@ -205,8 +206,9 @@ impl World {
         };
         let told = self.groups.consumer_heartbeat(&self.machine, at(self.now_ms), &caller("c"), request, out);
         match told {
-            // It begins to read nothing more that an earlier answer told it. One that did would read what this one took from it and gave
-            // to another: what is not read yet counts as given up, in Kafka too, and no epoch tells that the answer arrived.
+            // After a lost response, the client starts no partition from an earlier response. The lost one may have
+            // given that partition to another member: as in Kafka, a partition that the client does not report counts
+            // as revoked, and no epoch shows whether the response arrived.
             _ if lost => client.told.clone_from(&client.reads),
             Ok(standing) => {
                 client.epoch = standing.member_epoch;

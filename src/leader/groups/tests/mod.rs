@@ -1,4 +1,4 @@
-//! Tests of the group protocol: golden scripts (`src/leader/scripts/groups`), random histories, and the bounds.
+//! Tests of the group coordinator: golden scripts (`src/leader/scripts/groups`), random histories and limits.
 
 mod bounds;
 mod consumers;

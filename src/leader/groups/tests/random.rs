@@ -1,4 +1,4 @@
-//! Random histories: whatever clients do, each request is answered once, and no assignment is owned twice.
+//! Random histories of classic groups: each request is answered once, and no assignment has two owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -233,7 +233,7 @@ proptest! {
             prop_assert_eq!(world.groups.next_deadline_ms(), None);
             prop_assert!(world.groups.iter().next().is_none());
         } else {
-            // EndTxns end, clients fall silent: everyone is answered and the group becomes empty (GR04).
+            // EndTxns finish and clients fall silent. Every request is answered, and the group becomes empty.
             while world.holds > 0 {
                 world.take(Step::Release);
             }

@@ -1,21 +1,23 @@
-//! The language of the golden scripts.
+//! Interprets the golden scripts of the group coordinator.
 //!
 //! ```text
-//! settings delay=3000 max=2           before anything else
-//! join GROUP CLIENT [v=3] [member=ID] [instance=ID] [type=consumer] [protocols=range:meta,…] [session=10000] [rebalance=60000]
+//! settings delay=3000 max=2           must come first
+//! join GROUP CLIENT [v=3] [member=ID] [instance=ID] [type=consumer] [protocols=range:meta,…]
+//!     [session=10000] [rebalance=60000]
 //! sync GROUP MEMBER GENERATION [instance=ID] [type=T] [protocol=P] [assign=MEMBER:BYTES,…]
 //! heartbeat | commit | txncommit GROUP MEMBER GENERATION [instance=ID]       `-` is the empty member id
 //! leave GROUP MEMBER[/INSTANCE] …
 //! hold GROUP | release GROUP | changed | clear | show GROUP
 //! topic NAME [PARTITIONS] | grow NAME PARTITIONS | drop NAME | owns GROUP MEMBER GENERATION TOPIC PARTITION
-//! beat GROUP MEMBER EPOCH [topics=a,b] [like=PATTERN] [owned=a/0+1,…|-] [instance=ID] [assignor=range] [rebalance=60000]
-//!                                     of the consumer protocol; who joins (0) owns nothing and names all
-//! commit … of=a/0+1,…                 which partitions, where it matters
-//! at MS                               runs every deadline until then, then the clock stands there
+//! beat GROUP MEMBER EPOCH [topics=a,b] [like=PATTERN] [owned=a/0+1,…|-] [instance=ID] [assignor=range]
+//!     [rebalance=60000]               ConsumerGroupHeartbeat; a join (epoch 0) owns nothing and sends all fields
+//! commit … of=a/0+1,…                 the partitions, where they matter
+//! at MS                               runs every timer up to that time, and leaves the clock there
 //! ```
 //!
-//! A new member's id is its client's (or instance's) name and the number of the join. Assignments are shown as text; `topic/0+2` is
-//! written and shown for one in ConsumerProtocol form, and `topic+topic!topic/0+2` for a subscription that owns that. Answers are `CLIENT(number): what it gets`, in order.
+//! A new member's id is its client (or instance) name plus the number of the join. Assignments are shown as text.
+//! `topic/0+2` stands for an assignment in ConsumerProtocol form, and `topic+topic!topic/0+2` for a subscription with
+//! owned partitions. Responses are printed in order as `CLIENT(number): response`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,7 +1,7 @@
-//! Several nodes over one replicated log: who was elected, who does not know yet that another one was.
+//! Several nodes with one replicated log, including leaders that do not know yet that they were deposed.
 //!
-//! A leader that is cut off goes on deciding, for it knows nothing. Its proposals reach nobody, and what it may answer is
-//! what the sequencer would let out: nothing that needs a lease or a quorum (`log/sequencer/answers.rs`).
+//! A disconnected leader keeps deciding, but its proposals reach no other node. It sends only the responses that the
+//! sequencer would release: none that needs a lease or a quorum (`log/sequencer/answers.rs`).
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;

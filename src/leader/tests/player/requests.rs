@@ -1,4 +1,4 @@
-//! Requests from the words of a script.
+//! Parses script commands into requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

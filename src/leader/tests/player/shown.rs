@@ -1,4 +1,4 @@
-//! Answers, proposals and state as a script shows them.
+//! Formats responses, proposals and state as script output.
 
 use super::Player;
 use crate::leader::inspect::Standing;

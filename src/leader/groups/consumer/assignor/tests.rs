@@ -1,4 +1,4 @@
-//! What every assignment must be, whoever subscribes to what.
+//! Properties that every assignment must have, whatever the subscriptions.
 
 use proptest::prelude::*;
 
