@@ -166,7 +166,8 @@ fn a_stage_without_a_commit_is_written_after_the_flush_time() {
     let told = &produce(&mut producer, &target, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0];
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     let mut reader = broker.connect();
-    // Only the stage of a worker that is alive is written: o06 of `src/leader/scripts/outbox` has the dead one.
+    // Only the stage of a live worker is written. A dead one is covered by
+    // `src/leader/scripts/outbox/a_stage_without_a_commit_is_written_in_time.txt`.
     until("it is written", || {
         consumer.beat();
         read_all(&mut reader, &target, 0) == [(0, "a".to_owned())]
