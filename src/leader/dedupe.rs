@@ -131,7 +131,7 @@ fn deduplicate_batches(
 }
 
 /// Removes duplicates from a step. Keys in flight are ignored: if their entry were lost, the commit would have to be
-/// refused, which never happens to a logged transaction for that reason.
+/// refused, and a logged transaction must not fail for that reason.
 pub(super) fn deduplicate_step(
     cx: &EventContext<'_>,
     batches: &mut [Batch],

@@ -12,7 +12,7 @@
 //!
 //! ```text
 //! ordered ──► armed     its only live member has fetched the offsets of all its partitions (a FusedArm entry)
-//! armed   ──► ordered   a second member joins, or the stage exceeds a size limit; the stage is flushed first
+//! armed   ──► ordered   a second member joins, or the stage exceeds a size limit; later writes follow the stage
 //! armed   ──► tainted   the member is removed or loses a partition, an entry is lost, or the term ends
 //! tainted ──► notified  an OffsetCommit gets UNKNOWN_MEMBER_ID, and the member is expelled
 //! notified ─► cleared   a rewound member commits; see Worker::may_commit

@@ -63,7 +63,7 @@ impl StagedPartition {
             let first_at = distance(anchor, first);
             (first_at, first_at + distance(first, last))
         });
-        // Where nothing is written at this epoch, an aborted transaction may have used any sequences.
+        // If nothing is written in this epoch, an aborted transaction may have used any sequences.
         let unknown = written.is_none() && machine.producers().may_skip(producer);
         let aborted = aborted.or_else(|| unknown.then_some((0, i64::from(SEQUENCE_WINDOW))));
         Self { anchor, aborted, spans: Vec::new(), batches: Vec::new(), acknowledged: None }
