@@ -1,15 +1,16 @@
-//! Transactions that the broker aborts: why, and what the operator can do about it.
+//! Transactions that the broker aborts, with each cause and its remedy for operators.
 //!
-//! An aborted stage loses its data and keeps its name. Its client learns of the abort at EndTxn(commit).
+//! An aborted stage frees its data but stays in place, marked abort-only. Its client learns of the abort when it tries
+//! to commit.
 
 use std::sync::Arc;
 
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 
-/// Aborts kept until the sequencer logs them. It takes them after every event; further ones are only counted.
+/// The most aborts kept until the sequencer logs them, which it does after every event. Further ones are only counted.
 const REPORTS_MAX: usize = 1_024;
 
-/// Why a transaction must never commit.
+/// Why a transaction is abort-only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AbortCause {
     /// An earlier leader may have acknowledged a part of it from memory.
@@ -69,7 +70,7 @@ impl AbortCause {
         }
     }
 
-    /// Returns what prevents it.
+    /// Returns advice for operators on how to prevent it.
     pub(crate) fn remedy(self) -> &'static str {
         match self {
             Self::LeaderLost => "run the transaction again, or list its id in katomic.txn.logged.id.prefixes",
@@ -92,12 +93,12 @@ impl AbortCause {
 #[derive(Debug, Default)]
 pub(super) struct Aborts {
     unreported: Vec<(Arc<str>, AbortCause)>,
-    /// How many there were, in the order of [`AbortCause::ALL`].
+    /// The number of aborts per cause, in the order of [`AbortCause::ALL`].
     pub counts: [u64; AbortCause::ALL.len()],
 }
 
 impl Aborts {
-    /// Counts an abort and keeps it for the log.
+    /// Counts an abort and keeps it for the server log.
     pub fn report(&mut self, id: &Arc<str>, cause: AbortCause) {
         self.counts[cause as usize] += 1;
         if self.unreported.len() < REPORTS_MAX {
@@ -113,26 +114,26 @@ impl Leader {
     }
 
     /// Aborts a live stage, unless its EndTxn or InitProducerId is in flight.
-    pub(super) fn abort_stage(&mut self, turn: &mut Turn<'_>, id: &Arc<str>, cause: AbortCause) {
+    pub(super) fn abort_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, cause: AbortCause) {
         let Some(transaction) = self.transactions.by_id.get(id) else { return };
-        if transaction.live().is_none() || transaction.ending.is_some() {
+        if transaction.live().is_none() || transaction.pending_end.is_some() {
             return;
         }
         self.transactions.abort(id, cause);
         self.aborts.report(id, cause);
         self.stats.timed_out += u64::from(cause == AbortCause::TimedOut);
-        self.write_step(turn, id);
+        self.write_step(cx, id);
     }
 
     /// Aborts the transactions whose timeout has passed. Their producers are not fenced.
-    pub(super) fn abort_expired(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn abort_expired(&mut self, cx: &mut EventContext<'_>) {
         while let Some(&(deadline_ms, number)) = self.transactions.deadlines.first() {
-            if deadline_ms > turn.now.mono_ms {
+            if deadline_ms > cx.now.mono_ms {
                 return;
             }
             self.transactions.deadlines.pop_first();
             if let Some(id) = self.transactions.by_number.get(&number).cloned() {
-                self.abort_stage(turn, &id, AbortCause::TimedOut);
+                self.abort_stage(cx, &id, AbortCause::TimedOut);
             }
         }
     }

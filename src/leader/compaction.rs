@@ -1,10 +1,11 @@
-//! Compaction: which partitions are worth it, as Kafka's `LogCleanerManager.grabFilthiestCompactedLog` finds them.
+//! Chooses the partitions to compact, like Kafka's `LogCleanerManager.grabFilthiestCompactedLog`.
 //!
-//! Segments that compaction has seen are clean, those behind them dirty, and the last one is appended to. What the leader sees are
-//! its own files; the entry that it proposes names a partition and an offset, and every replica carries that out (`segments/compaction.rs`).
+//! Segments that were already compacted are clean, later ones are dirty, and the active segment is left out. The leader
+//! decides from its own files and proposes a partition and an offset. Every replica then compacts up to that offset
+//! (`segments/compaction.rs`).
 
 use super::proposals::Purpose;
-use super::{Action, Leader, Role, Turn};
+use super::{Action, EventContext, Leader, Role};
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::state::Machine;
 use crate::state::command::{Command, Compact};
@@ -12,9 +13,9 @@ use crate::state::topics::Topic;
 use crate::types::settings::topic_setting;
 use crate::types::{Now, PartitionFacts, SegmentFacts};
 
-/// What a topic says about compaction.
+/// A topic's thresholds for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Worth {
+struct Thresholds {
     /// `min.cleanable.dirty.ratio`
     dirty_ratio: f64,
     /// `min.compaction.lag.ms`
@@ -23,13 +24,13 @@ struct Worth {
     lag_max_ms: i64,
 }
 
-/// A topic's setting, else its default. Values were checked when they were given.
+/// Returns a topic's config value, or its default. Values were validated when they were set.
 fn setting<T: std::str::FromStr>(topic: &Topic, name: &str) -> Option<T> {
     let given = topic.configs.get(name).and_then(|value| value.trim().parse().ok());
     given.or_else(|| topic_setting(name)?.default?.parse().ok())
 }
 
-impl Worth {
+impl Thresholds {
     fn of(topic: &Topic) -> Option<Self> {
         Some(Self {
             dirty_ratio: setting(topic, "min.cleanable.dirty.ratio")?,
@@ -40,48 +41,49 @@ impl Worth {
 }
 
 impl Leader {
-    /// Proposes to compact those of these partitions that are worth it, the dirtiest first. One that is being compacted is let alone.
+    /// Proposes to compact the partitions that are due, dirtiest first. Skips those that are being compacted.
     pub fn compact(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut turn = Turn { machine, now, term, out: Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
         if self.look_at_clock(now).is_some() {
-            // Tombstones go by the time of the entry.
+            // The clock has jumped, and tombstones expire by the entry's timestamp.
             return Vec::new();
         }
-        let mut found: Vec<(f64, Compact)> = facts.iter().filter_map(|of| worth_it(machine, now.wall_ms, of)).collect();
+        let mut found: Vec<(f64, Compact)> =
+            facts.iter().filter_map(|of| due_compaction(machine, now.wall_ms, of)).collect();
         found.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         let found: Vec<Compact> = found.into_iter().map(|(_, compact)| compact).collect();
         for part in found.chunks(TRIMS_PER_ENTRY_MAX) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {
-                // The next look finds the rest.
+                // The next check finds the rest.
                 break;
             }
-            self.proposals.propose(&mut turn, Command::Compact(part.to_vec()), Purpose::Nothing);
+            self.proposals.propose(&mut cx, Command::Compact(part.to_vec()), Purpose::Nothing);
         }
-        turn.out
+        cx.out
     }
 }
 
-/// The share of dirty bytes, and what to compact.
-fn worth_it(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
+/// Returns the dirty ratio and the command, if the partition is due for compaction.
+fn due_compaction(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
     let topic = machine.topics().get(facts.of.topic).filter(|topic| topic.settings.compact && !facts.compacting)?;
-    let (ratio, last) = dirty(&facts.segments, Worth::of(topic)?, now_ms)?;
+    let (ratio, last) = dirty(&facts.segments, Thresholds::of(topic)?, now_ms)?;
     let delete_retention_ms = setting(topic, "delete.retention.ms")?;
     Some((ratio, Compact { of: facts.of, upto: last.next, delete_retention_ms }))
 }
 
-/// The share of dirty bytes and the last segment to compact, if it is worth it.
-fn dirty(segments: &[SegmentFacts], worth: Worth, now_ms: i64) -> Option<(f64, SegmentFacts)> {
+/// Returns the dirty ratio and the last segment to compact, if compaction is due.
+fn dirty(segments: &[SegmentFacts], thresholds: Thresholds, now_ms: i64) -> Option<(f64, SegmentFacts)> {
     let (_, sealed) = segments.split_last()?;
     let (clean, dirty) = sealed.split_at(sealed.iter().position(|segment| !segment.compacted)?);
     let old_enough = |segment: &&SegmentFacts| {
-        worth.lag_min_ms <= 0 || segment.greatest_ms <= now_ms.saturating_sub(worth.lag_min_ms)
+        thresholds.lag_min_ms <= 0 || segment.greatest_ms <= now_ms.saturating_sub(thresholds.lag_min_ms)
     };
     let ready = &dirty[..dirty.iter().take_while(old_enough).count()];
     let bytes = |segments: &[SegmentFacts]| segments.iter().map(|segment| segment.bytes as f64).sum::<f64>();
     let ratio = bytes(ready) / (bytes(clean) + bytes(ready)).max(1.0);
-    let overdue = dirty.iter().any(|segment| segment.first_ms < now_ms.saturating_sub(worth.lag_max_ms));
-    ready.last().filter(|_| overdue || ratio > worth.dirty_ratio).map(|last| (ratio, *last))
+    let overdue = dirty.iter().any(|segment| segment.first_ms < now_ms.saturating_sub(thresholds.lag_max_ms));
+    ready.last().filter(|_| overdue || ratio > thresholds.dirty_ratio).map(|last| (ratio, *last))
 }
 
 #[cfg(test)]
@@ -91,7 +93,7 @@ mod tests {
     use crate::types::record_batch::sample;
     use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
 
-    const WORTH: Worth = Worth { dirty_ratio: 0.5, lag_min_ms: 0, lag_max_ms: i64::MAX };
+    const THRESHOLDS: Thresholds = Thresholds { dirty_ratio: 0.5, lag_min_ms: 0, lag_max_ms: i64::MAX };
 
     /// Segments of ten offsets each: (bytes, first and greatest timestamp, clean).
     fn segments(of: &[(u64, i64, bool)]) -> Vec<SegmentFacts> {
@@ -106,31 +108,31 @@ mod tests {
         of.iter().zip(0..).map(one).collect()
     }
 
-    fn upto(of: &[(u64, i64, bool)], worth: Worth) -> Option<i64> {
-        dirty(&segments(of), worth, 1_000).map(|(_, last)| last.next.0)
+    fn upto(of: &[(u64, i64, bool)], thresholds: Thresholds) -> Option<i64> {
+        dirty(&segments(of), thresholds, 1_000).map(|(_, last)| last.next.0)
     }
 
     #[test]
     fn more_than_the_ratio_must_be_dirty_and_the_last_segment_does_not_count() {
-        assert_eq!(upto(&[(100, 0, false), (100, 0, false), (100, 0, false)], WORTH), Some(20));
-        assert_eq!(upto(&[(100, 0, false)], WORTH), None);
-        assert_eq!(upto(&[(100, 0, true), (100, 0, false), (900, 0, false)], WORTH), None, "half is not more");
-        assert_eq!(upto(&[(100, 0, true), (101, 0, false), (0, 0, false)], WORTH), Some(20));
-        assert_eq!(upto(&[(100, 0, true), (900, 0, false)], Worth { dirty_ratio: 0.0, ..WORTH }), None);
-        assert_eq!(upto(&[], WORTH), None);
+        assert_eq!(upto(&[(100, 0, false), (100, 0, false), (100, 0, false)], THRESHOLDS), Some(20));
+        assert_eq!(upto(&[(100, 0, false)], THRESHOLDS), None);
+        assert_eq!(upto(&[(100, 0, true), (100, 0, false), (900, 0, false)], THRESHOLDS), None, "half is not more");
+        assert_eq!(upto(&[(100, 0, true), (101, 0, false), (0, 0, false)], THRESHOLDS), Some(20));
+        assert_eq!(upto(&[(100, 0, true), (900, 0, false)], Thresholds { dirty_ratio: 0.0, ..THRESHOLDS }), None);
+        assert_eq!(upto(&[], THRESHOLDS), None);
     }
 
     #[test]
     fn a_young_segment_and_what_is_behind_it_wait() {
         let log = [(100, 100, false), (100, 900, false), (100, 100, false), (100, 100, false)];
-        let waiting = |lag_min_ms| upto(&log, Worth { lag_min_ms, ..WORTH });
+        let waiting = |lag_min_ms| upto(&log, Thresholds { lag_min_ms, ..THRESHOLDS });
         assert_eq!([waiting(0), waiting(100), waiting(101), waiting(901)], [Some(30), Some(30), Some(10), None]);
     }
 
     #[test]
     fn what_is_overdue_is_compacted_however_little_it_is() {
         let log = [(900, 0, true), (10, 400, false), (10, 900, false)];
-        let overdue = |lag_max_ms| upto(&log, Worth { lag_max_ms, ..WORTH });
+        let overdue = |lag_max_ms| upto(&log, Thresholds { lag_max_ms, ..THRESHOLDS });
         assert_eq!([overdue(600), overdue(599)], [None, Some(20)]);
     }
 

@@ -1,10 +1,11 @@
-//! A planned stop or transfer: the leader leaves every open transaction to the next one.
+//! Prepares a planned stop or leadership transfer, so that open transactions continue under the next leader.
 //!
-//! While it drains, it promotes the transactions in its memory, revokes its grants and logs every new transaction. Clients
-//! are served throughout.
+//! While the leader drains, it promotes its in-memory transactions, revokes its grants and logs every new transaction.
+//! It keeps serving clients.
 //!
-//! With `memory` staging there are no grants, so at the hand-over the leader lists the transactions that it could not
-//! promote, and stages nothing more in its term. Every other id then counts as clean in the next term (`state/handover.rs`).
+//! `memory` staging has no grants. There the leader finally proposes a list of the transactions that it could not
+//! promote, and stages nothing more in its term. The next leader treats only the listed ones as lost
+//! (`state/handover.rs`).
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::placement::Mode;
 use super::proposals::Purpose;
 use super::request::{Response, Token};
 use super::stage::Stage;
-use super::{Action, Leader, Role, Turn};
+use super::{Action, EventContext, Leader, Role};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, HandOver};
@@ -21,60 +22,60 @@ use crate::types::{Now, Refusal};
 /// How often a draining leader checks for what it could not promote or revoke before.
 const DRAIN_EVERY_MS: u64 = 10;
 
-/// How far a leader is with a planned stop.
+/// The progress of a planned stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Parting {
-    /// It stays.
+pub(super) enum HandoverState {
+    /// No stop is planned.
     #[default]
-    No,
-    /// It keeps nothing new in memory, and checks what is left at that time.
+    NotStarted,
+    /// New transactions are logged. The remaining work is checked at `check_ms`.
     Draining { check_ms: u64 },
-    /// The list is proposed: it serves no transactional request any more, even if the transfer fails.
-    Handed,
+    /// The list is proposed. Transactional requests are refused for the rest of the term, even if the transfer fails.
+    HandedOver,
 }
 
 impl Leader {
     /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
     pub fn begin_drain(&mut self) {
-        if self.parting == Parting::No {
-            self.parting = Parting::Draining { check_ms: 0 };
+        if self.handover == HandoverState::NotStarted {
+            self.handover = HandoverState::Draining { check_ms: 0 };
         }
     }
 
     pub(super) fn is_draining(&self) -> bool {
-        self.parting != Parting::No
+        self.handover != HandoverState::NotStarted
     }
 
     /// Returns when draining continues.
     pub(super) fn drain_ms(&self) -> Option<u64> {
-        match self.parting {
-            Parting::Draining { check_ms } => Some(check_ms),
-            Parting::No | Parting::Handed => None,
+        match self.handover {
+            HandoverState::Draining { check_ms } => Some(check_ms),
+            HandoverState::NotStarted | HandoverState::HandedOver => None,
         }
     }
 
-    /// Promotes and revokes what can be now.
-    pub(super) fn drain(&mut self, turn: &mut Turn<'_>) {
-        self.parting = Parting::Draining { check_ms: turn.now.mono_ms + DRAIN_EVERY_MS };
-        self.promote_all(turn);
-        self.revoke_grants(turn);
+    /// Promotes every stage and revokes every grant for which that is possible now.
+    pub(super) fn drain(&mut self, cx: &mut EventContext<'_>) {
+        self.handover = HandoverState::Draining { check_ms: cx.now.mono_ms + DRAIN_EVERY_MS };
+        self.promote_all(cx);
+        self.revoke_grants(cx);
     }
 
     /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
     pub fn is_drained(&self) -> bool {
         let transactions = &self.transactions;
         let is_aborted = |id: &Arc<str>| {
-            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.ending.is_none());
+            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
             transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
         };
         transactions.by_number.values().filter_map(|id| transactions.live(id)).all(Stage::is_logged)
             && self.placement.granted.iter().all(is_aborted)
     }
 
-    /// Stops draining, because the transfer is off.
+    /// Stops draining, because the transfer was cancelled.
     pub fn end_drain(&mut self) -> Vec<Action> {
         if self.drain_ms().is_some() {
-            self.parting = Parting::No;
+            self.handover = HandoverState::NotStarted;
         }
         Vec::new()
     }
@@ -86,23 +87,23 @@ impl Leader {
             self.begin_drain();
             return Vec::new();
         }
-        self.parting = Parting::Handed;
+        self.handover = HandoverState::HandedOver;
         let queues =
             self.transactions.by_id.values_mut().flat_map(|transaction| std::mem::take(&mut transaction.queue));
-        let mut turn = Turn { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
-        self.list_open(&mut turn);
-        turn.out
+        let mut cx = EventContext { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
+        self.list_open(&mut cx);
+        cx.out
     }
 
-    /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which has
-    /// the effect of a crash.
-    fn list_open(&mut self, turn: &mut Turn<'_>) {
+    /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which
+    /// has the effect of a crash.
+    fn list_open(&mut self, cx: &mut EventContext<'_>) {
         let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
         let lost = stages.filter(|(_, stage)| !stage.is_logged());
         let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
         let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         if bytes <= limits::HAND_OVER_BYTES_MAX {
-            self.proposals.propose(turn, Command::HandOver(HandOver { open }), Purpose::Nothing);
+            self.proposals.propose(cx, Command::HandOver(HandOver { open }), Purpose::Nothing);
         }
     }
 }

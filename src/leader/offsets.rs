@@ -1,8 +1,9 @@
-//! Committed offsets: OffsetCommit, OffsetFetch, and the groups' part of transactions (§6, KIP-447).
+//! Handles OffsetCommit and OffsetFetch, including their interaction with transactions (KIP-447).
 //!
-//! OffsetFetch of any version waits for EndTxns in flight on its partitions (T12): a new owner must not read the old
-//! offset an instant before the entry commits. With `require_stable` an open stage's offsets are 88. It waits for OffsetCommits that came
-//! before it, too: who had the partition may have sent one and given it up at once.
+//! An OffsetFetch of any version waits for earlier EndTxns in flight on its partitions, so that a new owner does not
+//! read an offset just before a commit replaces it. It also waits for the group's earlier OffsetCommits, because the
+//! previous owner may have given up the partition without waiting for the response. With `require_stable`, an offset
+//! that an open transaction has staged returns UNSTABLE_OFFSET_COMMIT.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use super::proposals::Purpose;
 use super::request::{Caller, FetchedOffset, OffsetCommit, OffsetFetch, Response, Token};
 use super::stage::Stage;
 use super::staging::check_offset;
-use super::transactions::{EndingKind, Transaction};
-use super::{Leader, Ticket, Turn};
+use super::transactions::{PendingEndKind, Transaction};
+use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, GroupOffsets, OffsetWrite, Outcome};
@@ -22,17 +23,17 @@ use crate::types::{Refusal, TopicId, TopicPartition};
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     in_flight: BTreeMap<Arc<str>, BTreeSet<Ticket>>,
-    /// Those of them whose deadline has passed: an OffsetFetch that would have to wait for one is refused instead.
+    /// The commits that timed out. An OffsetFetch that would have to wait for one is refused instead.
     unknown: BTreeSet<Ticket>,
 }
 
 impl Commits {
-    /// An OffsetCommit was proposed.
+    /// Records a proposed OffsetCommit.
     pub fn proposed(&mut self, group: &Arc<str>, ticket: Ticket) {
         self.in_flight.entry(group.clone()).or_default().insert(ticket);
     }
 
-    /// Notes that an OffsetCommit's deadline passed. It may still be applied.
+    /// Records that an OffsetCommit timed out. It may still be applied.
     pub fn timed_out(&mut self, ticket: Ticket) {
         self.unknown.insert(ticket);
     }
@@ -49,25 +50,25 @@ impl Commits {
     }
 }
 
-/// An OffsetCommit of which something may be proposed.
-pub(super) struct Judged {
+/// A validated OffsetCommit with at least one offset to propose.
+pub(super) struct ValidatedOffsets {
     pub group: Arc<str>,
-    /// What may.
+    /// The valid offsets.
     pub offsets: Vec<OffsetWrite>,
-    /// By part of the request: why it may not.
+    /// The refusal, if any, for each part of the request.
     pub refused: Vec<Option<Refusal>>,
-    /// What they take in an entry.
+    /// The size of the valid offsets in an entry.
     pub bytes: usize,
 }
 
-/// What stands between an OffsetFetch and its answer.
+/// What keeps an OffsetFetch from being answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
     /// Nothing.
     None,
-    /// An EndTxn in flight, or an abort that the log must have first.
+    /// A commit in flight, or an abort that must be logged first.
     Waits,
-    /// One of unknown fate.
+    /// A proposal that timed out.
     Unknown,
 }
 
@@ -77,53 +78,66 @@ pub(super) struct Fetching {
     pub caller: Caller,
     pub token: Token,
     pub request: OffsetFetch,
-    /// The last proposal before it.
+    /// The last ticket issued before it arrived.
     pub after: Ticket,
 }
 
 impl Leader {
-    /// OffsetCommit.
-    pub(super) fn offset_commit(&mut self, turn: &mut Turn<'_>, caller: &Caller, token: Token, request: OffsetCommit) {
-        let Some(request) = self.outbox_commit(turn, caller, token, request) else { return };
+    /// Handles OffsetCommit.
+    pub(super) fn offset_commit(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        token: Token,
+        request: OffsetCommit,
+    ) {
+        let Some(request) = self.outbox_commit(cx, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
-        if let Err(refusal) = self.groups.check_offset_commit(turn.now, &request.member, partitions) {
-            return turn.reply(token, Response::Refused(refusal));
+        if let Err(refusal) = self.groups.check_offset_commit(cx.now, &request.member, partitions) {
+            return cx.reply(token, Response::Refused(refusal));
         }
         if !self.groups.note_commit_connection(&request.member, caller.connection) {
-            return turn.reply(token, Response::Close);
+            return cx.reply(token, Response::Close);
         }
-        let Some(Judged { group, offsets, refused, .. }) = self.judge_offsets(turn, token, request) else { return };
+        let Some(ValidatedOffsets { group, offsets, refused, .. }) = self.validate_offsets(cx, token, request) else {
+            return;
+        };
         let command = Command::OffsetCommit(GroupOffsets { group: group.to_string(), offsets });
-        let ticket = self.proposals.propose(turn, command, Purpose::OffsetCommit(token, group.clone(), refused));
+        let ticket = self.proposals.propose(cx, command, Purpose::OffsetCommit(token, group.clone(), refused));
         self.commits.proposed(&group, ticket);
     }
 
-    /// What of an OffsetCommit may be proposed; answers it at once if that is nothing.
-    pub(super) fn judge_offsets(&self, turn: &mut Turn<'_>, token: Token, request: OffsetCommit) -> Option<Judged> {
+    /// Validates the offsets of an OffsetCommit. If none can be proposed, replies and returns `None`.
+    pub(super) fn validate_offsets(
+        &self,
+        cx: &mut EventContext<'_>,
+        token: Token,
+        request: OffsetCommit,
+    ) -> Option<ValidatedOffsets> {
         let metadata_max = self.settings.offset_metadata_max_bytes;
         let group = request.member.group;
-        let judge = |write| check_offset(turn.machine, metadata_max, &group, write).err();
-        let refused: Vec<Option<Refusal>> = request.offsets.iter().map(judge).collect();
+        let validate = |write| check_offset(cx.machine, metadata_max, &group, write).err();
+        let refused: Vec<Option<Refusal>> = request.offsets.iter().map(validate).collect();
         let writes = request.offsets.into_iter().zip(&refused);
         let offsets: Vec<_> = writes.filter(|(_, refused)| refused.is_none()).map(|(write, _)| write).collect();
         if offsets.is_empty() {
             let parts = refused.into_iter().map(|refused| refused.map_or(Ok(()), Err)).collect();
-            turn.reply(token, Response::Parts(parts));
+            cx.reply(token, Response::Parts(parts));
             return None;
         }
         let bytes: usize = offsets.iter().map(|write| write.metadata.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         let bytes = bytes + group.len();
-        // It would be discarded before it is sent, as often as it is tried again.
+        // An entry this large would be discarded on every retry.
         if bytes > limits::ENTRY_BYTES_MAX {
-            turn.reply(token, Response::Refused(Refusal::OffsetMetadataTooLarge));
+            cx.reply(token, Response::Refused(Refusal::OffsetMetadataTooLarge));
             return None;
         }
-        Some(Judged { group, offsets, refused, bytes })
+        Some(ValidatedOffsets { group, offsets, refused, bytes })
     }
 
-    /// An OffsetCommit entry was applied: its outcome fills the parts that were not refused before.
+    /// Replies to an applied OffsetCommit, merging its outcome with the parts that were refused earlier.
     pub(super) fn offset_commit_applied(
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         token: Token,
         refused: Vec<Option<Refusal>>,
         outcome: Outcome,
@@ -135,48 +149,54 @@ impl Leader {
         };
         let mut applied = applied.into_iter();
         let part = |refused: Option<Refusal>| refused.map_or_else(|| applied.next().unwrap_or(Ok(())), Err);
-        turn.reply_applied(token, Response::Parts(refused.into_iter().map(part).collect()));
+        cx.reply_applied(token, Response::Parts(refused.into_iter().map(part).collect()));
     }
 
-    /// OffsetFetch.
-    pub(super) fn offset_fetch(&mut self, turn: &mut Turn<'_>, caller: Caller, token: Token, request: OffsetFetch) {
+    /// Handles OffsetFetch.
+    pub(super) fn offset_fetch(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: Caller,
+        token: Token,
+        request: OffsetFetch,
+    ) {
         if let Err(refusal) = self.groups.check_offset_fetch(&request) {
-            return turn.reply(token, Response::Refused(refusal));
+            return cx.reply(token, Response::Refused(refusal));
         }
-        self.write_lost_aborts(turn, &request.group);
+        self.write_lost_aborts(cx, &request.group);
         let after = self.proposals.last_ticket();
-        self.answer_fetch(turn, Fetching { caller, token, request, after });
+        self.answer_fetch(cx, Fetching { caller, token, request, after });
     }
 
-    fn answer_fetch(&mut self, turn: &mut Turn<'_>, fetching: Fetching) {
+    fn answer_fetch(&mut self, cx: &mut EventContext<'_>, fetching: Fetching) {
         let Fetching { caller, token, request, .. } = &fetching;
-        let ending = self.abort_former_owners(turn, caller, request);
-        let frozen = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_frozen);
-        let former = ending.iter().map(|id| if frozen(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
+        let pending = self.abort_former_owners(cx, caller, request);
+        let blocked = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_blocked);
+        let former = pending.iter().map(|id| if blocked(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
         match self.obstacle(&fetching).max(self.commit_before(&fetching)).max(former.unwrap_or(Obstacle::None)) {
-            Obstacle::Unknown => turn.reply(*token, Response::Refused(Refusal::FateUnknown)),
+            Obstacle::Unknown => cx.reply(*token, Response::Refused(Refusal::FateUnknown)),
             Obstacle::None => {
-                let response = self.fetched(turn, request);
-                if !self.outbox_fetch(turn, caller, *token, request, &response) {
-                    turn.reply(*token, response);
+                let response = self.fetched(cx, request);
+                if !self.outbox_fetch(cx, caller, *token, request, &response) {
+                    cx.reply(*token, response);
                 }
             }
             Obstacle::Waits if self.fetches.len() >= limits::WAITING_OFFSET_FETCHES_MAX => {
-                turn.reply(*token, Response::Refused(Refusal::Overloaded));
+                cx.reply(*token, Response::Refused(Refusal::Overloaded));
             }
             Obstacle::Waits => self.fetches.push(fetching),
         }
     }
 
-    /// The fate of an EndTxn or OffsetCommit became known, or unknown: answers the OffsetFetches that waited for it.
-    pub(super) fn answer_fetches(&mut self, turn: &mut Turn<'_>) {
+    /// Retries the waiting OffsetFetches after a proposal was applied, was discarded or timed out.
+    pub(super) fn answer_fetches(&mut self, cx: &mut EventContext<'_>) {
         for fetching in std::mem::take(&mut self.fetches) {
-            self.answer_fetch(turn, fetching);
+            self.answer_fetch(cx, fetching);
         }
     }
 
-    /// Whether a plain commit to that group came before the OffsetFetch and is still in flight. The member that had a partition may have
-    /// given it up since (Java's `commitAsync`, then a rebalance), and the one that has it now must not start from before that commit.
+    /// Checks for an earlier OffsetCommit of the group that is still in flight. Its member may have given up the
+    /// partition since (Java's `commitAsync`, then a rebalance), and the new owner must not start before that commit.
     fn commit_before(&self, fetching: &Fetching) -> Obstacle {
         let group = &fetching.request.group;
         let Some(in_flight) = self.commits.in_flight.get(group) else { return Obstacle::None };
@@ -185,29 +205,29 @@ impl Leader {
         before.map(how).max().unwrap_or(Obstacle::None)
     }
 
-    /// Stages of this group that may still commit offsets.
+    /// Returns the live stages with offsets of this group.
     fn stages_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (&'a Transaction, &'a Stage)> {
         let ids = self.transactions.by_group.get(group).into_iter().flatten();
         let transactions = ids.filter_map(|id| self.transactions.by_id.get(id));
         transactions.filter_map(|transaction| transaction.live().map(|stage| (transaction, stage)))
     }
 
-    /// What was proposed before the OffsetFetch and may still commit these offsets. What came after it is no business of its: where
-    /// somebody always commits, there would be no end to it.
+    /// Checks for earlier proposals that may still change these offsets. Later commits are ignored, or the OffsetFetch
+    /// could wait forever in a busy group.
     fn obstacle(&self, fetching: &Fetching) -> Obstacle {
         let Fetching { request, after, .. } = fetching;
-        let asks_for = |stage: &Stage| {
+        let is_requested = |stage: &Stage| {
             let Some(staged) = stage.offsets.get(&request.group) else { return false };
-            let asked = request.partitions.as_ref();
-            asked.is_none_or(|asked| asked.iter().any(|partition| staged.contains_key(partition)))
+            let requested = request.partitions.as_ref();
+            requested.is_none_or(|requested| requested.iter().any(|partition| staged.contains_key(partition)))
         };
-        let in_the_way = |(transaction, stage): (&Transaction, &Stage)| match &transaction.ending {
-            Some(ending)
-                if ending.ticket <= *after
-                    && matches!(ending.kind, EndingKind::End { commit: true, .. })
-                    && asks_for(stage) =>
+        let in_the_way = |(transaction, stage): (&Transaction, &Stage)| match &transaction.pending_end {
+            Some(pending_end)
+                if pending_end.ticket <= *after
+                    && matches!(pending_end.kind, PendingEndKind::End { commit: true, .. })
+                    && is_requested(stage) =>
             {
-                if ending.unknown {
+                if pending_end.unknown {
                     Obstacle::Unknown
                 } else {
                     Obstacle::Waits
@@ -224,8 +244,8 @@ impl Leader {
         self.stages_of(&request.group).map(in_the_way).max().unwrap_or(Obstacle::None).max(others)
     }
 
-    pub(super) fn fetched(&self, turn: &Turn<'_>, request: &OffsetFetch) -> Response {
-        let table = turn.machine.group_offsets();
+    pub(super) fn fetched(&self, cx: &EventContext<'_>, request: &OffsetFetch) -> Response {
+        let table = cx.machine.group_offsets();
         let all = || table.group(&request.group).map(|group| group.offsets.keys().copied().collect());
         let partitions: Vec<TopicPartition> = request.partitions.clone().or_else(all).unwrap_or_default();
         let staged = |partition: &TopicPartition| {
@@ -246,20 +266,21 @@ impl Leader {
         Response::Offsets(partitions.into_iter().map(answer).collect())
     }
 
-    /// After every call that may change groups: aborts the transactions of expelled members.
-    pub(super) fn follow_groups(&mut self, turn: &mut Turn<'_>) {
+    /// Aborts the transactions of expelled members, updates outbox workers and logs group changes. Must follow every
+    /// call that may change a group.
+    pub(super) fn follow_groups(&mut self, cx: &mut EventContext<'_>) {
         for (group, member_id) in self.groups.drain_expelled() {
-            self.abort_stages_of_member(turn, &group, &member_id);
+            self.abort_stages_of_member(cx, &group, &member_id);
         }
         for group in self.groups.drain_changed() {
-            // Its last member may have come and gone between two looks at what expires.
-            self.expiry.saw_members(&group, turn.now.wall_ms);
-            self.follow_lives(turn, &group);
+            // Its last member may have joined and left between two expiry checks.
+            self.expiry.saw_members(&group, cx.now.wall_ms);
+            self.update_workers(cx, &group);
         }
-        self.log_groups(turn);
+        self.log_groups(cx);
     }
 
-    /// Topics were made, grew or went: consumer groups that read them get another assignment.
+    /// Notifies consumer groups that topics were created, grown or deleted, so that they update their assignments.
     pub(super) fn follow_topics(&mut self, machine: &Machine, results: &[Result<TopicId, Refusal>]) {
         let changed = results.iter().flatten().filter_map(|id| machine.topics().get(*id));
         self.groups.topics_changed(changed.map(|topic| topic.name.as_str()));

@@ -1,10 +1,11 @@
-//! Decides where a transaction is kept: in the leader's memory, or in the log (`katomic.txn.staging`).
+//! Decides whether an open transaction is kept in the leader's memory or in the Raft log (`katomic.txn.staging`).
 //!
-//! Under `auto`, only a busy producer whose client can repeat a lost transaction gets memory. A TV2 producer needs a
-//! replicated grant for that (`state/grants.rs`), which its third short commit in a row brings. A TV1 producer needs the
-//! same record of commits and no grant, because each of its in-memory transactions writes a begin marker.
+//! Under `auto`, memory is only for *busy* producers: those with three short commits in a row, whose client can repeat
+//! a lost transaction. A TV2 producer also needs a *grant* (`state/grants.rs`), a replicated permission that comes with
+//! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
+//! because each of its in-memory transactions writes a begin marker.
 //!
-//! A grant is revoked by InitProducerId, by a promotion, when its id has been idle, and before a planned stop.
+//! A grant is revoked by InitProducerId, by a promotion, when its id is idle, and before a planned stop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::proposals::Purpose;
 use super::request::Caller;
-use super::{Leader, Turn};
+use super::{EventContext, Leader};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
@@ -23,10 +24,10 @@ const BUSY_AFTER_COMMITS: u8 = 3;
 const IDLE_MS: u64 = 9_000;
 /// How often grants are checked for idle producers, and how soon a revocation that was not applied is repeated.
 const SWEEP_MS: u64 = 500;
-/// A transaction is short below this time, and a client is silent beyond it, while the log answers at once.
-const PATIENCE_MS: u64 = 100;
-/// The same while the log is slow.
-const PATIENCE_MS_MAX: u64 = 2_000;
+/// The base threshold: a transaction is short below this time, and a client is silent beyond it.
+const THRESHOLD_MS: u64 = 100;
+/// The upper limit of that threshold, which grows with commit latency.
+const THRESHOLD_MS_MAX: u64 = 2_000;
 /// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
 const TIMEOUT_MS_MAX: i32 = 60_000;
 /// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
@@ -50,7 +51,7 @@ impl Default for StagingSettings {
     }
 }
 
-/// The value of `katomic.txn.staging` that a term goes by.
+/// The value of `katomic.txn.staging` for one term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mode {
     Auto,
@@ -81,12 +82,12 @@ pub(super) struct Activity {
     short_commits: u8,
     /// When its last EndTxn was proposed.
     ended_ms: u64,
-    /// Until then a revocation of its grant is not repeated.
+    /// A revocation of its grant is not repeated before this time.
     revoking_until_ms: u64,
 }
 
 impl Activity {
-    /// Makes the producer earn in-memory staging again.
+    /// Resets the count, so that the producer is no longer busy.
     pub fn reset(&mut self) {
         self.short_commits = 0;
     }
@@ -100,7 +101,7 @@ impl Activity {
     }
 }
 
-/// What a term knows about placement.
+/// The placement state of one term.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     /// Fixed when the term begins.
@@ -121,9 +122,10 @@ impl Placement {
 
     /// Returns the time below which a transaction is short, and beyond which its client is silent.
     ///
-    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down further.
-    pub fn patience_ms(&self) -> u64 {
-        (PATIENCE_MS + self.latency_x8_ms).min(PATIENCE_MS_MAX)
+    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down
+    /// further.
+    pub fn threshold_ms(&self) -> u64 {
+        (THRESHOLD_MS + self.latency_x8_ms).min(THRESHOLD_MS_MAX)
     }
 }
 
@@ -136,7 +138,7 @@ fn repeats_lost_transactions(caller: &Caller) -> bool {
 }
 
 impl Leader {
-    /// Goes by these staging settings. A change of the mode counts from the next term on.
+    /// Replaces the staging settings. A change of mode takes effect in the next term.
     pub fn change_staging(&mut self, staging: StagingSettings) {
         self.staging = staging;
     }
@@ -148,14 +150,14 @@ impl Leader {
     }
 
     /// Fixes the mode of a term that starts.
-    pub(super) fn start_placement(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn start_placement(&mut self, cx: &mut EventContext<'_>) {
         let mode = match (self.settings.replicated_staging, self.staging.auto) {
             (true, _) => Mode::Replicated,
             (false, true) => Mode::Auto,
             (false, false) => Mode::Memory,
         };
         self.placement = Placement { mode, ..Placement::default() };
-        self.declare_staging(turn);
+        self.declare_staging(cx);
     }
 
     /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
@@ -163,39 +165,39 @@ impl Leader {
         if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
     }
 
-    /// Proposes how this leader stages, unless the log says so already. A repeated entry changes nothing.
-    pub(super) fn declare_staging(&mut self, turn: &mut Turn<'_>) {
-        let replicated = self.mode(turn.machine) != Mode::Memory;
-        if turn.machine.transactions().staging_is_replicated() != replicated {
-            self.proposals.propose(turn, Command::TxnStaging { replicated }, Purpose::Nothing);
+    /// Proposes this leader's staging mode, unless the log has it already. A repeated entry changes nothing.
+    pub(super) fn declare_staging(&mut self, cx: &mut EventContext<'_>) {
+        let replicated = self.mode(cx.machine) != Mode::Memory;
+        if cx.machine.transactions().staging_is_replicated() != replicated {
+            self.proposals.propose(cx, Command::TxnStaging { replicated }, Purpose::Nothing);
         }
     }
 
     /// Returns whether a transaction that this id opens now is kept in memory.
-    pub(super) fn opens_in_memory(&self, turn: &Turn<'_>, id: &str, tv1: bool) -> bool {
-        let transactions = turn.machine.transactions();
-        match self.mode(turn.machine) {
+    pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
+        let transactions = cx.machine.transactions();
+        match self.mode(cx.machine) {
             _ if self.is_draining() => false,
             Mode::Replicated => false,
             Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
             Mode::Auto => {
-                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(turn.now.mono_ms));
-                busy && (tv1 || transactions.grant(id) == Some(turn.term))
+                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
+                busy && (tv1 || transactions.grant(id) == Some(cx.term))
             }
         }
     }
 
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
-    pub(super) fn note_end(&mut self, turn: &Turn<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
-        if self.mode(turn.machine) != Mode::Auto {
+    pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
+        if self.mode(cx.machine) != Mode::Auto {
             return false;
         }
-        let (now_ms, patience_ms) = (turn.now.mono_ms, self.placement.patience_ms());
-        let eligible = !self.is_draining() && self.is_eligible(turn.machine, id, caller);
+        let (now_ms, threshold_ms) = (cx.now.mono_ms, self.placement.threshold_ms());
+        let eligible = !self.is_draining() && self.is_eligible(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.live();
         let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
-        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + patience_ms);
+        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
         let activity = &mut transaction.activity;
         activity.short_commits = match (eligible, in_memory, short) {
             (true, true, _) => BUSY_AFTER_COMMITS,
@@ -219,24 +221,24 @@ impl Leader {
     }
 
     /// Notes that a commit with a grant is proposed.
-    pub(super) fn note_grant(&mut self, turn: &Turn<'_>, id: &Arc<str>) {
+    pub(super) fn note_grant(&mut self, cx: &EventContext<'_>, id: &Arc<str>) {
         self.placement.granted.insert(id.clone());
-        self.placement.sweep_ms.get_or_insert(turn.now.mono_ms + SWEEP_MS);
+        self.placement.sweep_ms.get_or_insert(cx.now.mono_ms + SWEEP_MS);
     }
 
     /// Revokes the grants of idle ids, or of all ids before a planned stop.
     ///
-    /// An id with a stage keeps its grant: the stage may be live in memory, or aborted in memory alone. From the proposal on
-    /// the id's transactions are logged, so nothing is acknowledged from memory under a grant that may be gone.
-    pub(super) fn revoke_grants(&mut self, turn: &mut Turn<'_>) {
-        let (now_ms, draining) = (turn.now.mono_ms, self.is_draining());
+    /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
+    /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
+    pub(super) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
+        let (now_ms, draining) = (cx.now.mono_ms, self.is_draining());
         let (mut ids, mut bytes) = (Vec::new(), 0);
         self.placement.granted.retain(|id| {
             let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
-            if transaction.ending.is_some() {
+            if transaction.pending_end.is_some() {
                 return true;
             }
-            if turn.machine.transactions().grant(id) != Some(turn.term) {
+            if cx.machine.transactions().grant(id) != Some(cx.term) {
                 return false;
             }
             let activity = &mut transaction.activity;
@@ -250,7 +252,7 @@ impl Leader {
             true
         });
         if !ids.is_empty() {
-            self.proposals.propose(turn, Command::RevokeGrants(ids), Purpose::Nothing);
+            self.proposals.propose(cx, Command::RevokeGrants(ids), Purpose::Nothing);
         }
         let next_ms = if bytes < limits::EXPIRED_NAME_BYTES_MAX { now_ms + SWEEP_MS } else { now_ms };
         self.placement.sweep_ms = (!self.placement.granted.is_empty()).then_some(next_ms);

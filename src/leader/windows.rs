@@ -1,13 +1,14 @@
-//! How much longer retention keeps what a group has not committed yet. Only tells; nothing is decided by it.
+//! Computes the retention window: how much longer retention keeps the oldest record that a group has not committed. It
+//! is only reported, and affects no decision (`docs/retention.md`).
 //!
-//! Retention removes whole segments, oldest first (`retention`), so the oldest record not committed goes with its
-//! segment. By age that is when this segment *and all in front of it* are older than `retention.ms`, each by its greatest
-//! timestamp. Where `retention.bytes` may remove those in front first, the own segment's timestamp alone counts.
-//! By size it is when the segments behind it hold `retention.bytes`.
+//! Retention deletes whole segments, oldest first, so the record is deleted with its segment. By age, that happens when
+//! the maximum timestamps of this segment *and all earlier ones* are older than `retention.ms`. If `retention.bytes`
+//! may delete the earlier ones first, only this segment's timestamp counts. By size, it happens when the later segments
+//! hold `retention.bytes`. A record that is not in a segment yet counts by its batch's timestamp.
 //!
-//! Both are lower bounds: the record is not removed earlier as long as nobody changes settings or deletes records, and clocks run
-//! evenly. It may stay longer: retention looks from time to time only, and a segment that still grows may become younger.
-//! A record that no segment holds yet (it was produced a moment ago) counts by its batch.
+//! Both values are lower bounds, provided that settings do not change, DeleteRecords is not used and the clock does not
+//! jump. The record may stay longer, because retention runs periodically and the active segment can get newer
+//! timestamps.
 
 mod unstarted;
 
@@ -21,26 +22,26 @@ use crate::state::partitions::Partition;
 use crate::state::topics::Topic;
 use crate::types::{Offset, PartitionFacts, PartitionId, SegmentFacts, TopicPartition};
 
-/// How a group's committed offset stands with retention.
+/// The retention window of one committed offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     /// Offsets between the committed one and the log's end.
     pub lag_records: i64,
-    /// Those of them that are in front of the log's start: deleted before the group committed them.
+    /// The part of the lag that is below the log start offset, and so was deleted before the group committed it.
     pub lost_records: i64,
-    /// What the partition is kept by.
+    /// The partition's retention limits.
     pub kept: Kept,
-    /// The timestamp that age is counted from; None if nothing is waited for, nothing limits it, or it is lost.
+    /// The timestamp from which age is counted; `None` if there is no lag, no limit, or the record is already deleted.
     pub newest_ms: Option<i64>,
-    /// Time until age may remove the oldest record not committed; 0 if the next look does, or something is lost. None: never.
+    /// Time until the oldest uncommitted record may be deleted by age. 0 if it is due or deleted; `None` for never.
     pub left_ms: Option<i64>,
-    /// Bytes that must be written behind it until size may remove it; likewise.
+    /// Bytes to be written until it may be deleted by size. 0 and `None` as for `left_ms`.
     pub left_bytes: Option<i64>,
 }
 
 impl Window {
-    /// The part of the window that is left, the smaller one of age and size: 0 when the record goes. More than 1 where
-    /// timestamps lie in the future. None: it stays.
+    /// Returns the remaining fraction of the window, by age or by size, whichever is smaller. It is 0 when the record
+    /// is due, and above 1 if timestamps are in the future. Returns `None` if the record is never deleted.
     pub fn left_ratio(&self) -> Option<f64> {
         let of = |left: Option<i64>, kept: i64| {
             left.map(|left| if left > 0 { left as f64 / kept.max(1) as f64 } else { 0.0 })
@@ -50,61 +51,61 @@ impl Window {
     }
 }
 
-/// One segment, and what is around it.
+/// A segment with totals over its neighbours.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct SegmentTotals {
     of: SegmentFacts,
-    /// Greatest timestamp of it and of those in front of it.
+    /// The maximum timestamp of this segment and all earlier ones.
     greatest_ms: i64,
-    /// Bytes of those behind it.
+    /// Bytes of all later segments.
     bytes_behind: i64,
 }
 
-/// A partition as retention sees it: each offset of it is then found by bisection.
+/// A partition's segments, prepared for finding the window of an offset by binary search.
 #[derive(Debug)]
-struct Standing<'a> {
+struct PartitionSegments<'a> {
     kept: Kept,
     partition: &'a Partition,
     now_ms: i64,
-    steps: Vec<Step>,
+    totals: Vec<SegmentTotals>,
     /// There may be holes between segments.
     compacted: bool,
 }
 
-impl<'a> Standing<'a> {
+impl<'a> PartitionSegments<'a> {
     fn new(kept: Kept, partition: &'a Partition, segments: &[SegmentFacts], now_ms: i64) -> Self {
         let mut greatest_ms = i64::MIN;
         let up_to = |of: &SegmentFacts| {
             greatest_ms = greatest_ms.max(of.greatest_ms);
-            Step { of: *of, greatest_ms, bytes_behind: 0 }
+            SegmentTotals { of: *of, greatest_ms, bytes_behind: 0 }
         };
-        let mut steps: Vec<Step> = segments.iter().map(up_to).collect();
+        let mut totals: Vec<SegmentTotals> = segments.iter().map(up_to).collect();
         let mut behind = 0i64;
-        for step in steps.iter_mut().rev() {
-            step.bytes_behind = behind;
-            behind = behind.saturating_add_unsigned(step.of.bytes);
+        for segment in totals.iter_mut().rev() {
+            segment.bytes_behind = behind;
+            behind = behind.saturating_add_unsigned(segment.of.bytes);
         }
-        Self { kept, partition, now_ms, steps, compacted: false }
+        Self { kept, partition, now_ms, totals, compacted: false }
     }
 
-    /// `unwritten_ms`: the time of the batch that holds the record, should no segment hold it.
+    /// Returns the window of an offset. `unwritten_ms` is its batch's timestamp, used if it is not in a segment yet.
     fn window(&self, committed: Offset, unwritten_ms: Option<i64>) -> Window {
-        let all = kept_all(self.kept, self.partition, committed);
+        let all = window_not_at_risk(self.kept, self.partition, committed);
         if !is_at_risk(self.kept, self.partition, committed) {
             return all;
         }
         let by_size_too = self.kept.bytes >= 0;
-        let at = self.steps.partition_point(|step| step.of.next <= committed);
-        let found = match (self.steps.get(at), unwritten_ms) {
-            // Compaction may have left nothing at the committed offset: the next record is meant then.
-            (Some(step), _) if step.of.base <= committed || self.compacted => {
-                Some((if by_size_too { step.of.greatest_ms } else { step.greatest_ms }, step.bytes_behind))
+        let at = self.totals.partition_point(|segment| segment.of.next <= committed);
+        let found = match (self.totals.get(at), unwritten_ms) {
+            // If compaction removed the record at the committed offset, the next record counts.
+            (Some(segment), _) if segment.of.base <= committed || self.compacted => {
+                Some((if by_size_too { segment.of.greatest_ms } else { segment.greatest_ms }, segment.bytes_behind))
             }
             (None, Some(own_ms)) => {
-                let in_front = self.steps.last().filter(|_| !by_size_too);
-                Some((in_front.map_or(own_ms, |step| step.greatest_ms.max(own_ms)), 0))
+                let in_front = self.totals.last().filter(|_| !by_size_too);
+                Some((in_front.map_or(own_ms, |segment| segment.greatest_ms.max(own_ms)), 0))
             }
-            // It was removed since the state was looked at.
+            // The segment was deleted after the state was read.
             _ => None,
         };
         let (newest_ms, bytes_behind) = found.unzip();
@@ -119,13 +120,13 @@ impl<'a> Standing<'a> {
     }
 }
 
-/// Whether segments must be looked at: something is waited for, is still there, and does not stay for ever.
+/// Returns whether the record at `committed` exists and retention can delete it. Only then are segments needed.
 fn is_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> bool {
     (partition.log_start_offset..partition.next_offset).contains(&committed) && (kept.ms >= 0 || kept.bytes >= 0)
 }
 
-/// The window where they need not.
-fn kept_all(kept: Kept, partition: &Partition, committed: Offset) -> Window {
+/// Returns the window of an offset that is not at risk.
+fn window_not_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> Window {
     let lost_records = (partition.log_start_offset.0 - committed.0).max(0);
     let left = (lost_records > 0).then_some(0);
     Window {
@@ -138,12 +139,12 @@ fn kept_all(kept: Kept, partition: &Partition, committed: Offset) -> Window {
     }
 }
 
-/// Which committed offsets to look at; None: all.
+/// A filter for committed offsets. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Only {
-    /// Of this group.
+    /// Only this group.
     pub group: Option<String>,
-    /// Of this topic.
+    /// Only this topic.
     pub topic: Option<String>,
 }
 
@@ -152,7 +153,7 @@ impl Only {
         machine.group_offsets().iter().filter(|(name, _)| self.group.as_ref().is_none_or(|of| of == name))
     }
 
-    /// None if the partition is gone, or its topic is not meant.
+    /// Returns the partition, unless it was deleted or its topic is filtered out.
     fn partition<'a>(&self, machine: &'a Machine, of: TopicPartition) -> Option<(&'a Topic, &'a Partition)> {
         let topic = machine.topics().get(of.topic)?;
         let partition = machine.topics().partition(of)?;
@@ -160,38 +161,38 @@ impl Only {
     }
 }
 
-/// One committed offset and its window; or that of a partition where the group has none ([`each_unstarted`]).
+/// A group's window in one partition. [`each_unstarted`] reports those without a committed offset.
 #[derive(Clone, Copy, Debug)]
 pub struct Found<'a> {
-    /// Whose.
+    /// The group id.
     pub group: &'a str,
-    /// Of which topic.
+    /// The topic.
     pub topic: &'a Topic,
-    /// Of which of its partitions.
+    /// The partition number.
     pub partition: PartitionId,
-    /// The offset; None: the window is that of the oldest record there is.
+    /// The committed offset. If `None`, the window is that of the partition's oldest record.
     pub committed: Option<Offset>,
-    /// Where the log starts.
+    /// The partition's log start offset.
     pub log_start_offset: Offset,
-    /// Where it ends.
+    /// The partition's high watermark.
     pub high_watermark: Offset,
-    /// How it stands.
+    /// The retention window.
     pub window: Window,
 }
 
-/// What `segments` tells of a partition: its segments, and the times of batches with these offsets that none may hold.
+/// Returns a partition's segments and, for each given offset that may not be in a segment yet, its batch's timestamp.
 pub type FactsAt<'a> = &'a dyn Fn(TopicPartition, &[Offset]) -> Option<(PartitionFacts, Vec<Option<i64>>)>;
 
-/// Looks at committed offsets, in no particular order. `node`: what is kept where neither topic nor brokers say.
+/// Calls `visit` for each committed offset, in no particular order. `node` holds this node's default retention limits.
 ///
-/// No record is read. Each partition's segments are looked at once for all groups
-/// ([`RETENTION_LOOK_OFFSETS_MAX`] offsets at a time), and only where one of them waits for something.
+/// No records are read. A partition's segments are examined only if a group lags there, and once for all groups (per
+/// [`RETENTION_LOOK_OFFSETS_MAX`] offsets).
 pub fn each<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
     only: &Only,
     facts_at: FactsAt<'_>,
-    mut look: impl FnMut(Found<'a>),
+    mut visit: impl FnMut(Found<'a>),
 ) {
     let mut at_risk: Vec<(TopicPartition, &str, Offset)> = Vec::new();
     for (group, state) in only.groups(machine) {
@@ -201,24 +202,24 @@ pub fn each<'a>(
             if is_at_risk(kept, partition, committed.offset) {
                 at_risk.push((*of, group, committed.offset));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
-                    judge((machine, node), now_ms, &mut at_risk, facts_at, &mut look);
+                    visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
                 }
             } else {
-                let window = kept_all(kept, partition, committed.offset);
-                look(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
+                let window = window_not_at_risk(kept, partition, committed.offset);
+                visit(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
             }
         }
     }
-    judge((machine, node), now_ms, &mut at_risk, facts_at, &mut look);
+    visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
 }
 
-/// Looks at the segments of these offsets, and takes them off the list.
-fn judge<'a>(
+/// Computes and visits the windows of these offsets, then clears the list.
+fn visit_at_risk<'a>(
     (machine, node): (&'a Machine, Kept),
     now_ms: i64,
     at_risk: &mut Vec<(TopicPartition, &'a str, Offset)>,
     facts_at: FactsAt<'_>,
-    look: &mut impl FnMut(Found<'a>),
+    visit: &mut impl FnMut(Found<'a>),
 ) {
     at_risk.sort_unstable();
     for same in at_risk.chunk_by(|(one, ..), (other, ..)| one == other) {
@@ -227,28 +228,28 @@ fn judge<'a>(
         let partition = machine.topics().partition(of).expect("it was just found");
         let offsets: Vec<Offset> = same.iter().map(|(_, _, committed)| *committed).collect();
         let kept = Kept::by(node, machine, topic);
-        let (standing, times) = standing(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
+        let (segments, times) = segments_of(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
         for (at, (_, group, committed)) in same.iter().enumerate() {
-            let window = standing.window(*committed, times.get(at).copied().flatten());
-            look(found(group, topic, partition, (of.partition, Some(*committed)), window));
+            let window = segments.window(*committed, times.get(at).copied().flatten());
+            visit(found(group, topic, partition, (of.partition, Some(*committed)), window));
         }
     }
     at_risk.clear();
 }
 
-/// A partition by its segments, and the times of batches with these offsets that none may hold.
-fn standing<'a>(
+/// Loads a partition's segments, and the batch timestamps of those offsets that may not be in a segment yet.
+fn segments_of<'a>(
     kept: Kept,
     (topic, partition): (&Topic, &'a Partition),
     (of, offsets): (TopicPartition, &[Offset]),
     now_ms: i64,
     facts_at: FactsAt<'_>,
-) -> (Standing<'a>, Vec<Option<i64>>) {
-    // A topic that is gone since has neither segments nor times.
+) -> (PartitionSegments<'a>, Vec<Option<i64>>) {
+    // A topic that was deleted meanwhile has neither segments nor timestamps.
     let (segments, times) =
         facts_at(of, offsets).map_or_else(Default::default, |(facts, times)| (facts.segments, times));
-    let standing = Standing::new(kept, partition, &segments, now_ms);
-    (Standing { compacted: topic.settings.compact, ..standing }, times)
+    let prepared = PartitionSegments::new(kept, partition, &segments, now_ms);
+    (PartitionSegments { compacted: topic.settings.compact, ..prepared }, times)
 }
 
 fn found<'a>(
