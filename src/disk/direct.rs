@@ -1,10 +1,13 @@
-//! Writes past the page cache (O_DIRECT), for what nobody reads back soon: the kernel's copy of it costs pages, a
-//! writeback and their reclaim, all while somebody waits for an acknowledgement.
+//! Direct writes (O_DIRECT), which bypass the page cache, for data that will not be read soon.
 //!
-//! What O_DIRECT takes is aligned in memory, position and length. The caller sees to the last two, a buffer here to the first.
-//! The kernel keeps both views of a file the same (it drops cached pages that a direct write covers), as long as nobody
-//! writes the same block both ways at once: each file has one writer, and the zeros ahead of the log share no block with its
-//! frames. Nothing is durable before fdatasync here either: that flushes the file's length and the drive.
+//! Caching such data costs page allocation, write-back and reclaim, all while a client waits for its acknowledgement.
+//!
+//! O_DIRECT needs an aligned buffer, position and length. This module provides the buffer, and the caller aligns the
+//! position and length. The kernel drops the cached pages that a direct write covers, so cached reads stay correct
+//! unless a block is written both ways at once. That does not happen: each file has one writer, and the zeros that are
+//! written ahead of the Raft log share no block with its frames.
+//!
+//! A direct write still needs fdatasync, which flushes the file's length and the drive's cache.
 
 use std::cell::RefCell;
 use std::fs;
@@ -17,28 +20,29 @@ use memmap2::MmapMut;
 
 use super::BLOCK_BYTES;
 
-/// Size of the aligned buffer, of which each thread that writes so has one: a huge page of x86-64, and of Arm with pages of 4 KiB.
+/// Size of the aligned buffer that each writing thread has. It is one huge page on x86-64, and on Arm with 4 KiB pages.
 const BUFFER_BYTES: usize = 2 << 20;
 
 thread_local! {
     static BUFFER: RefCell<Option<Aligned>> = RefCell::new(Aligned::new());
 }
 
-/// A second handle of a file, made when the first such write comes.
+/// A second handle of a file, opened with O_DIRECT at the first direct write.
 #[derive(Debug, Default)]
 pub(super) struct Direct {
-    /// None where the file system has no direct writes.
+    /// Holds None if the file system does not support direct writes.
     handle: OnceLock<Option<fs::File>>,
-    /// It opened the file for them, and then took none: blocks larger than ours, some network file systems.
+    /// The file was opened with O_DIRECT, but a write was rejected. Drives with blocks above [`BLOCK_BYTES`] and some
+    /// network file systems do that.
     refused: AtomicBool,
 }
 
 impl Direct {
-    /// Writes `slices` at `position` past the page cache. False if the caller must write all of them itself: they are no whole
-    /// blocks, or the file system cannot.
+    /// Writes `slices` at `position`, bypassing the page cache. Returns false if they are not whole blocks or the file
+    /// system does not support it. The caller must then write all of them itself.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     pub(super) fn write(&self, file: &fs::File, slices: &[&[u8]], position: u64) -> io::Result<bool> {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
         let whole = position.is_multiple_of(BLOCK_BYTES) && (len as u64).is_multiple_of(BLOCK_BYTES);
@@ -54,8 +58,8 @@ impl Direct {
     }
 }
 
-/// Gives the `len` bytes of `slices` to `write` in aligned pieces, with their places. False if it refused one: a drive of larger
-/// blocks takes only what happens to begin and end at one of them.
+/// Passes the `len` bytes of `slices` to `write` in aligned pieces, each with its position within `len`. Returns false
+/// if a piece is rejected. A drive with larger blocks accepts only pieces that happen to be aligned to them.
 fn write_whole(
     slices: &[&[u8]],
     len: usize,
@@ -76,8 +80,8 @@ fn write_whole(
     })
 }
 
-/// The same file again, with O_DIRECT. None where the file system has no such thing (some in memory) or /proc is not
-/// there.
+/// Opens the file again with O_DIRECT. Returns None if /proc is missing or the file system has no direct writes, as
+/// with some in-memory file systems.
 #[cfg(target_os = "linux")]
 fn reopen(file: &fs::File) -> Option<fs::File> {
     use std::os::fd::AsRawFd;
@@ -94,10 +98,10 @@ fn reopen(_: &fs::File) -> Option<fs::File> {
     None
 }
 
-/// Slices one after another, as one stream of bytes.
+/// Reads several slices as one stream of bytes.
 struct Source<'a> {
     slices: &'a [&'a [u8]],
-    /// Bytes of the first slice that were taken.
+    /// Bytes of the first slice that are already consumed.
     skip: usize,
 }
 
@@ -121,16 +125,18 @@ impl Source<'_> {
     }
 }
 
-/// A buffer that is one huge page, where the system gives one. The drive then gets a write as one stretch of memory and not as one for
-/// every 4 KiB, of which a request holds a few hundred at most and a virtual drive handles each by itself.
+/// A buffer that is one huge page if the system provides one.
+///
+/// The drive then gets a write as one contiguous range of memory instead of one range per 4 KiB. A request holds at
+/// most a few hundred ranges, and a virtual drive handles each of them separately.
 struct Aligned(MmapMut);
 
 impl Aligned {
-    /// None if there is no memory for it.
+    /// Maps the buffer. Returns None if there is no memory for it.
     fn new() -> Option<Self> {
-        // Twice the size has an aligned part wherever it lies. The rest is never touched, and takes no memory.
+        // A mapping of twice the size always contains an aligned part. The rest is never touched and uses no memory.
         let memory = MmapMut::map_anon(2 * BUFFER_BYTES).ok()?;
-        // Small pages do as well, only slower.
+        // Small pages work too, but are slower.
         #[cfg(target_os = "linux")]
         let _ = memory.advise(memmap2::Advice::HugePage);
         Some(Self(memory))
@@ -150,7 +156,7 @@ mod tests {
     use super::super::{Disk, RealDisk};
     use super::*;
 
-    /// Content and slices of odd sizes, empty ones among them.
+    /// Returns test data in slices of the given sizes.
     fn pieces(sizes: &[usize]) -> Vec<Vec<u8>> {
         sizes.iter().enumerate().map(|(n, size)| (0..*size).map(|i| (i * 7 + n) as u8 | 1).collect()).collect()
     }

@@ -1,10 +1,15 @@
-//! A disk in memory that loses what was not synced: for tests and for the simulation, never for data.
+//! An in-memory disk that loses unsynced data. It is only for tests and the simulation.
 //!
-//! [`FaultyDisk::crash`] is a power cut. It leaves of each file, page by page (4 KiB), any state between the last sync
-//! and the last write, so unsynced writes are dropped, reordered or torn at any byte; of the names in a directory, any
-//! prefix of the changes since its last sync. Directories themselves are durable at once. A failed sync loses its
-//! writes for good although they stay readable, as Linux does (the pages are marked clean).
-//! Everything random comes from the seed, so one seed and one order of calls give one outcome.
+//! [`FaultyDisk::crash`] simulates a power failure:
+//!
+//! - Each 4 KiB page of a file is left in any state between the last sync and the last write. Unsynced writes can thus
+//!   be dropped, reordered, or torn at any byte.
+//! - Any prefix of the unsynced changes to file names survives. A new directory is durable at once.
+//!
+//! A failed sync loses its writes permanently, although they stay readable. Linux does the same, because it marks the
+//! pages clean.
+//!
+//! All randomness comes from the seed, so the same seed and order of calls give the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +25,7 @@ mod content;
 
 use content::{Change, Node, Random};
 
-/// The disk. Clones are the same disk.
+/// An in-memory disk with injectable faults. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct FaultyDisk {
     state: Arc<Mutex<State>>,
@@ -29,18 +34,18 @@ pub struct FaultyDisk {
 #[derive(Debug)]
 struct State {
     random: Random,
-    /// After a crash the old handles answer nothing but errors.
+    /// Set by a crash. Existing handles then return only errors.
     dead: bool,
     dirs: BTreeSet<PathBuf>,
-    /// What programs see.
+    /// The file names that callers see.
     names: BTreeMap<PathBuf, u64>,
-    /// What a crash leaves, before the surviving prefix of `name_changes`.
+    /// The file names that survive any crash. A crash applies a prefix of `name_changes` to them.
     durable_names: BTreeMap<PathBuf, u64>,
     name_changes: Vec<NameChange>,
     nodes: BTreeMap<u64, Node>,
     next_node: u64,
     capacity_bytes: u64,
-    /// Counts down; the sync or read that takes it to zero fails, and `None` never fails.
+    /// Countdowns to the injected faults. The call that takes one to zero fails. `None` injects no fault.
     fail_sync_in: Option<u32>,
     fail_read_in: Option<u32>,
     cut_power_in: Option<u32>,
@@ -53,7 +58,7 @@ struct State {
 enum NameChange {
     Create(PathBuf, u64),
     Rename(PathBuf, PathBuf),
-    /// Of a directory, with all that is in it.
+    /// Renames a directory with its contents.
     RenameDir(PathBuf, PathBuf),
     Remove(PathBuf),
 }
@@ -67,7 +72,7 @@ struct FaultyFile {
 }
 
 impl FaultyDisk {
-    /// An empty disk whose crashes follow from `seed`.
+    /// Creates an empty disk. `seed` determines what its crashes lose.
     pub fn new(seed: u64) -> Self {
         let state = State {
             random: Random(seed),
@@ -89,7 +94,8 @@ impl FaultyDisk {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Cuts the power. This disk and its open files answer only errors from now on; what survived is returned.
+    /// Simulates a power failure, and returns a disk with what survived. This disk and its open files return only
+    /// errors afterwards.
     pub fn crash(&self) -> Self {
         let mut state = self.state.lock();
         state.dead = true;
@@ -111,7 +117,7 @@ impl FaultyDisk {
             let id = after.next_node;
             after.next_node += 1;
             after.nodes.insert(id, Node { durable: content.clone(), current: content, ..Node::default() });
-            // A directory whose removal did not survive is there too.
+            // If a file's removal is lost, its directories still exist too.
             after.dirs.extend(path.ancestors().skip(1).map(Path::to_owned));
             after.names.insert(path, id);
         }
@@ -121,28 +127,28 @@ impl FaultyDisk {
         survivors
     }
 
-    /// Lets the `count`-th next sync (of a file or a directory) fail with an I/O error; 1 is the very next.
+    /// Makes the `count`-th following sync of a file or directory fail with an I/O error. 1 means the next one.
     pub fn fail_sync_in(&self, count: u32) {
         self.state.lock().fail_sync_in = Some(count);
     }
 
-    /// Lets the `count`-th next read fail with an I/O error; 1 is the very next.
+    /// Makes the `count`-th following read fail with an I/O error. 1 means the next one.
     pub fn fail_read_in(&self, count: u32) {
         self.state.lock().fail_read_in = Some(count);
     }
 
-    /// Cuts the power at the `count`-th next call that changes something (a write, sync, creation, rename or removal):
-    /// a write still reaches the cache, all else fails before it has any effect. Then call [`Self::crash`].
+    /// Cuts the power at the `count`-th following write, sync, creation, rename or removal. A write still reaches the
+    /// cache. The other calls fail without any effect. Call [`Self::crash`] afterwards.
     pub fn cut_power_in(&self, count: u32) {
         self.state.lock().cut_power_in = Some(count);
     }
 
-    /// Sets how many bytes all files may have together; a write over it fails with `StorageFull`.
+    /// Limits the total size of all files. A write beyond the limit fails with `StorageFull`.
     pub fn set_capacity(&self, bytes: u64) {
         self.state.lock().capacity_bytes = bytes;
     }
 
-    /// Flips the bits of `mask` in one durable byte, as a decaying medium would.
+    /// Flips the bits of `mask` in one durable byte, to simulate a media error.
     ///
     /// # Panics
     /// If there is no such file or byte.
@@ -155,17 +161,17 @@ impl FaultyDisk {
         node.current[at] ^= mask;
     }
 
-    /// How many syncs succeeded.
+    /// Returns the number of successful syncs.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
 
-    /// Bytes of which was said that they may go to the disk.
+    /// Returns the bytes for which [`File::begin_write_back`] was called.
     pub fn write_back_bytes(&self) -> u64 {
         self.state.lock().write_back_bytes
     }
 
-    /// Bytes that were to go past the page cache.
+    /// Returns the bytes that were passed to [`File::write_through_at`].
     pub fn written_through_bytes(&self) -> u64 {
         self.state.lock().written_through_bytes
     }
@@ -205,7 +211,7 @@ impl NameChange {
         }
     }
 
-    /// The same change after a directory got another name.
+    /// Returns this change with its paths adjusted for a renamed directory.
     fn moved(self, from: &Path, to: &Path) -> Self {
         match self {
             Self::Create(path, id) => Self::Create(moved_path(&path, from, to), id),
@@ -229,7 +235,7 @@ impl State {
         if self.dead { Err(io::Error::other("the machine has crashed")) } else { Ok(self) }
     }
 
-    /// To be called by what changes something and cannot be half done.
+    /// Counts one modifying call towards the injected power failure. Returns an error if the power is off.
     fn powered(&mut self) -> io::Result<()> {
         self.dead |= Self::strikes(&mut self.cut_power_in);
         self.alive().map(|_| ())
@@ -246,7 +252,7 @@ impl State {
         self.names.values().map(|id| self.nodes[id].current.len() as u64).sum()
     }
 
-    /// Whether the fault that counts down in `counter` strikes now.
+    /// Decrements `counter`, and returns whether its fault is due.
     fn strikes(counter: &mut Option<u32>) -> bool {
         let Some(left) = counter else {
             return false;
@@ -362,8 +368,8 @@ impl Disk for FaultyDisk {
                 continue;
             }
             if let NameChange::RenameDir(from, to) = &change {
-                // What happened before in the directory, and is not durable, goes with it.
-                // What happened in the directory that had the name before is over.
+                // Earlier unsynced changes inside the directory move with it. Those inside the directory that had the
+                // target name before are dropped.
                 let mut before = std::mem::take(&mut state.name_changes);
                 before.retain(|change| !change.dir().is_some_and(|dir| dir.starts_with(to)));
                 state.name_changes = before.into_iter().map(|change| change.moved(from, to)).collect();
@@ -419,7 +425,7 @@ impl File for FaultyFile {
             let free = state.capacity_bytes.saturating_sub(state.used_bytes());
             usize::try_from(free).unwrap_or(usize::MAX).saturating_add(own).saturating_sub(at)
         };
-        // As pwrite does, a full disk takes what fits.
+        // A full disk writes the part that fits, as pwrite does.
         let full = bytes.len() > room;
         bytes.truncate(room);
         self.change(Change::Write(at, bytes))?;

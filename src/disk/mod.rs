@@ -1,5 +1,7 @@
-//! The seam to the disk: everything `wal` and `segments` do to files goes through [`Disk`], so tests can tear, lose
-//! and fail writes (`faulty`), and the simulation can run without a file system.
+//! The file system interface.
+//!
+//! `wal` and `segments` access files only through [`Disk`]. Tests can therefore tear, lose and fail writes (`faulty`),
+//! and the simulation runs without a file system.
 
 use std::fmt::Debug;
 use std::io;
@@ -21,137 +23,139 @@ pub use faulty::FaultyDisk;
 pub use priority::run_first;
 pub use real::{DirLock, RealDisk, lock_dir, raise_open_files};
 
-/// What position and length of a write past the page cache are multiples of: the largest logical block size of drives in use.
+/// Alignment of a direct write's position and length. It is the largest logical block size of common drives.
 pub const BLOCK_BYTES: u64 = 4 << 10;
 
-/// Bytes that are sent at once where there is no sendfile.
+/// Bytes that are copied and sent per call where sendfile is not available.
 const SEND_BYTES: usize = 64 << 10;
 
-/// A file system, as far as the broker needs one. Paths are absolute.
+/// The file system operations that the broker needs. Paths are absolute.
 pub trait Disk: Send + Sync + Debug {
-    /// Opens a file for reading and writing; creates it (empty) if `create`.
+    /// Opens a file for reading and writing. Creates a missing file if `create` is set.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>>;
-    /// Makes a directory and its parents.
+    /// Creates a directory and its parents.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Renames atomically, replacing what is there. Durable only after [`Disk::sync_dir`].
+    /// Renames atomically, replacing the target. The rename is durable only after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory with all that is in it.
+    /// Removes a directory and its contents.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Names in a directory (not whole paths), sorted.
+    /// Returns the sorted names, not the full paths, of a directory's entries.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
-    /// Makes names in a directory durable.
+    /// Makes a directory's entries durable.
     ///
     /// # Errors
-    /// As the operating system says; never retried.
+    /// If the operating system reports an error. A failed sync must not be retried.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Bytes that are free for us.
+    /// Returns the free bytes that this process may use.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
-    /// Bytes of the whole volume.
+    /// Returns the size of the volume in bytes.
     ///
     /// # Errors
-    /// As the operating system says, or if it is no disk with a size.
+    /// If the operating system reports an error, or the disk has no size.
     fn total_bytes(&self, _path: &Path) -> io::Result<u64> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-/// An open file. Writes are at positions; nothing is durable before [`File::sync_data`].
+/// An open file. Every write names its position. Nothing is durable before [`File::sync_data`].
 pub trait File: Send + Sync + Debug {
-    /// Reads up to `buf.len()` bytes at `position`; fewer only at the end of the file.
+    /// Reads up to `buf.len()` bytes at `position`. Reads fewer only at the end of the file.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes all slices one after another at `position` (one pwritev where possible).
+    /// Writes all slices consecutively at `position`, with one pwritev where possible.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn write_all_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()>;
-    /// As [`File::write_all_at`], past the page cache where that is possible: for whole blocks ([`BLOCK_BYTES`]) that nobody reads soon.
-    /// No other write may be under way where this one goes.
+    /// Writes like [`File::write_all_at`], but bypasses the page cache where possible. Meant for whole blocks
+    /// ([`BLOCK_BYTES`]) that will not be read soon. No other write to the same range may be in progress.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn write_through_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
         self.write_all_at(slices, position)
     }
-    /// fdatasync. An error is final: the caller must stop, never retry.
+    /// Calls fdatasync. After an error the caller must stop, and must not retry.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn sync_data(&self) -> io::Result<()>;
-    /// Has the system begin to write this range to the disk, so that [`File::sync_data`] finds little left: one sync of
-    /// hundreds of MiB makes every other sync on that disk wait. Neither waits nor makes anything durable; what fails, the
-    /// sync tells.
+    /// Starts writing this range to the disk, so that a later [`File::sync_data`] has little left to do. One sync of
+    /// hundreds of MiB would delay every other sync on the disk.
+    ///
+    /// It does not wait and makes nothing durable. The next sync reports any error.
     fn begin_write_back(&self, position: u64, len: u64) {
         let _ = (position, len);
     }
-    /// Sends up to `len` bytes at `position` to a socket that does not block: how many, 0 at the end of the file.
+    /// Sends up to `len` bytes at `position` to a non-blocking socket. Returns the bytes sent, 0 at the end of the
+    /// file.
     ///
     /// # Errors
-    /// WouldBlock if the socket takes none now; else as the operating system says.
+    /// `WouldBlock` if the socket's buffer is full, or any other error of the operating system.
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
         send_copied(self, socket, position, len)
     }
-    /// Has the system fetch this range from the disk, so that [`File::send`] need not wait for it. What fails, the sender
-    /// is told.
+    /// Reads this range into the page cache, so that [`File::send`] need not wait for the disk. Errors are left for
+    /// `send` to report.
     fn fetch_ahead(&self, position: u64, len: u64) {
         let _ = (position, len);
     }
-    /// Cuts or grows (with zeros) to `len`.
+    /// Truncates the file to `len`, or extends it with zeros.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Length in bytes.
+    /// Returns the length in bytes.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn len(&self) -> io::Result<u64>;
-    /// When it was last written to, by the wall clock of then.
+    /// Returns the wall-clock time of the last write.
     ///
     /// # Errors
-    /// As the operating system says, or if the disk does not note it.
+    /// If the operating system reports an error, or the disk does not record the time.
     fn modified(&self) -> io::Result<SystemTime> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Whether it is empty.
+    /// Returns whether the file is empty.
     ///
     /// # Errors
-    /// As the operating system says.
+    /// If the operating system reports an error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// [`File::send`] through memory.
+/// Implements [`File::send`] by copying through a buffer.
 fn send_copied<F: File + ?Sized>(file: &F, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
     let mut buf = vec![0; len.min(SEND_BYTES)];
     let read = file.read_at(&mut buf, position)?;
-    // A closed socket must give EPIPE, not SIGPIPE. On Apple's systems that relies on Rust programs ignoring the signal.
+    // A closed socket must give EPIPE, not SIGPIPE. On Apple's systems that relies on Rust ignoring the signal.
     #[cfg(target_vendor = "apple")]
     let flags = SendFlags::empty();
     #[cfg(not(target_vendor = "apple"))]

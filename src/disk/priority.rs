@@ -1,13 +1,16 @@
-//! Which threads go first.
+//! Real-time scheduling priority for threads on the write path.
 
 use std::io;
 use std::sync::Once;
 
-/// Lets the calling thread run before all that compute, and not those that it starts: the lowest real-time priority (`SCHED_RR`, sched(7)).
-/// For threads that mostly wait, and for which others wait: where every core is busy, one that comes back from a sync of 0.2 ms gets its
-/// turn some milliseconds later otherwise.
+/// Gives the calling thread the lowest real-time priority (`SCHED_RR`, see sched(7)). Threads that it starts do not
+/// inherit the priority.
 ///
-/// Without CAP_SYS_NICE or a limit for it (`RLIMIT_RTPRIO`) it is not permitted. That is logged once, and the thread is as before.
+/// This is for threads that mostly sleep and that other work waits for. If all cores are busy, a normal thread can wait
+/// milliseconds to be scheduled after a sync of 0.2 ms.
+///
+/// It needs CAP_SYS_NICE or an `RLIMIT_RTPRIO` limit. Otherwise the thread keeps its priority, and the failure is
+/// logged once.
 pub fn run_first() {
     static TOLD: Once = Once::new();
     if let Err(error) = set_realtime() {

@@ -1,7 +1,8 @@
-//! The operating system's disk: pread, pwritev, fdatasync, and a directory's fsync for its names.
+//! [`Disk`] on the operating system's file system, using pread, pwritev, fdatasync, and fsync for directories.
 //!
-//! With `bypass_fsync` every sync answers at once without doing anything: data is then as safe as the page cache.
-//! On macOS, std's `sync_data` and `sync_all` are `F_FULLFSYNC`, which flushes the drive's cache; plain fsync there does not.
+//! With `bypass_fsync` every sync returns at once, so data may exist only in the page cache. On macOS, std's
+//! `sync_data` and `sync_all` use `F_FULLFSYNC`, which flushes the drive's cache. Plain fsync there does not.
+//!
 //! [`lock_dir`] keeps a second process out of a data directory.
 
 use std::fs::{self, OpenOptions, TryLockError};
@@ -22,20 +23,21 @@ use super::{Disk, File};
 /// The most slices one pwritev takes (Linux UIO_MAXIOV, POSIX IOV_MAX).
 const SLICES_PER_WRITE_MAX: usize = 1024;
 
-/// What is asked for with one readahead: the kernel silently cuts a longer one to what a single request to the drive may have,
-/// and the rest would be waited for where it is sent.
+/// Bytes per readahead call. The kernel silently shortens a longer range to the drive's maximum request size, and
+/// sendfile would then block on the rest.
 #[cfg(target_os = "linux")]
 const READAHEAD_BYTES: usize = 128 << 10;
 
-/// The highest limit of open files to ask for on macOS (`OPEN_MAX`). It reports no hard limit, but does not grant an unlimited soft one.
+/// The highest open-file limit to request on macOS (`OPEN_MAX`). macOS reports no hard limit, but does not grant an
+/// unlimited soft one.
 const APPLE_OPEN_FILES_MAX: u64 = 10_240;
 
-/// The real one.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk {
-    /// `--unsafe-bypass-fsync`: acknowledge from the page cache. Named by the operator, logged and exported loudly.
+    /// Skips all syncs (`--unsafe-bypass-fsync`), so writes are acknowledged from the page cache.
     pub bypass_fsync: bool,
-    /// Files are opened to be read alone, as on a medium that cannot be written.
+    /// Opens files read-only, so that a read-only medium can be used.
     pub read_only: bool,
 }
 
@@ -85,7 +87,7 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         let volume = statvfs(path)?;
-        // f_bavail, not f_bfree: what root keeps for itself is not ours.
+        // f_bfree would include the blocks that are reserved for root.
         Ok(volume.f_bavail * volume.f_frsize)
     }
 
@@ -155,8 +157,8 @@ impl File for RealFile {
             return;
         }
         if let (Ok(position), Ok(len)) = (libc::off64_t::try_from(position), libc::off64_t::try_from(len)) {
-            // SAFETY: the descriptor is open for as long as `self` lives, and no memory is passed. With this flag alone the
-            // call does not wait, and takes no error away from the next fdatasync.
+            // SAFETY: the descriptor is open for as long as `self` lives, and no memory is passed. With only this flag
+            // the call does not wait, and does not consume an error that the next fdatasync must report.
             unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE) };
         }
     }
@@ -166,7 +168,7 @@ impl File for RealFile {
         use rustix::io::Errno;
 
         match rustix::fs::sendfile(socket, &self.file, Some(&mut { position }), len) {
-            // Not every file system can; a reader of what lies on it must get past this all the same.
+            // Some file systems do not support sendfile.
             Err(Errno::INVAL | Errno::NOSYS) => super::send_copied(self, socket, position, len),
             sent => Ok(sent?),
         }
@@ -178,7 +180,7 @@ impl File for RealFile {
             let len = std::num::NonZeroU64::new(READAHEAD_BYTES as u64);
             let _ = rustix::fs::fadvise(&self.file, from, len, rustix::fs::Advice::WillNeed);
         }
-        // It begins the reads and does not wait for them. They end in order, more or less, so the last byte is waited for.
+        // fadvise only starts the reads. They finish roughly in order, so wait for the last byte.
         let _ = self.file.read_at(&mut [0], position + len.saturating_sub(1));
     }
 
@@ -195,7 +197,7 @@ impl File for RealFile {
     }
 }
 
-/// One pwritev, repeated only when a signal interrupted it. Never returns 0 for a non-empty vector.
+/// Calls pwritev once, or again if a signal interrupts it. Never returns 0.
 fn write_vectored_at(file: &fs::File, vector: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
     match rustix::io::retry_on_intr(|| rustix::io::pwritev(file, vector, position))? {
         0 => Err(io::ErrorKind::WriteZero.into()),
@@ -203,11 +205,12 @@ fn write_vectored_at(file: &fs::File, vector: &[IoSlice<'_>], position: u64) -> 
     }
 }
 
-/// Lets this process have as many files and sockets open as the system allows it, and tells how many. Shells and service managers
-/// begin with 1024, for programs that know no better than select(2); a log file that cannot be opened stops a node.
+/// Raises this process's limit of open files and sockets to the allowed maximum, and returns the limit in effect.
+///
+/// Shells and service managers set 1024, for programs that use select(2). A node stops if it cannot open a log file.
 ///
 /// # Errors
-/// As the operating system says.
+/// If the operating system reports an error.
 pub fn raise_open_files() -> io::Result<u64> {
     let limit = getrlimit(Resource::Nofile);
     let current = limit.current.unwrap_or(u64::MAX);
@@ -217,22 +220,22 @@ pub fn raise_open_files() -> io::Result<u64> {
     Ok(if is_raised { wanted } else { current })
 }
 
-/// A held lock on a data directory; released when dropped, and by the kernel when the process dies.
+/// A lock on a data directory. It is released when dropped, or by the kernel when the process dies.
 #[derive(Debug)]
 pub struct DirLock {
     _file: fs::File,
 }
 
-/// Locks a directory against a second process, by flock on its file `LOCK`.
+/// Locks a directory against other processes, with flock on its file `LOCK`.
 ///
 /// # Errors
-/// `WouldBlock`, with the directory named, if another process (or another lock of this one) holds it; else as the
-/// operating system says.
+/// `WouldBlock` if the lock is already held, by this or another process. The message names the directory. Any other
+/// error comes from the operating system.
 pub fn lock_dir(path: &Path) -> io::Result<DirLock> {
     let lock = path.join("LOCK");
     let (locked, file) = match OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&lock) {
         Ok(file) => (file.try_lock(), file),
-        // Who may only read, as a backup does, still meets the lock of the node that runs there.
+        // A process without write access, such as a backup, must still detect the lock of a running node.
         Err(error) => fs::File::open(&lock).map(|file| (file.try_lock_shared(), file)).map_err(|_| error)?,
     };
     match locked {
@@ -300,8 +303,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn cached(file: &fs::File, len: usize) -> usize {
         let mut pages = vec![0u8; len.div_ceil(4096)];
-        // SAFETY: a new mapping of `len` bytes, which nobody reads and which is gone before this returns; `pages` has a byte for each
-        // page, since none is smaller.
+        // SAFETY: the new mapping of `len` bytes is never read, and is unmapped before this returns. `pages` has a byte
+        // for each page, because no page is smaller than 4 KiB.
         unsafe {
             let map = libc::mmap(std::ptr::null_mut(), len, libc::PROT_READ, libc::MAP_SHARED, file.as_raw_fd(), 0);
             assert_ne!(map, libc::MAP_FAILED);

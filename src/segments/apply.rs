@@ -1,4 +1,5 @@
-//! Follows applied entries: updates the partition table and the tails, and queues the writer's jobs. Does no I/O.
+//! Applies the effects of a Raft entry: updates the partition table and the tails, and queues jobs for the writer
+//! thread. Does no I/O.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use crate::state::stage_storage::stage_of;
 use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};
 
 impl Segments {
-    /// Follows an applied entry: creates and deletes partitions, pushes batches to the tails. No I/O; not yet visible.
+    /// Applies an entry's effects: creates and deletes partitions, and pushes batches to the tails. Does no I/O. The
+    /// changes stay invisible until [`Segments::publish`].
     pub fn apply(&self, index: LogIndex, term: Term, effects: &Effects) {
         self.shared.damage.note_term(term);
         let (stages, epoch) = (&effects.stages, term.leader_epoch());
@@ -66,7 +68,8 @@ impl Segments {
         let partition = self.known(appended.to);
         let mut tail = partition.tail.lock();
         let records = if tail.has_staged_run() {
-            // The batch waits for the copy. A slice would keep its whole Raft message in memory, which no bound counts.
+            // The batch stays in memory until the staged run is copied. A slice would keep its whole Raft message
+            // alive, which no memory limit counts.
             RecordBatch::stored(Bytes::copy_from_slice(appended.records.bytes()))
         } else {
             appended.records.clone()

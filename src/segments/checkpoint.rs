@@ -1,12 +1,18 @@
-//! The manifest: one file that says what a restart begins from.
+//! The manifest: the file that holds a checkpoint and lists its segments.
 //!
 //! ```text
-//! 0 magic "KATOMANI" | 8 format u32 | 12 crc32c u32 of bytes 16..40 | 16 tables u64 | 24 raft u64 | 32 state u64   lengths
-//! 40 tables (postcard: applied, received, topics → partitions → segments; in format 4 behind it what compaction adds) | crc32c u32 | raft | crc32c u32 | state | crc32c u32
+//!  0  magic "KATOMANI"
+//!  8  format: u32
+//! 12  CRC of bytes 16..40: u32
+//! 16  lengths of the sections tables, raft and state: 3 x u64
+//! 40  the three sections, each followed by its CRC: u32
 //! ```
 //!
-//! Integers of this frame are little-endian. Every segment that it names was synced before; it becomes the newest by a
-//! rename, and is durable once the directory is synced. Only then may files that it does not name be removed.
+//! The integers are little-endian, and each CRC is a CRC-32C. `tables` is encoded with postcard: the applied log id,
+//! the `received` flag, and the topics with their partitions and segments. In format 4 the compaction state follows.
+//!
+//! Every segment that a manifest lists is synced first. A rename makes the manifest the current one, and a directory
+//! sync makes that durable. Only then may files that it does not list be removed.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,59 +31,56 @@ use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicId};
 
 const MAGIC: &[u8; 8] = b"KATOMANI";
-/// Of a manifest in which nothing is compacted: as before there was compaction.
+/// The format of a manifest without compaction state.
 const FORMAT: u32 = 3;
 const FORMAT_COMPACTED: u32 = 4;
 const HEADER_BYTES: usize = 40;
 const CRC_BYTES: usize = 4;
-/// The newest durable checkpoint.
+/// The file name of the newest durable manifest.
 pub(super) const NAME: &str = "manifest";
-/// The one being written.
+/// The file name of a manifest that is being written.
 pub(super) const TEMPORARY_NAME: &str = "manifest.tmp";
 
 /// The partition logs at a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
-    /// By id.
+    /// Sorted by id.
     pub topics: Vec<Topic>,
 }
 
-/// One topic.
+/// A topic in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Topic {
-    /// Its id.
     pub id: TopicId,
-    /// Its name.
     pub name: String,
-    /// When its segments end: replayed batches must roll where they rolled before.
+    /// When its segments roll. Replayed batches must roll at the same places as before the restart.
     pub roll: Roll,
-    /// By number.
+    /// Sorted by partition number.
     pub partitions: Vec<Partition>,
 }
 
-/// One partition.
+/// A partition in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Partition {
-    /// Its number.
     pub partition: PartitionId,
-    /// First offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// Offset behind the last record.
+    /// The offset after the last record.
     pub end: Offset,
-    /// In offset order; none lies wholly below the first offset.
+    /// In offset order. None lies entirely below the log start offset.
     pub segments: Vec<Segment>,
-    /// Compactions that are not finished, in log order.
+    /// Unfinished compactions, in log order.
     #[serde(skip)]
     pub pending: Vec<Pending>,
 }
 
-/// What compaction adds to one partition.
+/// The compaction state of one partition, which format 4 adds.
 #[derive(Serialize, Deserialize)]
 struct Addition {
     topic: TopicId,
     partition: PartitionId,
     pending: Vec<Pending>,
-    /// By number of the segment.
+    /// The compacted segments, each with its position in the partition's list.
     segments: Vec<(u32, Compacted)>,
 }
 
@@ -90,7 +93,7 @@ impl Addition {
         any.then_some(Self { topic, partition: partition.partition, pending, segments })
     }
 
-    /// None if there is no such partition or segment.
+    /// Adds the state to its partition. Returns None if the manifest has no such partition or segment.
     fn add_to(self, manifest: &mut Manifest) -> Option<()> {
         let topic = manifest.topics.binary_search_by_key(&self.topic, |topic| topic.id).ok()?;
         let partitions = &mut manifest.topics[topic].partitions;
@@ -103,7 +106,7 @@ impl Addition {
     }
 }
 
-/// What comes first in the file.
+/// The first section of the file.
 #[derive(Serialize, Deserialize)]
 struct Tables {
     applied: Option<(LogIndex, Term)>,
@@ -116,16 +119,16 @@ struct Tables {
 pub(super) struct WriteError {
     pub path: PathBuf,
     pub source: io::Error,
-    /// The sync failed: what is on disk is unknown from here on.
+    /// Whether a sync failed. The state on disk is then unknown.
     pub sync: bool,
 }
 
-/// The disk, or what one may have of it, is full: nothing is broken.
+/// Returns whether the error is a full disk or an exceeded quota. Both are recoverable.
 pub(super) fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Writes a manifest into an empty file; returns its length.
+/// Replaces the content of `file` with a manifest, and returns its length.
 pub(super) fn write_to(
     file: &dyn File,
     manifest: &Manifest,
@@ -153,7 +156,7 @@ pub(super) fn write_to(
     Ok(slices.iter().map(|slice| slice.len() as u64).sum())
 }
 
-/// Writes a manifest and makes it the newest one; returns the file, open, and its length.
+/// Writes a manifest and durably makes it the current one. Returns the open file and its length.
 pub(super) fn write(
     files: &Files,
     manifest: &Manifest,
@@ -193,7 +196,7 @@ pub(super) struct Loaded {
     pub len: u64,
 }
 
-/// The newest manifest, if there is one.
+/// Loads the current manifest, if there is one.
 pub(super) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Loaded>, SegmentError> {
     let path = dir.join(NAME);
     let io_error = |source| SegmentError::Io { path: path.clone(), source };
@@ -217,7 +220,7 @@ impl Checkpoint {
     }
 }
 
-/// A manifest from its bytes; `path` names it in errors.
+/// Decodes a manifest. `path` is only used in errors.
 pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint), SegmentError> {
     let damaged = |position: usize, what: &str| SegmentError::Damaged {
         path: path.to_owned(),

@@ -1,14 +1,15 @@
-//! Compaction, the work: a thread of its own goes over segments that are not appended to any more, and leaves of each key
-//! what was written last (Kafka's `Cleaner`). An entry says of which partition, up to which offset and by whose clock.
+//! The compaction thread. It rewrites sealed segments so that only the last record of each key remains, like Kafka's
+//! `Cleaner`. A Raft entry names the partition, the end offset and the time to use.
 //!
-//! - What a segment becomes is a function of the entry and of the records from this segment on, so every replica makes the same
-//!   bytes, sooner or later: segments in front may have left meanwhile, and nothing that is appended is looked at. (A batch that cannot be
-//!   read keeps the tombstones behind it for as long as it is there, and it may leave later on one replica than on another.)
-//! - It writes under names of its own. The segment writer puts a segment in place as soon as it is ready (`writer/compact.rs`),
-//!   oldest first: a reader then meets the older records of a key no more, and its newest always.
-//! - What is not finished stands in the manifest, and a restart goes on with it.
-//! - At a damaged segment the compaction stops and stays pending. It goes on when the segment is repaired (`repair.rs`). A file that
-//!   cannot be written ends the node, as everywhere; without space it waits.
+//! - A segment's result depends only on the entry and on the records from that segment up to the end offset. Every
+//!   replica therefore writes the same bytes, even if older segments were deleted or batches appended meanwhile. There
+//!   is one exception: a batch that cannot be decoded keeps the tombstones after it for as long as it exists, and
+//!   replicas may delete it at different times.
+//! - The thread writes draft files. The segment writer installs each segment as soon as it is ready, oldest first
+//!   (`writer/compact.rs`). A reader always finds the newest record of a key.
+//! - The manifest lists unfinished compactions, so they resume after a restart.
+//! - At a damaged segment the compaction stays pending until the segment is repaired (`repair.rs`). On a full disk it
+//!   waits. Any other write error stops the node.
 
 mod pass;
 mod rewriting;
@@ -27,52 +28,50 @@ use crate::types::LogIndex;
 use pass::{Ended, Passes};
 pub(super) use rewriting::{Draft, Rewriting};
 
-/// A compaction that an entry asked for and that is not finished here.
+/// A compaction that an entry requested and that this node has not finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pending {
     /// The entry's index.
     pub index: LogIndex,
-    /// Segments are compacted that end at or in front of this offset.
+    /// Segments that end at or before this offset are compacted.
     pub upto: i64,
     /// The entry's time.
     pub now_ms: i64,
-    /// How long tombstones that are compacted for the first time stay.
+    /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
     pub delete_retention_ms: i64,
 }
 
-/// What becomes of one segment.
+/// The result of compacting one segment.
 #[derive(Debug)]
 pub(super) struct Replaced {
-    /// What it was.
+    /// The segment that is replaced.
     pub old: SegmentName,
-    /// What it is; None if nothing is left of it.
+    /// Its replacement, or None if no record remains.
     pub new: Option<Segment>,
-    /// Its files, if it has others.
+    /// The new files, if the segment was rewritten.
     pub draft: Option<Draft>,
 }
 
-/// How far a compaction is.
+/// A progress report from the compaction thread to the segment writer.
 #[derive(Debug)]
 pub(super) enum Step {
     /// A segment is ready.
     Ready(Box<Replaced>),
-    /// All segments are.
+    /// All segments are done.
     Done,
     /// A segment is damaged: the compaction must wait for its repair.
     Damaged,
-    /// A file cannot be read: the others stay as they are.
+    /// A file cannot be read. The remaining segments stay unchanged.
     Unreadable,
     /// A file cannot be written, and the node must stop.
     Failed(String),
 }
 
-/// A compaction to carry out.
+/// A compaction for the thread to run.
 pub(super) struct Work {
-    /// Its number: a greater one takes its place.
+    /// Its sequence number. Work with a higher number cancels it.
     pub number: u64,
-    /// Whose.
     pub partition: Arc<Partition>,
-    /// Which.
     pub pending: Pending,
     /// Its segments, oldest first.
     pub segments: Vec<Segment>,
@@ -81,25 +80,24 @@ pub(super) struct Work {
 #[derive(Default)]
 struct Slot {
     work: Option<Work>,
-    /// The number of the newest work; whoever does an older one stops.
+    /// The number of the newest work. Work with a lower number must stop.
     newest: u64,
     closed: bool,
 }
 
-/// The way from the segment writer to this thread: one compaction at a time.
+/// Passes work from the segment writer to the compaction thread, one compaction at a time.
 #[derive(Default)]
 pub(super) struct Compactor {
     slot: Mutex<Slot>,
     wake: Condvar,
-    /// How many want segments to stay as they are. Locked by the segment writer for as long as it puts one in place.
+    /// The number of live [`Hold`]s. The segment writer keeps this locked while it replaces a segment.
     pub held: Mutex<usize>,
 }
 
-/// While it lives no segment is replaced: a node that catches up counts on those that it has.
+/// Prevents segments from being replaced. A node that receives a checkpoint relies on the segments that it already has.
 pub(super) struct Hold(Arc<Shared>);
 
 impl Hold {
-    /// From now on.
     pub(super) fn new(shared: &Arc<Shared>) -> Self {
         *shared.compactor.held.lock() += 1;
         Self(shared.clone())
@@ -119,7 +117,7 @@ impl Drop for Hold {
 }
 
 impl Compactor {
-    /// Begins a compaction; returns its number. The one before, if it still runs, ends without a result.
+    /// Starts a compaction and returns its number. Cancels the previous one if it is still running.
     pub(super) fn begin(&self, partition: Arc<Partition>, pending: Pending, segments: Vec<Segment>) -> u64 {
         let mut slot = self.slot.lock();
         slot.newest += 1;
@@ -129,7 +127,7 @@ impl Compactor {
         number
     }
 
-    /// Ends what runs without a result.
+    /// Cancels the running compaction, which then reports no result.
     pub(super) fn cancel(&self) {
         let mut slot = self.slot.lock();
         slot.newest += 1;
@@ -151,7 +149,7 @@ impl Compactor {
         if slot.closed { None } else { slot.work.take() }
     }
 
-    /// Waits; true if the work of that number is of no use any more.
+    /// Waits up to `duration`. Returns true if the work with this number was cancelled or the thread must exit.
     fn pause(&self, number: u64, duration: Duration) -> bool {
         let until = Instant::now() + duration;
         let mut slot = self.slot.lock();
@@ -162,7 +160,7 @@ impl Compactor {
     }
 }
 
-/// The thread: until closed.
+/// Runs compactions until the compactor is closed.
 pub(super) fn run(shared: &Shared) {
     while let Some(work) = shared.compactor.take() {
         let (number, started) = (work.number, Instant::now());

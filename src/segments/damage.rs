@@ -137,8 +137,8 @@ impl Shared {
         self.live_segment((partition.id, segment.name())).is_some_and(|(now, _)| std::ptr::eq(&*now, partition))
     }
 
-    /// Returns whether the segment's path surely names its own file. A received checkpoint renames folders, and may bring a
-    /// compacted file of the same name with other content.
+    /// Returns whether the segment's path certainly refers to its own file. Installing a received checkpoint renames
+    /// folders, and may bring a compacted file with the same name but other content.
     pub(super) fn is_stable(&self, partition: &Partition, segment: &Segment, is_missing: bool) -> bool {
         let may_change = (is_missing || segment.compacted.written_by > 0) && *self.compactor.held.lock() > 0;
         !may_change && self.is_live(partition, segment)
@@ -201,12 +201,12 @@ impl Shared {
     }
 }
 
-/// Returns whether a failure to open or read a file is the file's fault, unlike a lack of descriptors or memory.
+/// Returns whether an open or read error indicates a damaged file, and not a lack of descriptors or memory.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM))
 }
 
-/// Compares an index file with the CRC that its segment has of it. An index without entries has no file.
+/// Compares an index file with the CRC in its segment's metadata. An index without entries has no file.
 pub(super) fn index_matches(
     open: impl FnOnce() -> io::Result<Arc<dyn File>>,
     segment: &Segment,

@@ -1,12 +1,13 @@
-//! What this node takes from another to catch up: the manifest first, then every file that differs, into `incoming/`.
+//! Receives another node's checkpoint into `incoming/`: first the manifest, then every file that differs.
 //!
-//! Replicas write the same bytes, so a segment is known by (topic id, partition, base offset) and what its [`Segment`]
-//! counts (of a compacted one that includes the checksum of its bytes): an equal one stays where it is. Of others, what is here already (this node's own beginning of the file, or what
-//! came before a restart) is compared by checksum, piece by piece, and only the rest is pulled. Nothing of the present
-//! checkpoint is touched before [`Segments::install`]: a crash leaves the old one and the pieces.
+//! Replicas write identical bytes, so a segment is not fetched if the local one has the same partition and an equal
+//! [`Segment`]. Of other segments a prefix may be here already, in the local file or from an interrupted transfer. It
+//! is compared by checksum, piece by piece, and only the rest is fetched. The current checkpoint is untouched until
+//! [`Segments::install`], so a crash leaves it and the received pieces.
 //!
-//! Each complete log file is verified, because an older node sends its files unchecked. Damaged batches are requested from the
-//! other replicas. Otherwise there is no networking here: [`Incoming::wants`] says what to ask for, [`Incoming::got`] takes answers.
+//! Each complete log file is verified, because an older node sends its files unchecked. Damaged batches are requested
+//! from the other replicas. The caller does all other networking: [`Incoming::wants`] returns the next request, and
+//! [`Incoming::got`] takes the response.
 
 mod clean;
 
@@ -34,39 +35,39 @@ use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
 use clean::clean;
 
-/// Where pulled files wait, beside the partitions' folders.
+/// The directory for received files, next to the partitions' folders.
 pub(super) const DIR: &str = "incoming";
-/// Name of an empty file in there, followed by the index that the files are for.
+/// Name prefix of an empty file in that directory. The index of the checkpoint being received follows it.
 pub(super) const MARKER: &str = "for-";
-/// The manifest as it will be installed, in there.
+/// The name in that directory of the manifest to install.
 pub(super) const MANIFEST: &str = "manifest.install";
 
-/// How far a transfer is.
+/// The progress of a checkpoint transfer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransferProgress {
-    /// Bytes of all files that differ, 0 while the manifest is not known.
+    /// Bytes of all files that differ. It is 0 until the manifest has arrived.
     pub total: u64,
-    /// Of these, found or pulled.
+    /// The part of `total` that was found locally or fetched.
     pub done: u64,
-    /// Bytes pulled.
+    /// Bytes fetched from the other node.
     pub pulled: u64,
 }
 
-/// A piece that was handed out to be asked for; to be given back with its answer, or without.
+/// An outstanding request for a piece. It must be passed to [`Incoming::got`] or [`Incoming::lost`].
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
-    /// What to ask for.
+    /// The request to send.
     pub want: Want,
-    /// Which plan it belongs to.
+    /// The position of its file in `Incoming::plans`.
     plan: usize,
 }
 
-/// What may be right already of a file.
+/// Local bytes that may already match the start of a file.
 enum Seed {
     Nothing,
-    /// This node's own file, up to its length in the segment. Opened for each piece: there may be one of every partition.
+    /// This node's own file and its usable length. It is opened per piece, because every partition may have one.
     Own(Arc<Partition>, u64),
-    /// The file in `incoming/` itself.
+    /// The partial file in `incoming/`, and its length.
     Itself(u64),
 }
 
@@ -79,23 +80,23 @@ impl Seed {
     }
 }
 
-/// A file to be made in `incoming/`.
+/// A file to create in `incoming/`.
 struct Plan {
     of: TopicPartition,
     segment: Segment,
     kind: Kind,
     path: PathBuf,
     len: u64,
-    /// What an index must be.
+    /// For an index, its expected entry count and CRC.
     derived: Option<Derived>,
     seed: Seed,
-    /// Asked for up to here.
+    /// The position up to which pieces were requested.
     asked: u64,
     /// Bytes in place.
     done: u64,
     /// Bytes written since the last sync.
     unsynced: u64,
-    /// It was complete and wrong once.
+    /// Whether the complete file has already failed its check once.
     repeated: bool,
     file: Option<Arc<dyn File>>,
 }
@@ -109,7 +110,7 @@ pub(super) struct StagedFile {
     pub path: PathBuf,
 }
 
-/// A checkpoint whose files are all here.
+/// A received checkpoint whose files are complete and synced.
 #[derive(Debug)]
 pub struct Staged {
     pub(super) manifest: Manifest,
@@ -119,27 +120,27 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// What it contains.
+    /// Returns the checkpoint.
     pub fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
     }
 }
 
-/// A checkpoint on its way.
+/// A checkpoint that is being received.
 pub struct Incoming {
     segments: Segments,
     offer: Offer,
-    /// The manifest's bytes, filled as they come.
+    /// The manifest's bytes, filled in as they arrive.
     manifest: Vec<u8>,
     manifest_asked: u64,
     manifest_done: u64,
     decoded: Option<(Manifest, Checkpoint)>,
     plans: Vec<Plan>,
-    /// Plans in front of this one have been asked for.
+    /// The first plan that still has pieces to request.
     next: usize,
     again: Vec<Asked>,
     progress: TransferProgress,
-    /// What is here already must be here still when the rest has come.
+    /// Keeps compaction from replacing the local segments that the transfer relies on.
     hold: Hold,
     replicas: Option<Box<dyn Replicas>>,
 }
@@ -150,10 +151,10 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> SegmentError {
 }
 
 impl Incoming {
-    /// Begins, or goes on with what an earlier attempt left in `incoming/`.
+    /// Starts a transfer. It reuses what an earlier attempt left in `incoming/`.
     ///
     /// # Errors
-    /// If the manifest is larger than any.
+    /// If the offered manifest is larger than `MANIFEST_BYTES_MAX`.
     pub fn begin(segments: Segments, offer: Offer) -> Result<Self, SegmentError> {
         let dir = segments.shared.files.dir().join(DIR);
         let bytes = usize::try_from(offer.manifest_bytes).ok().filter(|_| offer.manifest_bytes <= MANIFEST_BYTES_MAX);
@@ -176,22 +177,22 @@ impl Incoming {
         })
     }
 
-    /// Sets the replicas from which batches are requested that arrive damaged.
+    /// Sets the replicas from which to request batches that arrive damaged.
     pub(crate) fn repair_from(&mut self, replicas: Box<dyn Replicas>) {
         self.replicas = Some(replicas);
     }
 
-    /// What is being pulled.
+    /// Returns the checkpoint that is being received.
     pub fn offer(&self) -> Offer {
         self.offer
     }
 
-    /// How far it is.
+    /// Returns the progress of the transfer.
     pub fn progress(&self) -> TransferProgress {
         self.progress
     }
 
-    /// Whether every file is here: time for [`Incoming::finish`].
+    /// Returns whether every file is complete, so that [`Incoming::finish`] can be called.
     pub fn is_complete(&self) -> bool {
         self.decoded.is_some() && self.plans.iter().all(|plan| plan.done == plan.len)
     }
@@ -201,7 +202,7 @@ impl Incoming {
         Want { checkpoint: self.offer.index, file: FileRef(name), position, len, bytes }
     }
 
-    /// The next piece to ask for; None while nothing is left, or the rest depends on pieces that are under way.
+    /// Returns the next piece to request. Returns None if none is left, or the rest depends on outstanding requests.
     pub fn wants(&mut self) -> Option<Asked> {
         if let Some(again) = self.again.pop() {
             return Some(again);
@@ -214,7 +215,7 @@ impl Incoming {
         while let Some(plan) = self.plans.get(self.next) {
             if plan.asked < plan.len {
                 let seeded = plan.seed.len();
-                // A piece is compared only if all of it may be here.
+                // A piece that is compared by checksum must lie entirely within the local bytes.
                 let whole = plan.len.min(plan.asked + TRANSFER_PIECE_BYTES_MAX as u64) <= seeded;
                 let split = if !whole && plan.asked < seeded { seeded } else { plan.len };
                 let bytes = plan.asked >= seeded;
@@ -228,16 +229,16 @@ impl Incoming {
         None
     }
 
-    /// The piece did not come: it is asked for again.
+    /// Queues a failed request to be sent again.
     pub fn lost(&mut self, asked: Asked) {
         self.again.push(asked);
     }
 
-    /// Takes an answer.
+    /// Processes the response to a request.
     ///
     /// # Errors
-    /// If it does not answer the question ([`Piece::answers`]), what it completes is not what was offered, or a file
-    /// cannot be written. This is of no use any more then.
+    /// If the piece does not match the request ([`Piece::answers`]), a completed file is not what was offered, or a
+    /// file cannot be written. The transfer cannot continue after an error.
     pub fn got(&mut self, asked: &Asked, piece: &Piece) -> Result<(), SegmentError> {
         let want = &asked.want;
         let len = u64::from(want.len);
@@ -260,7 +261,7 @@ impl Incoming {
             self.progress.pulled += len;
         } else {
             let own = match &plan.seed {
-                // It may have been deleted meanwhile: then the bytes come from the other node.
+                // If the local file was deleted meanwhile, the bytes are fetched from the other node.
                 Seed::Own(own, _) => Some(self.segments.shared.files.get(own, plan.segment.name(), plan.kind, false)),
                 Seed::Itself(_) | Seed::Nothing => None,
             };
@@ -285,7 +286,7 @@ impl Incoming {
         }
         let wrong = plan.done == plan.len && !plan.complete(disk, &file)?;
         if wrong {
-            // An index that is not what the manifest says: once more from the start.
+            // The index does not match the manifest. Fetch it once more from the start.
             if plan.repeated {
                 let what = "the other node's index is not what its manifest says".to_owned();
                 return Err(SegmentError::Damaged { path: plan.path.clone(), position: 0, what });
@@ -301,7 +302,7 @@ impl Incoming {
         self.segments.shared.files.dir().join(DIR)
     }
 
-    /// The manifest is here: finds out which files must come, and removes from `incoming/` what is not among them.
+    /// Decodes the complete manifest, plans the files to fetch, and removes all others from `incoming/`.
     fn plan(&mut self) -> Result<(), SegmentError> {
         let dir = self.path();
         let bytes = Bytes::from(std::mem::take(&mut self.manifest));
@@ -312,7 +313,7 @@ impl Incoming {
         }
         let disk = self.segments.shared.files.disk().clone();
         disk.create_dir_all(&dir).map_err(io_error(&dir))?;
-        // First: a checkpoint of this node takes what has no marker for left over.
+        // The marker comes first, because a local checkpoint removes an `incoming/` that has none.
         let marker = dir.join(format!("{MARKER}{}", self.offer.index.0));
         disk.open(&marker, true).map_err(io_error(&marker))?;
         let mut plans = Vec::new();
@@ -395,7 +396,7 @@ impl Incoming {
         Ok(())
     }
 
-    /// Makes everything durable, with the manifest to install.
+    /// Writes the manifest to install, and makes all received files durable.
     ///
     /// # Errors
     /// If something is missing, or a file cannot be written or synced.
@@ -414,7 +415,7 @@ impl Incoming {
                 let file = plan.open(&*disk)?;
                 plan.complete(&*disk, &file)?;
             }
-            // What an abandoned transfer left may have been on its way out when this one took it over.
+            // The cleanup of an abandoned transfer may have removed the file after this transfer reused it.
             disk.open(&plan.path, false).map_err(io_error(&plan.path))?;
             folders.extend(plan.path.parent().map(Path::to_owned));
         }
@@ -445,7 +446,7 @@ impl Plan {
         Ok(file)
     }
 
-    /// Puts a piece in place, and keeps what is not on the disk yet within its bound.
+    /// Writes a piece, and syncs the file when its unsynced bytes reach the limit.
     fn write(&mut self, disk: &dyn Disk, file: &Arc<dyn File>, bytes: &[u8], at: u64) -> Result<(), SegmentError> {
         file.write_all_at(&[bytes], at).map_err(io_error(&self.path))?;
         file.begin_write_back(at, bytes.len() as u64);
@@ -453,8 +454,8 @@ impl Plan {
         if self.unsynced >= TRANSFER_UNSYNCED_BYTES_MAX { self.sync(disk, file) } else { Ok(()) }
     }
 
-    /// After a failed sync the file reads well and nobody knows what of it is on the disk: it goes, or the next attempt would
-    /// find its pieces right.
+    /// Syncs the file, and removes it if that fails. Its pages would stay readable without being on the disk, and the
+    /// next attempt would accept them.
     fn sync(&mut self, disk: &dyn Disk, file: &Arc<dyn File>) -> Result<(), SegmentError> {
         self.unsynced = 0;
         file.sync_data().map_err(|error| {
@@ -465,7 +466,7 @@ impl Plan {
         })
     }
 
-    /// All pieces are in place: cuts, checks, syncs and closes the file. False if its content is not what was promised.
+    /// Truncates, checks, syncs and closes a complete file. Returns false if an index does not match its CRC.
     fn complete(&mut self, disk: &dyn Disk, file: &Arc<dyn File>) -> Result<bool, SegmentError> {
         let path = self.path.clone();
         let error = io_error(&path);

@@ -1,11 +1,13 @@
-//! Open segment files: a bounded cache, least recently used out first. Files open on first use.
+//! A bounded LRU cache of open segment files. Files are opened on first use.
 //!
-//! A file with unsynced writes stays open until it is synced. The kernel may forget a write-back error once no descriptor is open,
-//! and the checkpoint's fdatasync would then succeed although data was lost. Only the segment writer writes and syncs. It keeps part of
-//! the cache synced, so readers can always evict a file and never wait for a sync.
+//! A file with unsynced writes stays open until it is synced. The kernel may forget a write-back error once no
+//! descriptor is open, and the checkpoint's fdatasync would then succeed although data was lost. Only the segment
+//! writer writes and syncs through this cache. It keeps part of the cache synced, so readers can always evict a file
+//! and never wait for a sync.
 //!
-//! Large writes go past the page cache unless a consumer has lately read the partition's files (decision 8). Who keeps up reads the tail, and
-//! for copies that nobody reads the kernel would find new pages, write them back and reclaim them, at the cost of what others do read.
+//! Large writes bypass the page cache unless a consumer has recently read the partition's files. Consumers that keep up
+//! read from the tail in memory. Caching the files as well would cost page allocation, write-back and reclaim, and
+//! would evict data that is read. See `docs/decisions/0008-large-segment-writes-go-past-the-page-cache.md`.
 
 use std::collections::HashMap;
 use std::io;
@@ -24,7 +26,7 @@ use crate::config::limits::{
 use crate::disk::{BLOCK_BYTES, Disk, File};
 use crate::types::TopicPartition;
 
-/// Which file. Topic ids are never used twice, so a key never changes its meaning.
+/// Identifies a file. Topic ids are never reused, so a key never refers to another topic's file.
 type Key = (TopicPartition, SegmentName, Kind);
 
 #[derive(Debug, Default)]
@@ -34,55 +36,56 @@ struct Open {
     /// The open files that have unsynced writes, with their paths for error messages.
     dirty: HashMap<Key, PathBuf>,
     uses: u64,
-    /// How often something was forgotten: a file opened meanwhile may be one of them, and is not kept.
+    /// Counts the calls that removed files from the cache. A file that was being opened during one may be stale, and is
+    /// not cached.
     forgets: u64,
 }
 
-/// The cache.
+/// The cache of open files.
 #[derive(Debug)]
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     open_max: usize,
     open: Mutex<Open>,
-    /// Cloned into every range of a file that is on its way to a client: one more of these than there are such ranges.
+    /// Counts the file ranges that are being sent to clients. Each of them holds a clone.
     ranges: Arc<()>,
 }
 
 impl Files {
-    /// At most `open_max` files below `dir` at a time (a few more while they are in use, and as many for clients).
+    /// Creates a cache of at most `open_max` files below `dir`. Evicted files stay open while they are in use, and up
+    /// to `open_max` more may be open for responses that are being sent.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, open_max: usize) -> Self {
         Self { disk, dir, open_max: open_max.max(8), open: Mutex::default(), ranges: Arc::default() }
     }
 
-    /// Leave for one more range of a file to go to a client, which may be slow: each can be the last that keeps a file open. None at
-    /// the bound, which is that of the cache: what it would name is read then.
+    /// Returns a permit to send a file range to a client. A slow client can keep an evicted file open, so there are
+    /// only `open_max` permits. If this returns None, the caller must read the range into memory.
     pub(super) fn one_more_range(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.ranges) <= self.open_max).then(|| self.ranges.clone())
     }
 
-    /// The disk below.
     pub(super) fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// Where folders and the manifest are.
+    /// Returns the directory of the partition folders and the manifest.
     pub(super) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The folder of a partition, under the name that it has now.
+    /// Returns the current path of a partition's folder. Deleting the topic changes it.
     pub(super) fn folder(&self, of: &Partition) -> PathBuf {
         let deleted = of.files.lock().deleted;
         segment::folder(&self.dir, &of.topic, of.id.topic, of.id.partition, deleted)
     }
 
-    /// The path of a file, under the name that its folder has now.
+    /// Returns the current path of a segment's file.
     pub(super) fn path(&self, of: &Partition, name: SegmentName, kind: Kind) -> PathBuf {
         self.folder(of).join(segment::file_name(name, kind))
     }
 
-    /// A file, opened if it is not open; created if missing and `create`.
+    /// Returns a file from the cache, or opens it. Creates a missing file if `create` is set.
     pub(super) fn get(&self, of: &Partition, name: SegmentName, kind: Kind, create: bool) -> io::Result<Arc<dyn File>> {
         let key = (of.id, name, kind);
         let forgets = {
@@ -149,7 +152,7 @@ impl Files {
         Ok(())
     }
 
-    /// Writes to a file, creating it if it is missing. Of a log, what is whole begins its way to the disk at once.
+    /// Writes to a file, creating it if it is missing. For a log file, starts the write-back of completed blocks.
     pub(super) fn write(
         &self,
         of: &Partition,
@@ -161,7 +164,7 @@ impl Files {
         let file = self.get_for_write(of, name, kind)?;
         let end = position + slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
         if kind == Kind::Log && !is_for_the_cache(of, end - position) {
-            // Such writes take a second descriptor, which must not stay with the open file.
+            // A direct write opens a second descriptor. A temporary handle keeps that out of the cache.
             write_past_the_cache(&*self.disk.open(&self.path(of, name, kind), false)?, slices, position..end)?;
         } else {
             file.write_all_at(slices, position)?;
@@ -172,7 +175,7 @@ impl Files {
         Ok(())
     }
 
-    /// Closes the files of a partition that is gone.
+    /// Closes the cached files of a partition.
     pub(super) fn forget(&self, of: TopicPartition) {
         let mut open = self.open.lock();
         open.forgets += 1;
@@ -180,7 +183,7 @@ impl Files {
         open.dirty.retain(|(partition, _, _), _| *partition != of);
     }
 
-    /// Closes the files of a segment that is gone.
+    /// Closes the cached files of a segment.
     pub(super) fn forget_segment(&self, of: TopicPartition, name: SegmentName) {
         let mut open = self.open.lock();
         open.forgets += 1;
@@ -190,7 +193,7 @@ impl Files {
         }
     }
 
-    /// How many files are open.
+    /// Returns the number of cached files.
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
         self.open.lock().files.len()
@@ -209,7 +212,7 @@ pub(super) fn side_by_side<T: Sync, E: Send>(all: &[T], sync: impl Fn(&T) -> Res
             let thread = std::thread::Builder::new().name("segments-sync".to_owned());
             match thread.spawn_scoped(scope, || one_part(part)) {
                 Ok(done) => others_done.push(done),
-                // The system has no thread to give.
+                // The thread cannot be spawned, so this one does the work.
                 Err(_) => result = result.and(one_part(part)),
             }
         }
@@ -221,12 +224,12 @@ pub(super) fn side_by_side<T: Sync, E: Send>(all: &[T], sync: impl Fn(&T) -> Res
     })
 }
 
-/// Notes that a consumer has fallen behind the partition's tail: it will read what is written next, too.
+/// Sends the partition's next writes through the page cache, because a consumer is reading from its files.
 pub(super) fn keep_cached(of: &Partition) {
     of.files.lock().cached_bytes_left = CACHED_AFTER_A_READ_BYTES;
 }
 
-/// Whether the partition's next `len` bytes go through the page cache; counts them.
+/// Returns whether the partition's next `len` bytes go through the page cache, and deducts them from its allowance.
 fn is_for_the_cache(of: &Partition, len: u64) -> bool {
     let left = &mut of.files.lock().cached_bytes_left;
     let wanted = *left > 0;
@@ -234,8 +237,8 @@ fn is_for_the_cache(of: &Partition, len: u64) -> bool {
     wanted || len < UNCACHED_WRITE_BYTES_MIN
 }
 
-/// Writes `slices` to the range `to`: its whole blocks past the page cache, its ends through it. No block is written both ways, since the next
-/// write begins where this one ends.
+/// Writes `slices` to the range `to`. Whole blocks bypass the page cache, and the partial blocks at both ends go
+/// through it. No block is written both ways, because the next write starts where this one ends.
 fn write_past_the_cache(file: &dyn File, slices: &[&[u8]], to: Range<u64>) -> io::Result<()> {
     let (from, until) = (to.start.next_multiple_of(BLOCK_BYTES), to.end - to.end % BLOCK_BYTES);
     let (front, rest) = split(slices, (from - to.start) as usize);
@@ -245,7 +248,7 @@ fn write_past_the_cache(file: &dyn File, slices: &[&[u8]], to: Range<u64>) -> io
     file.write_all_at(&back, until)
 }
 
-/// The first `at` bytes of `slices`, and the others.
+/// Splits `slices` after `at` bytes.
 fn split<'a>(slices: &[&'a [u8]], mut at: usize) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
     let (mut front, mut back) = (Vec::new(), Vec::new());
     for slice in slices {
@@ -257,15 +260,16 @@ fn split<'a>(slices: &[&'a [u8]], mut at: usize) -> (Vec<&'a [u8]>, Vec<&'a [u8]
     (front, back)
 }
 
-/// The blocks that a write from `from` to `to` completes: where they begin, and their length. What is behind them is written
-/// to again soon, and waits.
+/// Returns the position and length of the write-back blocks that a write of `from..to` completes. The partial block
+/// after them is left out, because it will be written to again soon.
 fn whole_blocks(from: u64, to: u64) -> Option<(u64, u64)> {
     let start = |position: u64| position - position % WRITE_BACK_BYTES;
     (start(to) > start(from)).then(|| (start(from), start(to) - start(from)))
 }
 
 impl Open {
-    /// Closes the least recently used synced files, an eighth of the cache at once, so that evicting costs O(log n) per file opened.
+    /// Closes the least recently used synced files. Evicting an eighth of the cache at once keeps the cost at O(log n)
+    /// per opened file.
     fn evict(&mut self) {
         let synced = self.files.iter().filter(|(key, _)| !self.dirty.contains_key(*key));
         let mut synced: Vec<(u64, Key)> = synced.map(|(key, (_, last_use))| (*last_use, *key)).collect();

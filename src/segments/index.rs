@@ -1,9 +1,12 @@
-//! The offset index of a segment, in Kafka's format: 8 bytes per entry, {relative offset i32, position i32}, big-endian.
+//! The offset index of a segment, in Kafka's format. An entry has 8 bytes: the relative offset and the position, each a
+//! big-endian i32.
 //!
-//! An entry names the last offset of a batch and the byte where that batch starts (Kafka's `LogSegment.append`), at most
-//! one per [`INTERVAL_BYTES`] of log. So the greatest entry at or below an offset is where a scan for it may start.
-//! Indexes are derived from the log: entries are read with pread by bisection, never kept in memory, and a wrong
-//! index costs time, not correctness (a reader checks the batch that it lands on).
+//! An entry holds the last offset of a batch and the position where that batch starts, as in Kafka's
+//! `LogSegment.append`. There is at most one per [`INTERVAL_BYTES`] of log. A scan for an offset starts at the last
+//! entry at or below it.
+//!
+//! An index is searched with pread and never kept in memory. It is derived from the log, and a reader checks the batch
+//! that an entry points to, so a wrong index only makes reads slower.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use crate::disk::File;
 pub(super) const INTERVAL_BYTES: u64 = 4096;
 /// Bytes of one entry.
 pub(super) const ENTRY_BYTES: u64 = 8;
-/// So much of an index is read with one call, which spares a bisection its last nine.
+/// The binary search reads a remaining range of this size with one call, which saves its last nine reads.
 const AT_ONCE_BYTES: usize = 4096;
 
 /// Encodes an entry.
@@ -43,7 +46,8 @@ pub(super) fn last_where(
     Ok(found.as_ref().map(decode))
 }
 
-/// The last of a file's first `entries` entries of `N` bytes that satisfies `is_before`, which must hold for a prefix of them.
+/// Returns the last of a file's first `entries` entries of `N` bytes that satisfies `is_before`. The predicate must
+/// hold for a prefix of the entries.
 pub(super) fn bisect<const N: usize>(
     file: &Arc<dyn File>,
     entries: u32,

@@ -1,8 +1,12 @@
-//! Partition logs: recent batches in memory (the tail), older ones in Kafka's own segment files, written behind
-//! apply by one thread without fsync. Not a source of truth: after a crash they are cut to the checkpoint and made again from the log.
+//! The partition logs, from which consumers read.
 //!
-//! Visibility: one atomic index. `log::apply` pushes an entry's batches to all tails and then publishes the index;
-//! a reader loads it once per request and sees everything at it (storage.md, «Apply»).
+//! Each partition keeps its newest batches in memory (the tail) and all batches in segment files of Kafka's format. One
+//! writer thread appends to the files after an entry is applied, without fsync. The Raft log is the source of truth:
+//! after a crash the files are truncated to the last checkpoint, and the rest is written again from the Raft log.
+//!
+//! One atomic log index, the visible index, controls what readers see. `log::apply` pushes an entry's batches to all
+//! tails, and then publishes the entry's index. A reader loads that index once per request and reads every partition as
+//! of it, so all batches of an entry become visible together.
 
 mod apply;
 mod checkpoint;
@@ -62,58 +66,58 @@ use transfer::Transfers;
 pub use transfer::{FileRef, Offer, Piece, TransferError, Want};
 pub use verify::{Verified, verify};
 
-/// Where and how.
+/// The configuration of [`Segments`].
 #[derive(Clone, Debug)]
 pub struct SegmentOptions {
     /// Directory with one folder per partition, `<topic>-<partition>`, and the manifest beside them.
     pub dir: PathBuf,
-    /// Bytes of tails that wait for the segment writer, at which [`Segments::is_full`] turns true.
+    /// Bytes waiting for the segment writer at which [`Segments::is_full`] becomes true.
     pub unwritten_bytes_max: usize,
     /// Bytes of written batches that stay in memory for tail reads, over all partitions.
     pub tail_bytes_max: usize,
-    /// Open segment files at a time.
+    /// The most segment files that the cache keeps open.
     pub open_files_max: usize,
-    /// Free space below which nothing more is admitted ([`FREE_BYTES_MIN`] at least).
+    /// Free space below which records are refused. Values below [`FREE_BYTES_MIN`] are raised to it.
     pub free_bytes_min: u64,
 }
 
-/// A checkpoint: what a restart begins from.
+/// A checkpoint: the durable state as of one log index, from which a restart begins.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
-    /// Last entry that state and segments contain.
+    /// The last entry that the state and the segments include.
     pub applied: Option<(LogIndex, Term)>,
     /// The log id of `applied` and the membership, as `log` encodes them.
     pub raft: Bytes,
-    /// `Machine::to_bytes`.
+    /// The replicated state, as encoded by `Machine::to_bytes`.
     pub state: Bytes,
-    /// It came from another node: this node's own log may end before it.
+    /// Whether it was received from another node. This node's Raft log may then end before it.
     pub received: bool,
-    /// When it was written, as far as the disk knows: for metrics.
+    /// The modification time of the manifest file, for metrics.
     pub written: Option<SystemTime>,
 }
 
 /// Why segments cannot be opened or read.
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What it said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// A file contradicts the manifest or its own checksums.
     #[error("{path} is damaged at byte {position}: {what}")]
     Damaged {
-        /// Which file.
+        /// The damaged file.
         path: PathBuf,
-        /// Where.
+        /// The byte position of the damage.
         position: u64,
         /// What is wrong.
         what: String,
     },
-    /// No such offset (any more, or yet).
+    /// The offset is below the log start offset or above the high watermark.
     #[error("offset out of range")]
     OffsetOutOfRange,
     /// No such partition.
@@ -121,29 +125,29 @@ pub enum SegmentError {
     UnknownPartition,
 }
 
-/// What a partition has to offer at a visible index.
+/// The readable offsets of a partition at a visible index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// First offset that can be read.
     pub log_start_offset: Offset,
-    /// Offset behind the last visible record; equal to the last stable offset.
+    /// The offset after the last visible record. It equals the last stable offset.
     pub high_watermark: Offset,
 }
 
-/// The partitions of an installed checkpoint, to be shown to readers by [`Segments::adopt`].
+/// The partitions of an installed checkpoint. [`Segments::adopt`] makes them visible.
 #[derive(Debug)]
 pub struct Installed {
     table: HashMap<TopicPartition, Arc<Partition>>,
     index: LogIndex,
 }
 
-/// Told how an installation ended.
+/// A callback that receives the result of [`Segments::install`].
 pub type OnInstalled = Box<dyn FnOnce(Result<Installed, SegmentError>) + Send>;
 
 /// What the handles, the readers and the writer thread share.
 struct Shared {
     files: Files,
-    /// Every partition by id, deleted ones until the next checkpoint. Apply adds, the writer removes.
+    /// All partitions. Apply adds them, and the writer removes a deleted one after the next checkpoint.
     table: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
     pins: Pins,
     queue: Queue,
@@ -191,7 +195,7 @@ impl std::fmt::Debug for Segments {
     }
 }
 
-/// A visible index, held: while it lives, every partition can be read exactly as of this index.
+/// Holds a visible index. While the pin lives, every partition can be read exactly as of that index.
 #[derive(Debug)]
 pub struct Pin {
     segments: Segments,
@@ -199,7 +203,7 @@ pub struct Pin {
 }
 
 impl Pin {
-    /// The index.
+    /// Returns the pinned index.
     pub fn visible(&self) -> Option<LogIndex> {
         self.visible
     }
@@ -212,7 +216,7 @@ impl Drop for Pin {
 }
 
 impl Segments {
-    /// Loads the newest checkpoint, cuts every segment to it, removes what it does not name, starts the writer thread.
+    /// Loads the newest checkpoint, truncates the segments to it, removes other files, and starts the threads.
     ///
     /// # Errors
     /// If files cannot be read or contradict the manifest.
@@ -245,26 +249,27 @@ impl Segments {
         Ok((Self { shared, closer }, recovered.checkpoint))
     }
 
-    /// Tells a topic's settings, in the order of the calls to [`Segments::apply`]: after the entry that created the topic
-    /// or changed them. Segments roll by them, so every replica must call this at the same place in the log.
+    /// Sets when a topic's segments roll. Call it after [`Segments::apply`] of the entry that created the topic or
+    /// changed its settings. Every replica must call it at the same place in the log, so that their files are
+    /// identical.
     pub fn configure(&self, topic: TopicId, settings: &TopicSettings) {
         self.shared.queue.push(vec![Job::Configure(topic, Roll::of(settings))]);
     }
 
-    /// Makes everything up to `index` visible at once. Called inside the apply lock, after all pushes.
+    /// Makes everything up to `index` visible atomically. Call it under the apply lock, after [`Segments::apply`].
     pub fn publish(&self, index: LogIndex) {
         self.shared.pins.publish(index);
     }
 
-    /// The index that a request should read at; load it once per request.
+    /// Returns the index at which a request should read. Load it once per request.
     ///
-    /// Enough for one partition. To read several at exactly one index, hold a [`Segments::pin`]: without it a tail may be
-    /// trimmed past the index meanwhile, and what was in memory then is all seen.
+    /// This is enough for one partition. To read several at exactly one index, use [`Segments::pin`]. Without a pin,
+    /// later batches may be evicted from a tail meanwhile, and then count as visible.
     pub fn visible(&self) -> Option<LogIndex> {
         self.shared.pins.visible()
     }
 
-    /// The visible index, held for as long as the pin lives. Let go of it before waiting for anything.
+    /// Pins the visible index. Drop the pin before waiting for anything.
     pub fn pin(&self) -> Pin {
         Pin { segments: self.clone(), visible: self.shared.pins.pin() }
     }
@@ -274,7 +279,7 @@ impl Segments {
         found.filter(|partition| partition.is_readable_at(visible)).ok_or(SegmentError::UnknownPartition)
     }
 
-    /// Bounds of a partition at `visible`.
+    /// Returns the log start offset and the high watermark of a partition at `visible`.
     ///
     /// # Errors
     /// If there is no such partition.
@@ -282,12 +287,13 @@ impl Segments {
         Ok(self.find(partition, visible)?.tail.lock().bounds(visible))
     }
 
-    /// Whole batches from the one that contains `from` on, up to about `bytes_max`; the first is returned whatever its
-    /// size if `at_least_one`. Empty at the high watermark. May read files: call it where blocking for the page cache is fine.
-    /// The read ends before a damaged batch.
+    /// Reads whole batches, starting with the one that contains `from`, up to about `bytes_max`. If `at_least_one` is
+    /// set, the first batch is returned whatever its size. The result is empty at the high watermark, and ends before a
+    /// damaged batch. This may read files, so call it where blocking is allowed.
     ///
     /// # Errors
-    /// OffsetOutOfRange before the start or beyond the high watermark. Damaged or Io if the first batch cannot be read.
+    /// `OffsetOutOfRange` below the log start or above the high watermark. `Damaged` or `Io` if the first batch cannot
+    /// be read.
     pub fn read(
         &self,
         partition: TopicPartition,
@@ -330,7 +336,7 @@ impl Segments {
                 result => result?,
             };
             read.extend(more);
-            // The limit was reached within the segment; else go on in the next one or in the tail.
+            // Stop if the limit was reached inside the segment. Otherwise continue in the next segment or in the tail.
             if next < until && next < segment.next {
                 read.cut = true;
                 return Ok(read);
@@ -339,10 +345,10 @@ impl Segments {
         }
     }
 
-    /// As [`Segments::read`], but None where a file would have to be read.
+    /// Reads like [`Segments::read`], but returns None if a file would have to be read.
     ///
     /// # Errors
-    /// OffsetOutOfRange before the start or beyond the high watermark.
+    /// `OffsetOutOfRange` below the log start or above the high watermark.
     pub fn read_memory(
         &self,
         partition: TopicPartition,
@@ -360,9 +366,11 @@ impl Segments {
         }
     }
 
-    /// Asks the writer thread for a checkpoint of everything applied so far, in the order of the calls to
-    /// [`Segments::apply`]: drain, fdatasync dirty segments, write the manifest, fsync, rename, fsync the directory.
-    /// `state` is called on the writer thread (encoding takes time); its error ends this checkpoint alone. `done` gets the result.
+    /// Queues a checkpoint of everything applied so far. `done` receives the result.
+    ///
+    /// The writer thread writes the queued batches, syncs the dirty segments, and durably replaces the manifest. It
+    /// also calls `state`, because encoding takes time. A `TimedOut` or out-of-space error from `state` fails only this
+    /// checkpoint. Any other error stops the writer.
     pub fn checkpoint(
         &self,
         applied: Option<(LogIndex, Term)>,
@@ -373,35 +381,35 @@ impl Segments {
         self.shared.queue.push(vec![Job::Checkpoint(CheckpointJob { applied, raft, state, done })]);
     }
 
-    /// Puts a received checkpoint in the place of this node's own, behind everything applied so far: durable when `done` is
-    /// told. Nothing may be applied before [`Segments::adopt`] was called with the result.
+    /// Queues the installation of a received checkpoint, which replaces this node's own. It is durable when `done` is
+    /// called. Nothing may be applied until the result has been passed to [`Segments::adopt`].
     pub fn install(&self, staged: Arc<Staged>, done: OnInstalled) {
         self.shared.queue.push(vec![Job::Install(InstallJob { staged, done })]);
     }
 
-    /// Shows readers what was installed, all of it at once. Called inside the apply lock.
+    /// Makes all partitions of an installed checkpoint visible atomically. Call it under the apply lock.
     pub fn adopt(&self, installed: Installed) {
         let Installed { table, index } = installed;
         *self.shared.table.write() = table;
         self.publish(index);
     }
 
-    /// Whether the writer is so far behind that nothing more should be admitted.
+    /// Returns whether the writer is behind, is out of disk space, or has failed. No writes should be admitted then.
     pub fn is_full(&self) -> bool {
         self.shared.queue.is_full()
     }
 
-    /// Whether the writer alone is behind: what a replay waits for, since it must end on a nearly full disk too.
+    /// Returns whether the writer is behind, ignoring disk space. Log replay must finish on a nearly full disk too.
     pub fn is_behind(&self) -> bool {
         self.shared.queue.is_behind()
     }
 
-    /// Whether the disk has no room for more: waiting may take for ever, so writes are refused meanwhile.
+    /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.
     pub fn is_out_of_space(&self) -> bool {
         self.shared.queue.is_out_of_space()
     }
 
-    /// Bytes that may still be written, to the log and to segments together, before the disk has no room for more.
+    /// Returns the bytes that the Raft log and the segments together may write before records are refused.
     pub fn room_bytes(&self) -> u64 {
         u64::try_from(self.shared.queue.room()).unwrap_or(0)
     }
@@ -411,18 +419,19 @@ impl Segments {
         self.shared.queue.until_room().await;
     }
 
-    /// The writer's first error: the node must stop (no space is not an error but `is_full`).
+    /// Returns the writer's first error. The node must then stop. A full disk is not an error: see
+    /// [`Segments::is_full`].
     pub fn failure(&self) -> Option<String> {
         self.shared.queue.failure()
     }
 
-    /// Compactions that are not finished, for metrics.
+    /// Returns the number of unfinished compactions, for metrics.
     pub fn compactions(&self) -> usize {
         let partitions: Vec<_> = self.shared.table.read().values().cloned().collect();
         partitions.iter().map(|partition| partition.files.lock().pending.len()).sum()
     }
 
-    /// Bytes on disk per topic-partition, for metrics and DescribeLogDirs.
+    /// Returns the size of each partition's `.log` files, for metrics and DescribeLogDirs.
     pub fn sizes(&self) -> Vec<(TopicPartition, u64)> {
         let Some(visible) = self.visible() else { return Vec::new() };
         let partitions: Vec<_> = self.shared.table.read().values().cloned().collect();
@@ -432,28 +441,28 @@ impl Segments {
         sizes
     }
 
-    /// Where the partition logs are.
+    /// Returns the directory of the partition logs.
     pub fn dir(&self) -> &Path {
         self.shared.files.dir()
     }
 
-    /// Free space there.
+    /// Returns the free bytes on that directory's volume.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// If the operating system reports an error.
     pub fn free_bytes(&self) -> std::io::Result<u64> {
         self.shared.files.disk().free_bytes(self.dir())
     }
 
-    /// Size of the volume.
+    /// Returns the size of that directory's volume.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// If the operating system reports an error.
     pub fn total_bytes(&self) -> std::io::Result<u64> {
         self.shared.files.disk().total_bytes(self.dir())
     }
 
-    /// The segments of partitions, for retention; unknown ones are left out.
+    /// Returns the sizes and times of the partitions' segments, for retention. Unknown partitions are omitted.
     pub fn facts(&self, of: &[TopicPartition]) -> Vec<PartitionFacts> {
         let partitions: Vec<_> = {
             let table = self.shared.table.read();
@@ -462,13 +471,13 @@ impl Segments {
         partitions.iter().map(|partition| partition.facts()).collect()
     }
 
-    /// Ends compaction, to go on after a restart; drains and stops the writer thread.
+    /// Finishes the queued writes and stops the threads. An unfinished compaction resumes after a restart.
     pub fn close(&self) {
         self.shared.scrub.close();
         self.shared.compactor.close();
         self.shared.queue.close();
         for thread in self.closer.threads.lock().drain(..) {
-            // A panic was reported by its thread already; there is nothing left to stop.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }

@@ -1,8 +1,8 @@
-//! What a read gives: stretches of whole batches, in memory or still in a file.
+//! The result of a read: whole batches, either in memory or as a range of a segment file.
 //!
-//! A large stretch of a segment is verified and then stays where it is: it goes from the page cache to the socket
-//! ([`crate::disk::File::send`]). Its bytes cannot change: readers see only what is written, a repair overwrites only damaged
-//! batches, and a file that is removed lives on for as long as it is open.
+//! A large range is verified but not copied. It goes from the page cache to the socket ([`crate::disk::File::send`]).
+//! Its bytes cannot change meanwhile: readers see only written data, a repair overwrites only damaged batches, and a
+//! removed file stays readable while it is open.
 
 use std::fmt;
 use std::io;
@@ -13,22 +13,22 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::disk::File;
 
-/// A part of an answer.
+/// A part of a response.
 #[derive(Clone, Debug)]
 pub enum ReadPiece {
-    /// Its bytes.
+    /// Bytes in memory.
     Memory(Bytes),
-    /// Where they are.
+    /// Bytes in a segment file.
     File(FileRange),
 }
 
-/// A stretch of a file, at least one byte long.
+/// A non-empty range of a file.
 #[derive(Clone)]
 pub struct FileRange {
     file: Arc<dyn File>,
     position: u64,
     len: usize,
-    /// Counted for as long as it may keep its file open.
+    /// Counts this range against the limit of ranges that keep a file open.
     _counted: Arc<()>,
 }
 
@@ -39,22 +39,23 @@ impl fmt::Debug for FileRange {
 }
 
 impl FileRange {
-    /// `len` bytes at `position`, all of them written before and never again. `counted`: a clone of what counts such ranges.
+    /// Refers to `len` bytes at `position`, which must be written already and must not change. `counted` is the permit
+    /// that counts the range against the open-file limit.
     pub(crate) fn new(file: Arc<dyn File>, position: u64, len: usize, counted: Arc<()>) -> Self {
         Self { file, position, len, _counted: counted }
     }
 
-    /// Its bytes.
+    /// Reads the range into memory.
     fn load(&self) -> io::Result<Bytes> {
         let mut buf = BytesMut::zeroed(self.len);
         super::index::read_exact(&self.file, &mut buf, self.position)?;
         Ok(buf.freeze())
     }
 
-    /// Sends as much as a socket that does not block takes: how many bytes, which are not part of it any more.
+    /// Sends as much as a non-blocking socket accepts, removes it from the range, and returns its length.
     ///
     /// # Errors
-    /// WouldBlock if the socket takes none now; else as the operating system says, of either side.
+    /// `WouldBlock` if the socket's buffer is full, or any other error of the file or the socket.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         let sent = match self.file.send(socket, self.position, self.len) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -62,7 +63,7 @@ impl FileRange {
         };
         match &sent {
             Ok(sent) => self.advance(*sent),
-            // The client only sees its connection end, again and again: the disk's word must reach the operator.
+            // The client only sees its connection close on every attempt, so log the disk error for the operator.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(libc::EIO) => {
                 tracing::error!(file = ?self.file, position = self.position, %error, "a client's answer cannot be read");
             }
@@ -84,7 +85,7 @@ impl From<Bytes> for ReadPiece {
 }
 
 impl ReadPiece {
-    /// Its length in bytes.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -92,12 +93,12 @@ impl ReadPiece {
         }
     }
 
-    /// Whether it has no bytes.
+    /// Returns whether it has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes that it keeps in memory.
+    /// Returns how many bytes it holds in memory.
     pub fn bytes_held(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -105,10 +106,10 @@ impl ReadPiece {
         }
     }
 
-    /// Its bytes, read if they are in a file: that may wait for the disk.
+    /// Returns its bytes. For a file range this may block on the disk.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn load(&self) -> io::Result<Bytes> {
         match self {
             Self::Memory(bytes) => Ok(bytes.clone()),
@@ -116,10 +117,10 @@ impl ReadPiece {
         }
     }
 
-    /// Leaves the first `count` bytes out.
+    /// Drops the first `count` bytes.
     ///
     /// # Panics
-    /// If it has fewer.
+    /// If it has fewer bytes.
     pub fn advance(&mut self, count: usize) {
         match self {
             Self::Memory(bytes) => bytes.advance(count),
@@ -128,29 +129,29 @@ impl ReadPiece {
     }
 }
 
-/// A stretch of whole batches, ready to send: base offsets and leader epochs are patched.
+/// Consecutive whole batches that are ready to send, with their base offsets and leader epochs filled in.
 #[derive(Clone, Debug, Default)]
 pub struct ReadBatches {
-    /// Pieces in order: patched prefixes and slices of what is stored, or where that is.
+    /// The bytes in order: patched batch prefixes, slices of batches in memory, and file ranges.
     pub pieces: Vec<ReadPiece>,
     /// Bytes of all pieces.
     pub bytes: usize,
-    /// Records in them.
+    /// The number of records.
     pub records: u64,
-    /// There is more, which the bytes asked for do not hold.
+    /// Whether the read stopped before the high watermark, for example at the byte limit.
     pub cut: bool,
 }
 
 impl ReadBatches {
-    /// The bytes that they keep in memory.
+    /// Returns how many bytes the pieces hold in memory.
     pub fn bytes_held(&self) -> usize {
         self.pieces.iter().map(ReadPiece::bytes_held).sum()
     }
 
-    /// All their bytes, one after another.
+    /// Returns all pieces as one buffer.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn concat(&self) -> io::Result<Bytes> {
         let mut all = BytesMut::with_capacity(self.bytes);
         for piece in &self.pieces {

@@ -1,8 +1,8 @@
-//! What readers hold: the visible indexes that requests in progress answer at.
+//! The visible index, and the indexes that running requests have pinned.
 //!
-//! A batch may leave the tail only when no reader holds an index below the batch's, because the high watermark at an
-//! index is found in the tail. A pin lasts for one look at the logs (microseconds to a few file reads), never while a
-//! fetch waits, so trimming is never held up for long.
+//! The high watermark at an index is computed from the tail. A batch may therefore be evicted from the tail only if no
+//! reader has pinned an index below the batch's. A pin lasts for one read, from microseconds to a few file reads. A
+//! waiting fetch holds none, so eviction is never delayed for long.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,18 +11,18 @@ use parking_lot::Mutex;
 
 use crate::types::LogIndex;
 
-/// The visible index and who reads at which.
+/// The visible index, and the number of readers at each pinned index.
 #[derive(Debug)]
 pub(super) struct Pins {
-    /// The visible index + 1, 0 before the first. Stored by apply (Release) after all pushes of the entry, loaded once
-    /// per request (Acquire): whoever sees the index sees the pushes.
+    /// The visible index + 1, or 0 if nothing is visible. Apply stores it (Release) after it has pushed all of the
+    /// entry's batches, so a reader that loads the index (Acquire) also sees the batches.
     visible: AtomicU64,
-    /// (visible index + 1, how many readers), ascending: pins are taken at the newest index under this lock.
+    /// Pairs of (index + 1, number of readers). They ascend, because each pin takes the newest index under this lock.
     held: Mutex<VecDeque<(u64, usize)>>,
 }
 
 impl Pins {
-    /// Everything up to `visible` can be read.
+    /// Starts with everything up to `visible` readable.
     pub(super) fn new(visible: Option<LogIndex>) -> Self {
         Self { visible: AtomicU64::new(visible.map_or(0, |index| index.0 + 1)), held: Mutex::default() }
     }
@@ -32,12 +32,12 @@ impl Pins {
         self.visible.store(index.0 + 1, Ordering::Release);
     }
 
-    /// The visible index.
+    /// Returns the visible index.
     pub(super) fn visible(&self) -> Option<LogIndex> {
         self.visible.load(Ordering::Acquire).checked_sub(1).map(LogIndex)
     }
 
-    /// Holds the visible index.
+    /// Pins the visible index and returns it.
     pub(super) fn pin(&self) -> Option<LogIndex> {
         let mut held = self.held.lock();
         let visible = self.visible.load(Ordering::Acquire);
@@ -48,7 +48,7 @@ impl Pins {
         visible.checked_sub(1).map(LogIndex)
     }
 
-    /// Gives back what [`Pins::pin`] returned.
+    /// Releases an index that [`Pins::pin`] returned.
     pub(super) fn unpin(&self, pinned: Option<LogIndex>) {
         let key = pinned.map_or(0, |index| index.0 + 1);
         let mut held = self.held.lock();
@@ -59,7 +59,7 @@ impl Pins {
         }
     }
 
-    /// The least index that a reader has or may still get; None while a reader sees nothing.
+    /// Returns the lowest index that a reader has or can still get. Returns None if that reader sees no entry.
     pub(super) fn least(&self) -> Option<LogIndex> {
         let held = self.held.lock();
         let least = held.front().map_or_else(|| self.visible.load(Ordering::Acquire), |(index, _)| *index);

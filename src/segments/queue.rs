@@ -1,8 +1,8 @@
-//! The way from apply to the writer thread: one queue in log order, and the writer's state that others look at.
+//! The job queue from apply to the segment writer, in log order, and the writer's shared state.
 //!
-//! Apply never waits here: the bound on unwritten bytes is kept by whoever admits requests (`Segments::is_full`).
-//! The writer lingers for a moment unless much is waiting or somebody waits for a checkpoint: data is already durable
-//! in the log and readable in the tails, so fewer and larger writes are better.
+//! Apply never waits here. Instead, request admission limits the unwritten bytes (`Segments::is_full`). The writer
+//! lingers briefly unless many bytes or an urgent job, such as a checkpoint, are queued. The data is already durable in
+//! the Raft log and readable in the tails, so fewer and larger writes are better.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,12 +26,12 @@ use super::{OnInstalled, SegmentError};
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
 use crate::types::{LogIndex, Term, TopicId};
 
-/// How long the writer gathers.
+/// How long the writer waits for more jobs.
 const LINGER: Duration = Duration::from_millis(50);
-/// Bytes at which it stops gathering: enough for a few busy partitions to be written past the page cache (`files`).
+/// Queued bytes that end the linger. This is enough for a few busy partitions to use direct writes (`files`).
 const EAGER_BYTES: usize = 4 << 20;
 
-/// A checkpoint that was asked for.
+/// A request to write a checkpoint.
 pub(super) struct CheckpointJob {
     pub applied: Option<(LogIndex, Term)>,
     pub raft: Bytes,
@@ -39,29 +39,29 @@ pub(super) struct CheckpointJob {
     pub done: Box<dyn FnOnce(Result<(), SegmentError>) + Send>,
 }
 
-/// A received checkpoint that takes the place of this node's own.
+/// A request to replace this node's checkpoint with a received one.
 pub(super) struct InstallJob {
     pub staged: Arc<Staged>,
     pub done: OnInstalled,
 }
 
-/// What the writer does next, in log order.
+/// A job for the writer. Jobs run in log order.
 pub(super) enum Job {
     /// Write a batch.
     Batch(Arc<Partition>, TailBatch),
     /// Copy committed batches from a hidden partition.
     Copy(Arc<Partition>, Arc<StagedRun>),
-    /// Partitions that exist from here on.
+    /// Add a partition.
     Create(Arc<Partition>),
-    /// A topic that does not exist any more, since that entry.
+    /// Delete a topic, as of the entry with this index.
     Delete(TopicId, LogIndex),
-    /// When the topic's segments end, from here on.
+    /// Set when the topic's segments roll.
     Configure(TopicId, Roll),
-    /// The log starts at that offset from that entry on.
+    /// Move the log start to this offset, as of the entry with this index.
     Trim(Arc<Partition>, LogIndex, i64),
     /// Compact the partition's segments.
     Compact(Arc<Partition>, Pending),
-    /// How far the compaction with that number is.
+    /// Process a progress report of the compaction with this number.
     Compacted(u64, Step),
     /// Put another replica's compaction result in place.
     Replace(Box<ReplaceJob>),
@@ -69,16 +69,16 @@ pub(super) enum Job {
     Checkpoint(CheckpointJob),
     /// Put a received checkpoint in place.
     Install(InstallJob),
-    /// Tell when everything before this is written.
+    /// Notify the sender when everything before this is written.
     #[cfg(test)]
     Flush(std::sync::mpsc::Sender<()>),
-    /// Tell when no compaction waits any more.
+    /// Notify the sender when no compaction is running or waiting.
     #[cfg(test)]
     Settle(std::sync::mpsc::Sender<()>),
 }
 
 impl Job {
-    /// What it takes in memory, bytes of records included.
+    /// Returns the job's size in memory, including its records.
     fn bytes(&self) -> usize {
         match self {
             Job::Batch(_, batch) => batch.memory_bytes(),
@@ -114,35 +114,35 @@ struct Waiting {
 
 /// The queue and the writer's state.
 pub(super) struct Queue {
-    /// Named in errors.
+    /// The directory to name in errors.
     dir: PathBuf,
     waiting: Mutex<Waiting>,
     wake: Condvar,
     /// Bytes pushed and not yet in the files.
     unwritten: AtomicUsize,
     unwritten_max: usize,
-    /// A write was refused for lack of space; the writer keeps the data and tries again.
+    /// Whether a write failed because the disk is full. The writer keeps the data and retries.
     no_space: AtomicBool,
-    /// Bytes that may still come before free space is below its floor. A look at the disk sets it, less what waits to be written;
-    /// what comes between two looks takes twice its size, once in the log and once in the segments.
+    /// Bytes that may still be admitted before free space falls below the minimum. Each free-space check resets it.
+    /// Between checks every batch is deducted twice, once for the Raft log and once for its segment.
     room: AtomicI64,
-    /// There was no such room at the last look.
+    /// Whether `headroom` was negative at the last check.
     low_space: AtomicBool,
-    /// Part of the floor below which records are refused and small entries are not yet.
+    /// The part of the minimum free space that small entries without records may still use.
     reserve: AtomicI64,
-    /// Free space that was set aside at the last look for copies from hidden partitions. It is not part of `room`.
+    /// Free space that the last check set aside for copies from hidden partitions. It is not part of `headroom`.
     for_copies: AtomicI64,
     /// Bytes of committed transactions that the writer has yet to copy.
     pub(super) uncopied_bytes: AtomicU64,
-    /// Files wait for the next manifest to be removed.
+    /// Whether some files can be removed once the next manifest is durable.
     pub(super) awaiting_manifest: AtomicBool,
     failure: OnceLock<String>,
-    /// Who waits for `is_full` to turn false, each once.
+    /// The tasks that wait for `is_full` to become false, without duplicates.
     waiting_for_room: Mutex<Vec<Waker>>,
 }
 
 impl Queue {
-    /// Full at `unwritten_max` bytes.
+    /// Creates a queue that is full at `unwritten_max` bytes.
     pub(super) fn new(dir: PathBuf, unwritten_max: usize) -> Self {
         Self {
             dir,
@@ -162,7 +162,7 @@ impl Queue {
         }
     }
 
-    /// Appends jobs; they are never refused. Checkpoints after a failure are answered at once.
+    /// Appends jobs without waiting. If the queue is closed, drops them, and fails any checkpoint or installation.
     pub(super) fn push(&self, jobs: Vec<Job>) {
         let bytes: usize = jobs.iter().map(Job::bytes).sum();
         self.unwritten.fetch_add(bytes, Ordering::Relaxed);
@@ -183,8 +183,8 @@ impl Queue {
         }
     }
 
-    /// The next jobs. Nothing is waiting if `idle` passed first; None once closed and drained. With an `idle` of zero
-    /// the writer has other work, so it does not linger either.
+    /// Waits for jobs and returns them. Returns an empty list if `idle` passes first, and None once the queue is closed
+    /// and drained. An `idle` of zero means that the writer has other work, so it does not linger either.
     pub(super) fn take(&self, idle: Option<Duration>) -> Option<VecDeque<Job>> {
         let mut waiting = self.waiting.lock();
         while waiting.jobs.is_empty() && !waiting.closed {
@@ -211,7 +211,7 @@ impl Queue {
         Some(std::mem::take(&mut waiting.jobs))
     }
 
-    /// Waits; true if the queue was closed meanwhile.
+    /// Waits up to `duration`. Returns true if the queue is closed.
     pub(super) fn pause(&self, duration: Duration) -> bool {
         let mut waiting = self.waiting.lock();
         let until = Instant::now() + duration;
@@ -223,20 +223,20 @@ impl Queue {
         waiting.closed
     }
 
-    /// Lets the writer drain and end.
+    /// Makes the writer finish the queued jobs and exit.
     pub(super) fn close(&self) {
         self.waiting.lock().closed = true;
         self.wake.notify_all();
         self.wake_waiting();
     }
 
-    /// The writer has written that many bytes.
+    /// Records that the writer has written this many bytes.
     pub(super) fn written(&self, bytes: usize) {
         self.unwritten.fetch_sub(bytes, Ordering::Relaxed);
         self.tell_room();
     }
 
-    /// Sets or clears «a write was refused for lack of space».
+    /// Records whether the last write failed because the disk is full.
     pub(super) fn set_no_space(&self, on: bool) {
         if self.no_space.swap(on, Ordering::Relaxed) != on {
             match on {
@@ -256,12 +256,13 @@ impl Queue {
         self.unwritten.load(Ordering::Relaxed)
     }
 
-    /// So many bytes are free. Nothing more is admitted once they do not cover what waits to be written or copied and `floor`.
+    /// Records the result of a free-space check. Nothing more is admitted unless `free_bytes` covers `floor` plus the
+    /// bytes that are still to be written or copied.
     pub(super) fn set_free(&self, free_bytes: u64, floor: u64) {
         let free = i64::try_from(free_bytes).unwrap_or(i64::MAX);
         let room = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
         self.room.store(room, Ordering::Relaxed);
-        // What a manifest and the log need is no reserve.
+        // Small entries may use half of the floor, but never the space that a manifest and the Raft log need.
         self.reserve.store((floor - (floor / 2).max(FREE_BYTES_MIN).min(floor)) as i64, Ordering::Relaxed);
         let on = room < 0;
         if self.low_space.swap(on, Ordering::Relaxed) != on {
@@ -270,31 +271,31 @@ impl Queue {
                 false => tracing::info!(free_bytes, "enough space again"),
             }
         }
-        // What came since the last look may have used the room up, of which `low_space` knows nothing.
+        // Wake waiters even if `low_space` is unchanged: batches may have used up the headroom since the last check.
         self.tell_room();
     }
 
-    /// Bytes that may still come, the copy in the log included; negative if there were too many.
+    /// Returns the bytes that may still be admitted, counting their copy in the Raft log. It can be negative.
     pub(super) fn room(&self) -> i64 {
         self.room.load(Ordering::Relaxed)
     }
 
-    /// Whether too many bytes wait to be written.
+    /// Returns whether too many bytes wait to be written.
     pub(super) fn is_behind(&self) -> bool {
         self.unwritten.load(Ordering::Relaxed) >= self.unwritten_max
     }
 
-    /// Whether the disk has no room: waiting may take for ever, so writes are refused.
+    /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.
     pub(super) fn is_out_of_space(&self) -> bool {
         self.no_space.load(Ordering::Relaxed) || self.room() < 0
     }
 
-    /// Whether small entries without records may still come.
+    /// Returns whether there is still space for small entries without records.
     pub(super) fn has_reserve(&self) -> bool {
         !self.no_space.load(Ordering::Relaxed) && self.room() + self.reserve.load(Ordering::Relaxed) >= 0
     }
 
-    /// Whether nothing more should be admitted.
+    /// Returns whether nothing more should be admitted.
     pub(super) fn is_full(&self) -> bool {
         self.is_behind() || self.is_out_of_space() || self.failure.get().is_some()
     }
@@ -309,7 +310,7 @@ impl Queue {
         std::mem::take(&mut *self.waiting_for_room.lock()).into_iter().for_each(Waker::wake);
     }
 
-    /// Waits until not full. Returns on failure and on close too: then there is nothing to wait for.
+    /// Waits until the queue is not full, the writer has failed, or the queue is closed.
     pub(super) async fn until_room(&self) {
         let over = || !self.is_full() || self.failure.get().is_some() || self.waiting.lock().closed;
         std::future::poll_fn(|context| {
@@ -319,18 +320,18 @@ impl Queue {
                     waiting.push(context.waker().clone());
                 }
             }
-            // Looked at after registering: a change in between is not missed.
+            // Check after registering the waker, so that no change is missed.
             if over() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
 
-    /// The first error.
+    /// Returns the first error.
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
     }
 
-    /// Notes an error, before anybody is told of its consequences. The first one stays.
+    /// Records an error, unless one is already recorded. Call it before any callback reports the failure.
     pub(super) fn set_failure(&self, failure: String) {
         if self.failure.set(failure.clone()).is_ok() {
             tracing::error!(failure, "the segment writer failed");
@@ -343,7 +344,7 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// The writer ends: because of an error, or closed with work undone. Refuses what waits.
+    /// Closes the queue when the writer exits. Records `failure`, and fails the jobs in `undone` and in the queue.
     pub(super) fn end(&self, failure: Option<String>, undone: impl IntoIterator<Item = Job>) {
         if let Some(failure) = failure {
             self.set_failure(failure);
@@ -376,12 +377,14 @@ impl super::Segments {
         self.shared.free_bytes_min
     }
 
-    /// Whether small entries without records may still come: they have a part of what is kept free.
+    /// Returns whether there is still space for small entries without records. They may use part of the minimum free
+    /// space.
     pub fn has_reserve(&self) -> bool {
         self.shared.queue.has_reserve()
     }
 
-    /// Returns whether the entry that ends a spilled stage may be written. It may use the space set aside for the copy.
+    /// Returns whether the entry that ends a transaction with a hidden partition may be written. It may use the space
+    /// that was set aside for the copy.
     pub(crate) fn has_room_to_end_stage(&self) -> bool {
         let queue = &self.shared.queue;
         let kept = queue.reserve.load(Ordering::Relaxed) + queue.for_copies.load(Ordering::Relaxed);
@@ -396,7 +399,7 @@ mod tests {
 
     #[test]
     fn the_overhead_counted_is_not_less_than_the_structures() {
-        // Half of a queue and of a tail may be empty; the buffer of a batch has a shared header.
+        // A queue and a tail may each be half empty, and a batch's buffer has a shared header.
         let structures = 2 * (size_of::<Job>() + size_of::<TailItem>()) + 40;
         assert!(structures <= SEGMENT_BATCH_OVERHEAD_BYTES, "{structures}");
     }

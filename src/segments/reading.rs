@@ -1,7 +1,7 @@
-//! Reads of one segment: an index lookup, then a walk that verifies every batch before it is returned.
+//! Reads from one segment: an index lookup, then a walk that verifies every batch before it is returned.
 //!
-//! Only offsets before the tail are read here, so every batch was completely written. One that fails a check is damaged: the
-//! read ends before it, and the segment is listed for repair. A large result stays in the file, from where it is sent.
+//! Only completely written batches are read here, so a batch that fails a check is damaged. The read ends before it,
+//! and the segment is listed for repair. A large result is not copied, but sent directly from the file.
 
 pub(super) mod unstamped;
 
@@ -21,14 +21,14 @@ use super::{ReadBatches, ReadPiece, SegmentError, Shared, index, time_index};
 use crate::disk::File;
 use crate::types::Offset;
 
-/// From here on a read leaves what it found in the file: below, a system call costs more than the copy. Small in tests, so
-/// that they read both ways.
+/// A result of this size or more is sent from the file. Below it, the system call costs more than the copy. The value
+/// is small in tests, so that they cover both paths.
 const SEND_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 64 << 10 };
 
 /// How many index entries that point at damaged headers are tried before a walk starts at the beginning of the file.
 const ANCHORS_MAX: usize = 64;
 
-/// Exactly `len` bytes.
+/// Reads exactly `len` bytes.
 pub(super) fn read(file: &dyn File, position: u64, len: usize) -> io::Result<Bytes> {
     let mut buf = BytesMut::zeroed(len);
     let mut done = 0;
@@ -51,7 +51,8 @@ pub(super) struct Reading<'a> {
 }
 
 impl<'a> Reading<'a> {
-    /// Opens the segment's log. Returns None if the segment was replaced meanwhile, so that the caller must look it up again.
+    /// Opens the segment's log file. Returns None if the segment was replaced meanwhile. The caller must then look it
+    /// up again.
     pub(super) fn open(
         shared: &'a Shared,
         partition: &'a Partition,
@@ -79,7 +80,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Opens a replaced segment that only a held checkpoint still names. Its offsets and index are no longer known.
+    /// Opens a replaced segment that is kept only for a checkpoint transfer. Its end offset and file CRC are unknown.
     pub(super) fn of_leftover(
         shared: &'a Shared,
         partition: &'a Partition,
@@ -121,7 +122,7 @@ impl<'a> Reading<'a> {
         self.walk_from_start()
     }
 
-    /// Returns a walk that stands at the batch that contains `offset`, or at the first one after it.
+    /// Returns a walk positioned at the batch that contains `offset`, or at the first one after it.
     fn walk_to(&self, offset: i64) -> Result<Walk, Fault> {
         let mut walk = self.walk_near(|last, _| last <= offset);
         while let Some(header) = walk.peek()?.filter(|header| header.last < offset) {
@@ -135,8 +136,9 @@ impl<'a> Reading<'a> {
         Ok(walk)
     }
 
-    /// Whole batches from the one that contains `from`, or the first behind it, all below `until`; also the offset to go on from:
-    /// in this segment still if the limit or a damaged batch was reached.
+    /// Reads whole batches below `until`, starting with the one that contains `from` or the first after it. Also
+    /// returns the offset to continue from. That offset is inside this segment if the read stopped at the limit or at
+    /// damage.
     pub(super) fn read(
         &self,
         from: i64,
@@ -158,7 +160,7 @@ impl<'a> Reading<'a> {
         let mut walk = self.walk_to(from)?;
         let first = match walk.peek()? {
             Some(first) if first.base < until => first,
-            // Compaction left nothing there.
+            // Compaction removed all records in the range.
             Some(first) => return walk.verify(&first).map(|()| (ReadBatches::default(), until)),
             None if self.rules.has_gaps => return Ok((ReadBatches::default(), self.segment.next.min(until))),
             None => return Err(walk.fault(&format!("offset {from} should be in this segment"))),
@@ -212,8 +214,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// The last time index entry for which `is_before` holds, as (timestamp, offset). An entry that its batch contradicts is
-    /// ignored.
+    /// Returns the last time index entry that satisfies `is_before`, as (timestamp, offset). Returns None if the entry
+    /// does not match its batch.
     fn last_time_where(&self, is_before: impl Fn(i64, i64) -> bool) -> Option<(i64, i64)> {
         if self.segment.time_index.entries == 0 {
             return None;
@@ -230,13 +232,13 @@ impl<'a> Reading<'a> {
                 return Some(entry);
             }
         }
-        // It lists the index for repair, unless the batch is the damaged one.
+        // This lists the index for repair if the index, and not the batch, is damaged.
         let _ = self.shared.check_index(self.partition, &self.segment, Kind::TimeIndex);
         None
     }
 
-    /// Shows each header from the batch with offset `from` up to `until`, until `visit` has an answer. `visit` must verify or load
-    /// the batch.
+    /// Calls `visit` with each header from offset `from` up to `until`, and stops at the first `Some`. `visit` must
+    /// verify or load the batch.
     fn search<T>(
         &self,
         from: i64,
@@ -255,7 +257,7 @@ impl<'a> Reading<'a> {
         search().map_err(|fault| self.report(fault))
     }
 
-    /// First record from `from` on, in a batch below `until`, at or after `timestamp_ms`.
+    /// Returns the first record at or after `timestamp_ms`, from offset `from` on and in a batch below `until`.
     pub(super) fn first_at(
         &self,
         timestamp_ms: i64,
@@ -265,7 +267,7 @@ impl<'a> Reading<'a> {
         if self.segment.max_timestamp.0 < timestamp_ms {
             return Ok(None);
         }
-        // Everything up to an entry's offset is at or below its timestamp, and only its own batch may be at it.
+        // No batch before an entry's own batch reaches the entry's timestamp, so the search can start there.
         let behind = self.last_time_where(|timestamp, _| timestamp <= timestamp_ms).map(|(_, offset)| offset);
         self.search(behind.map_or(from, |behind| behind.max(from)), until, |walk, header| {
             if header.max_timestamp < timestamp_ms {
@@ -275,7 +277,7 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// Greatest timestamp from `from` on and below `until`, and the last offset of the first batch that has it.
+    /// Returns the greatest timestamp in the offsets `from..until`, and the last offset of the first batch that has it.
     pub(super) fn max_in(&self, from: i64, until: i64) -> Result<Option<(i64, i64)>, SegmentError> {
         let mut best = None;
         // The indexes also count records below `from`, so they only help if there are none.

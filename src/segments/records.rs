@@ -1,8 +1,8 @@
-//! Timestamps inside one record batch, for time queries that are exact to the record.
+//! Reads the record timestamps inside a batch, so that time queries find the exact record.
 //!
-//! Reads what Kafka's `DefaultRecordBatch.streamingIterator` reads of each record: length, attributes, timestamp
-//! delta and offset delta, all behind the batch's compression. Nothing else is decoded, nothing is kept: a batch that
-//! unpacks to gigabytes costs some time, bounded by [`UNPACKED_BYTES_MAX`], and the memory of what its codec unpacks at once.
+//! It decompresses the batch as a stream, like Kafka's `DefaultRecordBatch.streamingIterator`, and decodes only each
+//! record's length, attributes, timestamp delta and offset delta. [`UNPACKED_BYTES_MAX`] limits the time spent on a
+//! batch that decompresses to gigabytes. Memory use is what the codec decompresses at once.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -10,7 +10,8 @@ use crate::config::limits::{UNPACKED_BLOCK_BYTES_MAX, UNPACKED_BYTES_MAX};
 use crate::types::RecordBatch;
 use crate::types::codec::{malformed, unpacked};
 
-/// (timestamp, offset delta) of the first record with a delta of `from` or more whose timestamp satisfies `wanted`.
+/// Returns (timestamp, offset delta) of the first record whose delta is at least `from` and whose timestamp satisfies
+/// `wanted`.
 ///
 /// With LogAppendTime every record has the batch's greatest timestamp.
 pub(super) fn first_where(
@@ -32,7 +33,7 @@ pub(super) fn first_where(
     Ok(found)
 }
 
-/// The greatest timestamp of the records with a delta of `from` or more, None without any.
+/// Returns the greatest timestamp of the records whose offset delta is at least `from`, if there are any.
 pub(super) fn greatest_from(batch: &RecordBatch, from: i64) -> io::Result<Option<i64>> {
     if batch.is_log_append_time() {
         return Ok(Some(batch.max_timestamp()));
@@ -47,12 +48,12 @@ pub(super) fn greatest_from(batch: &RecordBatch, from: i64) -> io::Result<Option
     Ok(greatest)
 }
 
-/// Shows (timestamp, offset delta) of every record until told to stop.
+/// Calls `visit` with the timestamp and offset delta of each record, until it returns false.
 fn walk(batch: &RecordBatch, mut look: impl FnMut(i64, i64) -> bool) -> io::Result<()> {
     let mut records = BufReader::new(unpacked(batch, UNPACKED_BLOCK_BYTES_MAX)?.take(UNPACKED_BYTES_MAX));
     for _ in 0..batch.record_count() {
         let size = u64::try_from(varint(&mut records)?.0).map_err(|_| malformed())?;
-        // Attributes of a record: unused so far.
+        // Kafka defines no record attributes.
         let [_] = read_array(&mut records)?;
         let (timestamp_delta, timestamp_bytes) = varint(&mut records)?;
         let (offset_delta, offset_bytes) = varint(&mut records)?;
@@ -72,7 +73,7 @@ fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// A zigzag variable-length integer of up to 64 bits (protocol buffers' sint64), and how many bytes it took.
+/// Reads a zigzag varint of up to 64 bits (protobuf's sint64). Returns it with its length in bytes.
 fn varint(from: &mut impl Read) -> io::Result<(i64, u64)> {
     let mut raw = 0u64;
     for (shift, bytes) in (0..64).step_by(7).zip(1..) {

@@ -1,8 +1,10 @@
-//! Start-up: makes the files what the newest manifest says, and nothing else.
+//! Restores the segment files to the state in the newest manifest, at start-up.
 //!
-//! Longer files are cut (the rest comes again from the log), files and folders that it does not name are removed, a
-//! folder renamed by a deletion that is not part of the checkpoint gets its name back. A log shorter than the
-//! manifest says is damage and refused. Indexes are derived: a wrong or missing one is made again.
+//! - A longer file is truncated. Replaying the Raft log writes the rest again.
+//! - Files and folders that the manifest does not list are removed.
+//! - A folder that was renamed by a topic deletion after the checkpoint gets its name back.
+//! - A missing or short log file is damage, and the start fails.
+//! - A missing or wrong index is rebuilt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,8 +32,8 @@ pub(super) struct Recovered {
 }
 
 impl Segments {
-    /// Removes the files that no checkpoint names. To be called before anything is applied where there is no checkpoint, once it is
-    /// known that the log begins with its first entry, and has everything.
+    /// Removes all partition folders on a node that has no checkpoint. Call it before anything is applied, and only if
+    /// the Raft log is known to be complete from its first entry.
     ///
     /// # Errors
     /// If files cannot be removed.
@@ -40,18 +42,19 @@ impl Segments {
     }
 }
 
-/// Loads the newest manifest and makes the files follow it. Without one they stay: it may be the manifest that is missing.
+/// Loads the newest manifest and restores the files to it. Without a manifest nothing is removed, because the manifest
+/// itself may have been lost.
 pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, SegmentError> {
     disk.create_dir_all(dir).map_err(io_error(dir))?;
     let Some(checkpoint::Loaded { manifest, checkpoint, file, len }) = checkpoint::load(disk, dir)? else {
         return Ok(Recovered::default());
     };
-    // Its name may be known to the cache alone, and what it does not name goes now.
+    // The manifest's rename may not be durable yet, and files that it does not list are about to be removed.
     disk.sync_dir(dir).map_err(io_error(dir))?;
     clean_root(disk, dir, &manifest)?;
     let offer = checkpoint.applied.map(|(index, term)| (Offer { index, term, manifest_bytes: len }, file));
     if checkpoint.received {
-        // It was installed; what it was made of is of no use any more.
+        // The received checkpoint is installed, so the files of its transfer are not needed.
         remove_folder(disk, &dir.join(super::fetcher::DIR))?;
     }
     let applied = checkpoint.applied.map_or(LogIndex(0), |(index, _)| index);
@@ -87,7 +90,7 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> SegmentError {
     move |source| SegmentError::Io { path: path.clone(), source }
 }
 
-/// Whether a name in the root directory is one that this room gives: `<topic>-<number>` or `<id>-<number>.delete`.
+/// Returns whether a name is that of a partition folder: `<topic>-<number>` or `<id>-<number>.delete`.
 fn is_ours(name: &str) -> bool {
     let name = name.strip_suffix(".delete").unwrap_or(name);
     name.rsplit_once('-').is_some_and(|(topic, number)| {
@@ -95,7 +98,7 @@ fn is_ours(name: &str) -> bool {
     })
 }
 
-/// Gives folders back the names that the manifest knows them by, and removes the others.
+/// Restores the names of the folders that the manifest lists, and removes the other partition folders.
 fn clean_root(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), SegmentError> {
     let mut names: BTreeSet<PathBuf> = disk.list(dir).map_err(io_error(dir))?.iter().map(|p| full(dir, p)).collect();
     let mut known = BTreeSet::new();
@@ -104,7 +107,7 @@ fn clean_root(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), Se
             let of = |deleted| folder(dir, &topic.name, topic.id, entry.partition, deleted);
             if names.remove(&of(true)) {
                 if names.remove(&of(false)) {
-                    // Of a topic that was created under the name later: the log makes it again.
+                    // This folder belongs to a later topic of the same name. Replaying the log creates it again.
                     disk.remove_dir_all(&of(false)).map_err(io_error(&of(false)))?;
                 }
                 disk.rename(&of(true), &of(false)).map_err(io_error(&of(true)))?;
@@ -123,12 +126,12 @@ fn clean_root(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), Se
     Ok(())
 }
 
-/// The path of what a listing of `dir` named.
+/// Returns the full path of an entry of `dir`.
 fn full(dir: &Path, listed: &Path) -> PathBuf {
     if listed.is_absolute() { listed.to_owned() } else { dir.join(listed) }
 }
 
-/// Puts back what was set aside for a received checkpoint that is not the one in force.
+/// Restores the files that were set aside by a checkpoint installation that did not finish.
 fn give_back(disk: &dyn Disk, folder: &Path, applied: LogIndex) -> Result<(), SegmentError> {
     let mut given = false;
     for path in disk.list(folder).unwrap_or_default() {
@@ -140,7 +143,7 @@ fn give_back(disk: &dyn Disk, folder: &Path, applied: LogIndex) -> Result<(), Se
             given = true;
         }
     }
-    // Or it might be aside again when another manifest is in force.
+    // Without the sync, a crash after a later checkpoint could undo these renames.
     if given { disk.sync_dir(folder).map_err(io_error(folder)) } else { Ok(()) }
 }
 
@@ -177,7 +180,7 @@ fn recover_segments(disk: &dyn Disk, folder: &Path, segments: &[Segment]) -> Res
     Ok(())
 }
 
-/// The files of a segment: an index without entries has none.
+/// Returns the paths of a segment's files. An index without entries has no file.
 fn kept(folder: &Path, segment: &Segment) -> impl Iterator<Item = PathBuf> {
     let kinds = [
         (Kind::Log, true),
@@ -187,8 +190,8 @@ fn kept(folder: &Path, segment: &Segment) -> impl Iterator<Item = PathBuf> {
     kinds.into_iter().filter(|(_, kept)| *kept).map(move |(kind, _)| folder.join(file_name(segment.name(), kind)))
 }
 
-/// Cuts the indexes to their lengths and tells whether they are whole. Those of sealed segments were synced, so their
-/// length tells; the active segment's were not, so their content is checked.
+/// Truncates the indexes to their recorded lengths, and returns whether they are intact. A sealed segment's indexes
+/// were synced, so their length is enough. The active segment's were not, so their CRC is checked.
 fn indexes_match(disk: &dyn Disk, folder: &Path, segment: &Segment, active: bool) -> Result<bool, SegmentError> {
     let indexes = [
         (Kind::Index, segment.index, segment.index_len()),
@@ -219,7 +222,7 @@ fn indexes_match(disk: &dyn Disk, folder: &Path, segment: &Segment, active: bool
     Ok(true)
 }
 
-/// Makes both indexes again from the log.
+/// Rebuilds both indexes from the log file.
 fn rebuild(
     disk: &dyn Disk,
     folder: &Path,

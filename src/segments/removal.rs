@@ -1,8 +1,8 @@
-//! Files that are of no use any more, and when they may go.
+//! Removes obsolete segment files once that is safe.
 //!
-//! A file named by the newest durable manifest is what a restart begins from, so it stays until the next manifest is
-//! durable. After that it stays for as long as a reader has an index at which it was there. A power cut in between
-//! leaves files that no manifest names; start-up removes those.
+//! A restart needs every file that the newest durable manifest lists, so an obsolete file stays until the next manifest
+//! is durable. It stays longer while a reader has pinned an index at which the file existed, or another node fetches a
+//! checkpoint that may list it. Start-up removes the files that a crash leaves behind.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -16,28 +16,28 @@ use super::tail::Partition;
 use super::{Segments, Shared};
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
-/// Files that no manifest will name any more.
+/// Obsolete files, which no later manifest will list.
 pub(super) enum Gone {
-    /// A segment below its partition's log start, by its base.
+    /// A segment below its partition's log start offset, identified by its base offset.
     Segment(Arc<Partition>, i64),
     /// A partition whose topic is deleted.
     Partition(Arc<Partition>),
 }
 
-/// What is to be removed, in log order.
+/// The pending removals, in log order.
 #[derive(Default)]
 pub(super) struct Removals {
-    /// What the newest manifest may name, with the entry since which it is useless.
+    /// Files that the newest manifest may list, each with the index of the entry that made it obsolete.
     named: Vec<(LogIndex, Gone)>,
-    /// What it does not name, with the first manifest that did not.
+    /// Items of `named` that the newest manifest omits, each with the index of the first checkpoint that omits it.
     unnamed: VecDeque<(LogIndex, (LogIndex, Gone))>,
-    /// Files of segments that compaction or a received checkpoint put others in the place of; the newest manifest may name them.
+    /// Files that compaction or a received checkpoint replaced, and that the newest manifest may list.
     leftovers: Vec<Leftover>,
-    /// The same, once it does not.
+    /// Items of `leftovers` that the newest manifest omits, each with the index of the first checkpoint that omits it.
     unnamed_leftovers: Vec<(LogIndex, Leftover)>,
 }
 
-/// A file in the live folder of a partition: its path means it only until the topic is deleted.
+/// A replaced file in a partition's live folder. Its path is valid only until the topic is deleted.
 struct Leftover {
     of: TopicPartition,
     name: SegmentName,
@@ -45,32 +45,35 @@ struct Leftover {
 }
 
 impl Removals {
-    /// From the entry at `index` on this is useless.
+    /// Records that the entry at `index` made these files obsolete.
     pub(super) fn note(&mut self, shared: &Shared, index: LogIndex, gone: Gone) {
         self.named.push((index, gone));
         shared.queue.awaiting_manifest.store(true, Ordering::Relaxed);
     }
 
-    /// Files that others took the place of. Who is about to read them looks again when they are gone.
+    /// Records that a segment's files were replaced. A reader that finds them missing looks the segment up again.
     pub(super) fn note_leftovers(&mut self, shared: &Shared, partition: &Partition, name: SegmentName) {
         let leftover = |kind| Leftover { of: partition.id, name, path: shared.files.path(partition, name, kind) };
         self.leftovers.extend(Kind::ALL.map(leftover));
         shared.queue.awaiting_manifest.store(true, Ordering::Relaxed);
     }
 
-    /// Files of this name are of use again: the checkpoint just received names them, or compaction made them once more.
+    /// Cancels the removal of files that are in use again, because a received checkpoint lists them or compaction wrote
+    /// them again.
     pub(super) fn keep(&mut self, is_of_use: impl Fn(TopicPartition, SegmentName) -> bool) {
         self.leftovers.retain(|leftover| !is_of_use(leftover.of, leftover.name));
         self.unnamed_leftovers.retain(|(_, leftover)| !is_of_use(leftover.of, leftover.name));
     }
 
-    /// The topic's folders are renamed, and go as a whole: the old paths may soon be another topic's files.
+    /// Forgets the leftovers of a deleted topic. Its renamed folders are removed as a whole, and the old paths may soon
+    /// belong to another topic.
     pub(super) fn forget_leftovers(&mut self, topic: TopicId) {
         self.leftovers.retain(|leftover| leftover.of.topic != topic);
         self.unnamed_leftovers.retain(|(_, leftover)| leftover.of.topic != topic);
     }
 
-    /// These partitions were replaced by what a checkpoint says of them; their dropped segments are leftovers from now on.
+    /// Forgets the dropped segments of partitions that a received checkpoint replaced. They are tracked as leftovers
+    /// instead.
     pub(super) fn forget_segments_of(&mut self, replaced: &BTreeMap<TopicPartition, Arc<Partition>>) {
         let stays = |(_, gone): &(LogIndex, Gone)| match gone {
             Gone::Segment(partition, _) => !replaced.contains_key(&partition.id),
@@ -80,14 +83,14 @@ impl Removals {
         self.unnamed.retain(|(_, gone)| stays(gone));
     }
 
-    /// The newest manifest, of the checkpoint at `index`, names nothing of what was noted.
+    /// Records that the checkpoint at `index` is durable. Its manifest lists none of the files recorded so far.
     pub(super) fn manifest_is_durable(&mut self, index: LogIndex) {
         self.unnamed.extend(self.named.drain(..).map(|gone| (index, gone)));
         self.unnamed_leftovers.extend(self.leftovers.drain(..).map(|leftover| (index, leftover)));
     }
 
-    /// Unlinks what the newest manifest does not name, as far as no reader has an index at which it was there, and nobody pulls a
-    /// checkpoint that may name it. Later checkpoints hold nothing of it, however many are pulled one after the other.
+    /// Unlinks the files that the newest manifest omits, unless a reader's pin or a checkpoint transfer still needs
+    /// them. Transfers of later checkpoints do not hold them, so a series of transfers cannot keep them forever.
     pub(super) fn carry_out(&mut self, shared: &Shared) -> Result<(), String> {
         let none = self.unnamed.is_empty() && self.unnamed_leftovers.is_empty();
         if none {
@@ -114,7 +117,7 @@ impl Removals {
 }
 
 impl Segments {
-    /// Whether files are kept only because the newest checkpoint names them.
+    /// Returns whether the next checkpoint would allow files to be removed.
     pub fn is_next_checkpoint_smaller(&self) -> bool {
         self.shared.queue.awaiting_manifest.load(Ordering::Relaxed)
     }
@@ -122,7 +125,7 @@ impl Segments {
 
 fn remove_segment(shared: &Shared, partition: &Partition, base: i64) -> Result<(), String> {
     let name = {
-        // From the list first: who does not find the file then knows why.
+        // Update the list first, so that a reader that misses the file can see that it was removed on purpose.
         let mut list = partition.files.lock();
         let first = list.segments.first().map(|segment| segment.base);
         assert!(list.dropped > 0 && first == Some(base), "segments go in their order, once they are dropped");
@@ -141,7 +144,7 @@ fn remove_segment(shared: &Shared, partition: &Partition, base: i64) -> Result<(
     Ok(())
 }
 
-/// An index without entries has no file, so a missing one is fine.
+/// Removes a file. A missing one is not an error, because an index without entries has no file.
 fn remove_file(shared: &Shared, path: &Path) -> Result<(), String> {
     match shared.files.disk().remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),

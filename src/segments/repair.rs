@@ -1,7 +1,8 @@
 //! Repairs damaged segments.
 //!
-//! - A damaged batch is overwritten with the bytes at the same position of another replica's file. Replicas write identical
-//!   files, and both sides verify the batch first. A crash leaves the batch repaired or still damaged, and no manifest changes.
+//! - A damaged batch is overwritten with the bytes at the same position of another replica's file. Replicas write
+//!   identical files, and both sides verify the batch first. A crash leaves the batch repaired or still damaged, and no
+//!   manifest changes.
 //! - A damaged index is rebuilt from the local log file.
 //! - If the other replicas have compacted the segment meanwhile, their result replaces it (`replace.rs`).
 //!
@@ -66,7 +67,7 @@ impl Mending<'_> {
         Ok(())
     }
 
-    /// Makes the file intact from `from` to its end. Returns whether it wrote anything, which the caller must then sync.
+    /// Repairs the file from `from` to its end. Returns whether it wrote anything, which the caller must then sync.
     fn run(&self, from: Place) -> Result<bool, Unrepaired> {
         let (mut place, mut copied_at, mut is_compared) = (from, None, false);
         loop {
@@ -76,7 +77,7 @@ impl Mending<'_> {
                 (place, copied_at) = (fault.resume, Some(fault.resume.position));
                 self.with_any_replica(|remote| self.copy_batches(remote, fault.resume))
             } else if !is_compared {
-                // The wrong field is in a header that looks right by itself.
+                // The wrong field is in a header that is plausible by itself.
                 (place, is_compared) = (self.rules.start(), true);
                 self.with_any_replica(|remote| self.copy_prefixes(remote))
             } else {
@@ -86,7 +87,7 @@ impl Mending<'_> {
         }
     }
 
-    /// Verifies the file from `place` on, and shows each header. Ends early if the segments are closed.
+    /// Verifies the file from `place` on, and calls `each` with every header. Stops early if the segments are closed.
     fn verify(&self, place: Place, mut each: impl FnMut(&Header)) -> Result<(), Fault> {
         let mut walk = Walk::rest(self.log.clone(), self.rules, place);
         while let Some(header) = walk.next()? {
@@ -112,9 +113,9 @@ impl Mending<'_> {
         Err(if reasons.is_empty() { "there is no other replica".to_owned() } else { reasons.join("; ") })
     }
 
-    /// Copies the batches from `from` on, up to the next one that is the same here.
+    /// Copies the other replica's batches from `from` on, up to the first one that equals the local bytes.
     fn copy_batches(&self, remote: RemoteLog<'_>, from: Place) -> io::Result<()> {
-        // The local batch before `from` may have a raised epoch.
+        // The local batch before `from` may have an epoch that is too high, so it sets no lower bound.
         let mut walk = Walk::new(remote, self.rules, Place { epoch: 0, ..from });
         let (mut position, mut good) = (from.position, Vec::new());
         while good.len() < WRITE_BYTES {
@@ -136,7 +137,8 @@ impl Mending<'_> {
         if good.is_empty() { Ok(()) } else { self.log.write_all_at(&[&good], position) }
     }
 
-    /// Compares the fields that no batch CRC covers with another replica's, and corrects them once its whole file is verified.
+    /// Compares the fields that no batch CRC covers with another replica's. Corrects them after that replica's whole
+    /// file is verified.
     fn copy_prefixes(&self, remote: RemoteLog<'_>) -> io::Result<()> {
         let mut walk = Walk::whole(remote, self.rules);
         let mut patches = Vec::new();
@@ -215,7 +217,8 @@ impl Repair<'_> {
         self.shared.is_stable(&self.partition, &self.segment, false)
     }
 
-    /// Syncs a file. A failure stops the node: the kernel reports it only once, and it may concern the writer's appends.
+    /// Syncs a file. A failure stops the node: the kernel reports it only once, and it may concern the writer's
+    /// appends.
     fn sync(&self, file: &Arc<dyn File>, kind: Kind) -> Result<(), String> {
         file.sync_data().map_err(|error| {
             let path = self.shared.files.path(&self.partition, self.segment.name(), kind);

@@ -1,4 +1,5 @@
-//! The scrub: a thread that reads all segments at a bounded rate, to find damage while other replicas still have good copies.
+//! The scrub: a thread that reads all segments at a limited rate. It finds damage while other replicas still have
+//! intact copies.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,11 +12,11 @@ use super::segment::Kind;
 use super::walk::{Fault, Walk};
 use super::{Segments, Shared};
 
-/// The pause between two passes, so that a node with little data does not read it without end.
+/// The pause between two passes, so that a node with little data does not read it continuously.
 const PASS_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 60_000 });
 /// What opening a segment counts against the rate, so that many tiny segments do not cause unbounded seeks.
 const OPEN_COST_BYTES: u64 = if cfg!(test) { 0 } else { 64 << 10 };
-/// Shorter waits are added up.
+/// The throttle accumulates shorter waits until they reach this.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Default)]
@@ -47,7 +48,8 @@ impl Scrub {
         self.control.lock().closed
     }
 
-    /// Waits for `duration(rate)` and for as long as the scrub is off. A new rate ends the wait. Returns false once closed.
+    /// Waits for `duration(rate)`, and then while the scrub is off. A new rate ends the wait. Returns false once
+    /// closed.
     fn wait(&self, duration: impl FnOnce(u64) -> Duration) -> bool {
         let mut control = self.control.lock();
         if control.rate > 0 && !control.closed {
@@ -119,7 +121,8 @@ impl Pass<'_> {
         tracing::debug!(segments = segments.len(), bytes, seconds, "the scrub has read all segments");
     }
 
-    /// Lists the segments with their lengths, starting at a random one: a node that restarts often still checks them all.
+    /// Lists the segments with their lengths. The list starts at a random one, so that a node that restarts often still
+    /// checks them all.
     fn segments(&self) -> Vec<(Key, u64)> {
         let partitions: Vec<_> = self.shared.table.read().values().cloned().collect();
         let mut all = Vec::new();
@@ -137,7 +140,7 @@ impl Pass<'_> {
         let shared = self.shared;
         let Some((partition, segment)) = shared.live_segment(key) else { return };
         let rules = shared.damage.rules(&segment);
-        // Not through the cache of open files, which would evict those that clients use.
+        // Bypass the cache of open files, so that the files that clients use are not evicted.
         let mut walk = match shared.files.disk().open(&shared.files.path(&partition, key.1, Kind::Log), false) {
             Ok(log) => Walk::whole(log, rules),
             Err(error) if is_damage(&error) => {
@@ -159,13 +162,13 @@ impl Pass<'_> {
             }
         }
         for kind in [Kind::Index, Kind::TimeIndex] {
-            // It reports what it finds.
+            // `check_index` reports any damage itself.
             let _ = shared.check_index(&partition, &segment, kind);
         }
         self.owed_bytes += segment.index_len() + segment.time_index_len();
     }
 
-    /// Counts bytes against the rate, and waits if they came too early. Returns false once closed.
+    /// Counts bytes against the rate, and waits if the scrub is ahead of it. Returns false once closed.
     fn throttle(&mut self, bytes: u64) -> bool {
         self.owed_bytes += bytes;
         let mut is_settled = true;

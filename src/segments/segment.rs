@@ -1,8 +1,8 @@
-//! One segment of one partition: a `.log` file of record batches and its two derived indexes.
+//! One segment of a partition: a `.log` file of record batches, its offset index and its time index.
 //!
-//! A [`Segment`] is what must be known to append to it and to read from it, a few dozen bytes: 10,000 idle
-//! partitions hold no buffers and no open files. It changes only through [`Segment::note`], a function of the
-//! batches alone, so replicas and re-applies produce the same bytes in all three files.
+//! A [`Segment`] is the small, fixed-size metadata that appends and reads need, so idle partitions hold no buffers and
+//! no open files. Appends change it only through [`Segment::note`], which depends only on the batches. Every replica
+//! and every replay therefore writes the same bytes to all three files.
 
 use std::path::{Path, PathBuf};
 
@@ -13,10 +13,10 @@ use crate::types::checksum::crc32c_append;
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionId, SegmentFacts, TopicId};
 
-/// Positions in Kafka's index are i32: no segment may grow beyond, whatever the topic asks.
+/// Positions in Kafka's index are i32, so no segment may be larger, whatever `segment.bytes` says.
 const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
-/// When a topic's segments end. It comes from entries, so every replica rolls at the same batch.
+/// When a topic's segments roll. The values come from Raft entries, so every replica rolls at the same batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Roll {
     /// `segment.bytes`.
@@ -28,22 +28,21 @@ pub(super) struct Roll {
 }
 
 impl Roll {
-    /// As a topic is set.
+    /// Takes the limits from a topic's settings.
     pub(super) fn of(settings: &TopicSettings) -> Self {
         Self { bytes: settings.segment_bytes, ms: settings.segment_ms, index_bytes: settings.segment_index_bytes }
     }
 }
 
-/// What a segment must know of a batch.
+/// The properties of a batch that determine rolling and indexing.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measure {
-    /// Its bytes.
     pub size_bytes: u64,
     /// Offset of its last record.
     pub last: i64,
-    /// Its greatest timestamp, −1 without.
+    /// Its greatest timestamp, or -1 if it has none.
     pub max_timestamp: i64,
-    /// The time of the entry that brought it.
+    /// The time of the Raft entry that contained it.
     pub entry_ms: i64,
 }
 
@@ -59,10 +58,9 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// All three.
     pub(super) const ALL: [Self; 3] = [Kind::Log, Kind::Index, Kind::TimeIndex];
 
-    /// What the names of its files end with.
+    /// Returns the file name extension.
     pub(super) fn extension(self) -> &'static str {
         match self {
             Kind::Log => "log",
@@ -72,24 +70,25 @@ impl Kind {
     }
 }
 
-/// What the files of a segment are named by.
+/// The values that determine a segment's file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct SegmentName {
-    /// Offset of its first record as it was appended.
+    /// The base offset. Compaction does not change it.
     pub base: i64,
-    /// Index of the entry whose compaction wrote the files; 0: they hold what was appended.
+    /// The index of the entry whose compaction wrote the files, or 0 for the original files.
     pub written_by: u64,
 }
 
 impl SegmentName {
-    /// Of a segment that is appended to.
+    /// Returns the name of a segment that compaction has not rewritten.
     pub(super) fn appended(base: i64) -> Self {
         Self { base, written_by: 0 }
     }
 }
 
-/// The name of a segment's file, as Kafka names it. What compaction wrote has another name than what it replaces: a manifest
-/// may name either. Kafka's tools read the base offset in front of the first dot.
+/// Returns the name of a segment's file, in Kafka's style. A compacted file also has its entry's index in the name,
+/// because the manifest may still list the file that it replaces. Kafka's tools read the base offset before the first
+/// dot.
 pub(super) fn file_name(name: SegmentName, kind: Kind) -> String {
     let SegmentName { base, written_by } = name;
     match written_by {
@@ -98,29 +97,30 @@ pub(super) fn file_name(name: SegmentName, kind: Kind) -> String {
     }
 }
 
-/// Where a file goes that a received checkpoint of that index replaces: the manifest in force still names it.
+/// Returns the path to which a file is moved while the checkpoint at `index` is installed. The current manifest still
+/// lists the file, so it cannot be removed yet.
 pub(super) fn aside(path: &Path, index: LogIndex) -> PathBuf {
     path.with_added_extension(format!("before.{}", index.0))
 }
 
-/// What [`aside`] made of a file's name: that, and the checkpoint's index.
+/// Parses a name that [`aside`] made. Returns the original name and the checkpoint's index.
 pub(super) fn set_aside(name: &str) -> Option<(&str, LogIndex)> {
     let (name, index) = name.rsplit_once(".before.")?;
     Some((name, LogIndex(index.parse().ok()?)))
 }
 
-/// The folder of a partition. Once its topic is deleted it bears the topic id, because the files stay until the next
-/// manifest is durable while a new topic may already use the name.
+/// Returns the folder of a partition. A deleted topic's folder is named by the topic id, because its files stay until
+/// the next manifest is durable, and a new topic may take the name meanwhile.
 pub(super) fn folder(dir: &Path, name: &str, topic: TopicId, partition: PartitionId, deleted: bool) -> PathBuf {
     if deleted { dir.join(format!("{topic}-{partition}.delete")) } else { dir.join(format!("{name}-{partition}")) }
 }
 
-/// Length and checksum of a derived file.
+/// The length and checksum of an index file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Derived {
     /// Entries written.
     pub entries: u32,
-    /// CRC-32C of them, so that a restart notices an index that was not synced.
+    /// The CRC-32C of the entries. A restart uses it to detect lost writes in an unsynced index.
     pub crc: u32,
 }
 
@@ -132,25 +132,25 @@ impl Derived {
     }
 }
 
-/// What compaction made of a segment; all 0: it has not come here yet.
+/// The compaction state of a segment. All fields are 0 if it was never compacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Compacted {
-    /// Index of the last entry whose compaction went over it.
+    /// The index of the last entry whose compaction processed it.
     pub by: u64,
-    /// Index of the one that wrote its files, see [`SegmentName`].
+    /// The index of the entry whose compaction wrote its files. See [`SegmentName`].
     pub written_by: u64,
-    /// CRC-32C of the log file, if compaction wrote it: what is counted of two files may be the same.
+    /// The CRC-32C of the log file, if compaction wrote it. Two different files can have equal metadata otherwise.
     pub crc: u32,
-    /// From this time on tombstones are left out (Kafka's delete horizon, KIP-534; here all batches of a segment have the same).
+    /// The time from which tombstones are dropped: Kafka's delete horizon (KIP-534), but per segment, not per batch.
     pub horizon_ms: i64,
 }
 
-/// What a segment contains so far.
+/// The metadata of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Segment {
-    /// Offset of its first record as it was appended, which names its files.
+    /// The offset of its first record before any compaction. It names the files.
     pub base: i64,
-    /// Offset behind its last record as it was appended.
+    /// The offset after its last record before any compaction.
     pub next: i64,
     /// Bytes of the log file.
     pub len: u64,
@@ -158,7 +158,7 @@ pub(super) struct Segment {
     pub index: Derived,
     /// The time index.
     pub time_index: Derived,
-    /// Greatest timestamp and the last offset of the first batch that has it; −1 without timestamps.
+    /// The greatest timestamp, and the last offset of the first batch that has it. Both are -1 without timestamps.
     pub max_timestamp: (i64, i64),
     /// Timestamp of the time index's last entry.
     last_indexed_timestamp: i64,
@@ -166,14 +166,14 @@ pub(super) struct Segment {
     since_index: u64,
     /// Greatest timestamp of its first batch.
     first_timestamp: i64,
-    /// Times of the entries that brought its first and its last batch: they count where records carry no time.
+    /// The times of the Raft entries of its first and last batch. They are used if the records have no timestamps.
     pub entries_ms: (i64, i64),
-    /// In manifests beside the segments, where it is not all 0.
+    /// The manifest stores this separately, and only if it is not all 0.
     #[serde(skip)]
     pub compacted: Compacted,
 }
 
-/// Index entries that one or more batches caused.
+/// The new index entries for one or more appended batches.
 #[derive(Debug, Default)]
 pub(super) struct IndexBytes {
     /// For the offset index.
@@ -183,7 +183,7 @@ pub(super) struct IndexBytes {
 }
 
 impl Segment {
-    /// An empty segment.
+    /// Returns an empty segment.
     pub(super) fn new(base: i64) -> Self {
         Self {
             base,
@@ -200,12 +200,13 @@ impl Segment {
         }
     }
 
-    /// What its files are named by.
+    /// Returns the values that determine its file names.
     pub(super) fn name(&self) -> SegmentName {
         SegmentName { base: self.base, written_by: self.compacted.written_by }
     }
 
-    /// Whether a batch still belongs here: Kafka's `LogSegment.shouldRoll`, without its jitter and its clock.
+    /// Returns whether the batch can be appended without rolling. This follows Kafka's `LogSegment.shouldRoll`, but
+    /// uses no jitter and no local clock.
     pub(super) fn has_room(&self, batch: Measure, roll: Roll) -> bool {
         if self.len == 0 {
             return true;
@@ -216,7 +217,7 @@ impl Segment {
             batch.entry_ms.saturating_sub(self.entries_ms.0)
         };
         let index_bytes = u64::from(roll.index_bytes);
-        // One entry of the time index is kept for `seal`.
+        // One entry of the time index is reserved for `seal`.
         let index_full = u64::from(self.index.entries) >= index_bytes / index::ENTRY_BYTES
             || u64::from(self.time_index.entries) + 1 >= index_bytes / time_index::ENTRY_BYTES;
         self.len + batch.size_bytes <= roll.bytes.min(SEGMENT_BYTES_MAX)
@@ -229,7 +230,8 @@ impl Segment {
         i32::try_from(offset - self.base).expect("has_room keeps offsets within an i32 of the base")
     }
 
-    /// Counts a batch that is appended at `len`; the order of the steps is that of Kafka's `LogSegment.append`.
+    /// Accounts for a batch that is appended at `len`, and adds its index entries to `out`. The steps are in the order
+    /// of Kafka's `LogSegment.append`.
     pub(super) fn note(&mut self, batch: Measure, out: &mut IndexBytes) {
         let Measure { size_bytes, last, max_timestamp, entry_ms } = batch;
         if self.len == 0 {
@@ -251,7 +253,7 @@ impl Segment {
         self.since_index += size_bytes;
     }
 
-    /// Ends the segment: its time index tells the greatest timestamp of all of it.
+    /// Seals the segment. Its time index then ends with the greatest timestamp of the whole segment.
     pub(super) fn seal(&mut self, out: &mut IndexBytes) {
         self.index_time(out);
     }
@@ -264,13 +266,15 @@ impl Segment {
         }
     }
 
-    /// Takes what no file holds from another count of the same batches, or of those that compaction left of them.
+    /// Copies the metadata that cannot be derived from the files from `other`, which describes the same segment. That
+    /// is the entry times, the compaction state and, for a compacted file, the end offset.
     pub(super) fn with_what_no_file_holds_of(self, other: &Segment) -> Self {
         let next = if other.compacted.written_by > 0 { other.next } else { self.next };
         Self { next, entries_ms: other.entries_ms, compacted: other.compacted, ..self }
     }
 
-    /// What retention and compaction go by. Without timestamps the entries' times count, as the file's does in Kafka.
+    /// Returns the inputs for retention and compaction decisions. Without record timestamps it uses the entries' times,
+    /// where Kafka uses the file's modification time.
     pub(super) fn facts(&self) -> SegmentFacts {
         let or_entry = |timestamp: i64, entry_ms| if timestamp >= 0 { timestamp } else { entry_ms };
         SegmentFacts {
@@ -283,12 +287,12 @@ impl Segment {
         }
     }
 
-    /// Bytes of the offset index.
+    /// Returns the size of the offset index.
     pub(super) fn index_len(&self) -> u64 {
         u64::from(self.index.entries) * index::ENTRY_BYTES
     }
 
-    /// Bytes of the time index.
+    /// Returns the size of the time index.
     pub(super) fn time_index_len(&self) -> u64 {
         u64::from(self.time_index.entries) * time_index::ENTRY_BYTES
     }

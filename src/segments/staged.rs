@@ -1,8 +1,9 @@
-//! Committed batches whose records are still in the hidden partition of their stage.
+//! Reads committed batches that are still in the hidden partition of a large transaction.
 //!
-//! The commit of a spilled stage puts one [`StagedRun`] into the tail of each partition that it writes to. The segment writer
-//! copies the run into the partition's files (`writer/copies.rs`). Readers take the copied part from those files and the rest
-//! from the hidden partition, and get the same bytes either way.
+//! The batches of a large open transaction (a stage) are written to a hidden partition, which clients cannot see. The
+//! commit puts one [`StagedRun`] into the tail of each partition that the transaction wrote to. The segment writer
+//! copies the run into the partition's files (`writer/copies.rs`). Readers take the copied part from those files and
+//! the rest from the hidden partition, and get the same bytes either way.
 
 use std::io;
 use std::ops::Range;
@@ -54,11 +55,12 @@ pub(super) struct StagedRun {
     epoch: i32,
     log_append_time: bool,
     batches: Arc<Vec<BatchRef>>,
-    /// The partition's own files hold the run up to this offset. The writer stores it after it has published the segment.
+    /// The offset up to which the partition's own files hold the run. The writer stores it after it has published the
+    /// segment.
     copied: AtomicI64,
 }
 
-/// Batches of a run that lie next to each other in one segment of the hidden partition.
+/// Batches of a run that are adjacent in one segment of the hidden partition.
 struct Stretch {
     segment: SegmentName,
     position: u64,
@@ -124,7 +126,7 @@ impl StagedRun {
             bytes <= bytes_max || (is_first && at_least_one)
         };
         let wanted = first..first + self.batches[first..].iter().take_while(fits).count();
-        // The tail first: a batch leaves it only after it was written.
+        // Try the tail first. A batch that is not there has already been written to the files.
         let mut loaded: Vec<Option<RecordBatch>> = {
             let tail = self.source.tail.lock();
             self.batches[wanted.clone()].iter().map(|batch| tail.batch_at(batch.source.offset)).collect()
@@ -161,7 +163,7 @@ impl StagedRun {
 
     /// Finds batches in the hidden partition's files, and joins neighbours into one read.
     fn stretches(&self, files: &Files, numbers: impl Iterator<Item = usize>) -> Result<Vec<Stretch>, SegmentError> {
-        // A hidden partition is never trimmed or compacted, so the lengths of its segments add up to a batch's position.
+        // A hidden partition is never trimmed or compacted, so its segments' lengths add up to a batch's position.
         let mut end = 0;
         let span = |segment: &super::segment::Segment| {
             end += segment.len;
@@ -215,8 +217,8 @@ impl StagedRun {
 }
 
 impl Segments {
-    /// Reads batches of a run from the hidden partition, and returns them with the offset to continue from. That offset is
-    /// `from`, and the read is not cut, if the copy has passed `from` meanwhile.
+    /// Reads batches of a run from the hidden partition, and returns them with the offset to continue from. If the copy
+    /// has passed `from` meanwhile, the result may be empty with `cut` unset, and the offset is then `from`.
     pub(super) fn read_staged(
         &self,
         partition: &Partition,
@@ -237,7 +239,8 @@ impl Segments {
         }
     }
 
-    /// Returns whether the writer is copying a large transaction. A checkpoint would hold up all other writes until its end.
+    /// Returns whether the writer is copying a large transaction. A checkpoint would block all other writes until the
+    /// copy ends.
     pub(crate) fn is_in_long_copy(&self) -> bool {
         self.shared.queue.uncopied_bytes.load(Ordering::Relaxed) >= LONG_COPY_BYTES_MIN
     }

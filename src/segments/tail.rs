@@ -1,12 +1,13 @@
 //! One partition: its recent batches in memory (the tail) and the list of its segments.
 //!
-//! The tail is a deque of batches in offset order, each with the log index of its entry. Everything in front of it is
-//! in the files; a batch leaves it only after it was written and only if no reader may still need its index. So the
-//! high watermark at a visible index is always found in the tail: the next offset of its last batch at or below the
-//! index, or where the tail begins. The commit of a large transaction is one item that refers to its batches (`staged.rs`).
+//! The tail holds batches in offset order, each with the log index of its entry. Everything before it is in the files.
+//! A batch is evicted only after it is written, and only if no reader has pinned an earlier index. So the tail always
+//! gives the high watermark at a visible index: it is the end of the last batch at or below that index, or else the
+//! start of the tail. The commit of a large transaction is one item that refers to its batches (`staged.rs`).
 //!
-//! Two small locks, never held together and never across I/O: `tail` (apply pushes, the writer trims, readers clone
-//! references) and `files` (the writer publishes what it has written, readers copy a segment's numbers).
+//! The locks `tail` and `files` are never held together or during I/O. Under `tail`, apply pushes, the writer evicts,
+//! and readers clone references. Under `files`, the writer publishes what it has written, and readers copy a segment's
+//! metadata.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,33 +24,34 @@ use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
 
-/// A reader that keeps up asks for one of so many last batches. They are in the processor's cache, the steps of a search are not.
+/// A consumer that keeps up reads one of the last few batches, so this many are scanned before a binary search. They
+/// are in the CPU cache, and the batches that the search visits are not.
 const NEAR_THE_END_BATCHES: usize = 32;
 
-/// A batch that has its place.
+/// A batch with its assigned offsets.
 #[derive(Clone, Debug)]
 pub(super) struct TailBatch {
-    /// Index of the entry that brought it.
+    /// The index of its Raft entry.
     pub index: LogIndex,
     /// Offset of its first record.
     pub base: i64,
-    /// Offset behind its last record.
+    /// Offset after its last record.
     pub next: i64,
     /// Leader epoch to patch in.
     pub epoch: i32,
     /// The time of its entry.
     pub entry_ms: i64,
-    /// As stored, prefix not patched.
+    /// The batch without its base offset and leader epoch filled in.
     pub records: RecordBatch,
 }
 
 impl TailBatch {
-    /// What it takes in memory: both budgets of this room count that.
+    /// Returns its size in memory, which counts against the limits for unwritten and for cached bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.records.size_bytes() + SEGMENT_BATCH_OVERHEAD_BYTES
     }
 
-    /// What its segment counts.
+    /// Returns the properties that determine rolling and indexing.
     pub(super) fn measure(&self) -> Measure {
         Measure {
             size_bytes: self.records.size_bytes() as u64,
@@ -59,13 +61,13 @@ impl TailBatch {
         }
     }
 
-    /// The 16 bytes that replace the client's.
+    /// Returns the first 16 bytes of the batch, with the base offset and leader epoch filled in.
     pub(super) fn prefix(&self) -> [u8; PATCHED_BYTES] {
         self.records.patched_prefix(self.base, self.epoch)
     }
 }
 
-/// What a tail holds.
+/// An element of a tail.
 #[derive(Clone, Debug)]
 pub(super) enum TailItem {
     /// A batch in memory.
@@ -96,7 +98,7 @@ impl TailItem {
         }
     }
 
-    /// Returns what the memory bounds count for it. A run's records are on disk, so they hold up no other writes.
+    /// Returns its size for the memory limits. A run's records are on disk, so they are not counted.
     pub(super) fn memory_bytes(&self) -> usize {
         self.as_batch().map_or(SEGMENT_BATCH_OVERHEAD_BYTES, TailBatch::memory_bytes)
     }
@@ -109,12 +111,12 @@ impl TailItem {
     }
 }
 
-/// What a look into the tail found.
+/// The result of reading from the tail.
 #[derive(Debug)]
 pub(super) enum TailRead {
-    /// The batches, perhaps none.
+    /// The batches, possibly none.
     Found(ReadBatches),
-    /// The partition's files hold the offset: read them up to this one.
+    /// The offset is in the partition's files. Read them up to the given offset.
     InFiles(i64),
     /// The offset is in the part of this run that is not copied yet.
     Staged(Arc<StagedRun>),
@@ -125,28 +127,28 @@ pub(super) enum TailRead {
 /// Recent batches.
 #[derive(Debug)]
 pub(super) struct Tail {
-    /// First offset of the log.
+    /// The log start offset.
     log_start: i64,
-    /// Where it started for readers of an index below: (that index, the start), ascending. Empty but for a moment after a trim.
+    /// Earlier log start offsets for pinned readers, ascending. A reader below the index sees the offset next to it.
     earlier_starts: Vec<(LogIndex, i64)>,
-    /// Offset behind the last batch.
+    /// Offset after the last batch.
     end: i64,
-    /// Unwritten batches and the newest written ones, in offset order without holes.
+    /// The unwritten batches and the newest written ones, in offset order and without gaps.
     batches: VecDeque<TailItem>,
     /// How many of those are staged runs.
     staged_runs: usize,
 }
 
 impl Tail {
-    /// A log whose content up to `end` is in files.
+    /// Creates an empty tail for a log whose files end at offset `end`.
     pub(super) fn new(log_start: i64, end: i64) -> Self {
         Self { log_start, earlier_starts: Vec::new(), end, batches: VecDeque::new(), staged_runs: 0 }
     }
 
-    /// Appends.
+    /// Appends an item.
     ///
     /// # Panics
-    /// If the batch does not begin where the log ends: state and segments disagree, and going on would store it wrongly.
+    /// If the item does not start at the end of the log. The replicated state and the segments then disagree.
     pub(super) fn push(&mut self, item: TailItem) {
         assert_eq!(item.base(), self.end, "a batch begins where its partition ends");
         assert!(item.next() > item.base(), "a batch holds at least one record");
@@ -159,13 +161,14 @@ impl Tail {
         self.staged_runs > 0
     }
 
-    /// Where the part in memory begins.
+    /// Returns the first offset that is in memory.
     pub(super) fn begin(&self) -> i64 {
         self.batches.front().map_or(self.end, TailItem::base)
     }
 
     fn high_watermark(&self, visible: LogIndex) -> i64 {
-        // Nearly always so. Every fetch asks several times for each partition, and a search misses the cache at each step.
+        // This is nearly always true. Every fetch calls this several times per partition, and each step of a binary
+        // search would miss the CPU cache.
         if self.batches.back().is_none_or(|last| last.index() <= visible) {
             return self.end;
         }
@@ -175,7 +178,7 @@ impl Tail {
         }
     }
 
-    /// How many items lie wholly in front of `offset`.
+    /// Returns how many items are entirely before `offset`.
     fn count_before(&self, offset: i64) -> usize {
         let is_before = |item: &TailItem| item.next() <= offset;
         match self.batches.iter().rev().take(NEAR_THE_END_BATCHES).position(is_before) {
@@ -193,7 +196,7 @@ impl Tail {
         (batch.base == base).then(|| batch.records.clone())
     }
 
-    /// What can be read at `visible`.
+    /// Returns the log start offset and the high watermark at `visible`.
     pub(super) fn bounds(&self, visible: LogIndex) -> Bounds {
         Bounds {
             log_start_offset: Offset(self.log_start(visible)),
@@ -201,7 +204,7 @@ impl Tail {
         }
     }
 
-    /// Batches from the one that contains `from` on.
+    /// Reads batches, starting with the one that contains `from`.
     pub(super) fn read(&self, visible: LogIndex, from: i64, bytes_max: usize, at_least_one: bool) -> TailRead {
         let high_watermark = self.high_watermark(visible);
         if from < self.log_start(visible) || from > high_watermark {
@@ -233,8 +236,8 @@ impl Tail {
         TailRead::Found(ReadBatches { cut, ..read })
     }
 
-    /// Looks at up to `count` visible items from `from` on; returns where to go on (`from` itself at the end), or None if
-    /// `from` is in front of the tail.
+    /// Calls `visit` with up to `count` visible items from offset `from` on. Returns the offset to continue from, which
+    /// is `from` if no item is left. Returns None if `from` is before the tail.
     pub(super) fn scan(
         &self,
         visible: LogIndex,
@@ -254,8 +257,8 @@ impl Tail {
         Some(next)
     }
 
-    /// The time that retention counts of the batch with that record: the greatest of its timestamps, without any that of
-    /// its entry. None if it is not in memory.
+    /// Returns the time that retention uses for the batch that contains `offset`: its greatest timestamp, or else the
+    /// time of its entry. Returns None if the batch is not in the tail.
     pub(super) fn time_of(&self, offset: i64) -> Option<i64> {
         let item = self.batches.get(self.count_before(offset)).filter(|item| item.base() <= offset)?;
         let (timestamp, entry_ms) = match item {
@@ -265,13 +268,13 @@ impl Tail {
         Some(if timestamp >= 0 { timestamp } else { entry_ms })
     }
 
-    /// First offset of the log at `visible`.
+    /// Returns the log start offset at `visible`.
     pub(super) fn log_start(&self, visible: LogIndex) -> i64 {
         let earlier = self.earlier_starts.iter().find(|(until, _)| visible < *until);
         earlier.map_or(self.log_start, |(_, start)| *start)
     }
 
-    /// The entry at `index` moves the log's start up; no reader has an index below `least`.
+    /// Raises the log start offset as of the entry at `index`. `least` is the lowest index that a reader may have.
     pub(super) fn start_at(&mut self, index: LogIndex, start: i64, least: Option<LogIndex>) {
         assert!(self.log_start < start && start <= self.end, "the log's start moves up, within the log");
         self.earlier_starts.retain(|(until, _)| least.is_none_or(|least| least < *until));
@@ -279,8 +282,8 @@ impl Tail {
         self.log_start = start;
     }
 
-    /// Drops written batches, up to `through` and `bytes_max` or a little more, that no reader at or above `least` needs.
-    /// Returns what they took; gives memory back when most of it is unused.
+    /// Evicts written batches up to offset `through` and log index `least`, until at least `bytes_max` are freed.
+    /// Returns the freed bytes. Shrinks the deque if most of it is unused.
     pub(super) fn trim(&mut self, through: i64, least: LogIndex, bytes_max: usize) -> usize {
         let mut bytes = 0;
         while let Some(front) = self.batches.front() {
@@ -298,7 +301,7 @@ impl Tail {
     }
 }
 
-/// References to the stored bytes behind patched prefixes; the prefixes of one read share one allocation.
+/// Builds a read result without copying the batches. Only their patched prefixes are new, and share one allocation.
 pub(super) fn patched<'a>(batches: impl Iterator<Item = &'a TailBatch>) -> ReadBatches {
     let mut read = ReadBatches::default();
     let mut prefixes = BytesMut::new();
@@ -321,54 +324,55 @@ pub(super) fn patched<'a>(batches: impl Iterator<Item = &'a TailBatch>) -> ReadB
 /// The segments of a partition.
 #[derive(Debug, Default)]
 pub(super) struct SegmentList {
-    /// In offset order; only the last one grows, unless it is dropped. Compaction leaves holes where nothing is left.
+    /// In offset order. Only the last one grows, unless it is dropped. A segment that compaction empties leaves a gap.
     pub segments: Vec<Segment>,
-    /// How many of the first lie below the log's start: readers of an earlier index may still need them, and the newest
-    /// manifest may name them.
+    /// How many of the first segments are below the log start offset. Readers at an earlier index may still need them,
+    /// and the newest manifest may list them.
     pub dropped: usize,
-    /// There is a folder.
+    /// Whether the partition's folder exists.
     pub folder: bool,
-    /// The folder has its deleted name.
+    /// Whether the folder was renamed because the topic is deleted.
     pub deleted: bool,
-    /// Compactions that are not finished, in log order.
+    /// Unfinished compactions, in log order.
     pub pending: VecDeque<Pending>,
-    /// Compaction met a file that it could not read: this node, if it leads, does not ask for another one before it has restarted.
+    /// Whether compaction hit an unreadable file. As leader, this node then proposes no compaction of the partition
+    /// until it restarts.
     pub unreadable: bool,
-    /// So many more bytes are written through the page cache, for a consumer that has fallen behind the tail. Readers raise it.
+    /// How many more bytes to write through the page cache, for a consumer that reads from the files. Each such read
+    /// resets it.
     pub cached_bytes_left: u64,
 }
 
 impl SegmentList {
-    /// Those with records that the log still has.
+    /// Returns the segments that are not entirely below the log start offset.
     pub(super) fn live(&self) -> &[Segment] {
         &self.segments[self.dropped..]
     }
 }
 
-/// Never: no entry deleted the topic.
+/// The value of `deleted_at` while the topic exists.
 const NOT_DELETED: u64 = u64::MAX;
 
 /// One partition.
 #[derive(Debug)]
 pub(super) struct Partition {
-    /// Which.
     pub id: TopicPartition,
     /// Its topic's name, which names its folder.
     pub topic: Arc<str>,
-    /// Index of the entry that created it; earlier readers do not see it.
+    /// The index of the entry that created it. Readers at an earlier index do not see it.
     created_at: LogIndex,
     /// Index of the entry that deleted it, or [`NOT_DELETED`]. Written by apply before that index is published.
     deleted_at: AtomicU64,
     /// Recent batches.
     pub tail: Mutex<Tail>,
-    /// Older ones. Only the writer thread changes which there are.
+    /// The segments. Only the writer thread adds and removes them.
     pub files: Mutex<SegmentList>,
     /// What scans for batches without a MaxTimestamp have found.
     pub unstamped: Mutex<super::reading::unstamped::UnstampedScans>,
 }
 
 impl Partition {
-    /// A partition that the entry at `created_at` made, with what is in its files.
+    /// Creates a partition with an empty tail. `bounds` holds its log start offset and end offset.
     pub(super) fn new(
         id: TopicPartition,
         topic: Arc<str>,
@@ -387,7 +391,7 @@ impl Partition {
         }
     }
 
-    /// Whether a reader at `visible` sees it.
+    /// Returns whether it exists at `visible`.
     pub(super) fn exists_at(&self, visible: LogIndex) -> bool {
         // Relaxed: a reader that loaded an index ≥ deleted_at (Acquire) also sees this store, made before its publish.
         self.created_at <= visible && visible.0 < self.deleted_at.load(Ordering::Relaxed)
@@ -398,36 +402,38 @@ impl Partition {
         self.exists_at(visible) && !is_hidden(self.id.topic)
     }
 
-    /// Notes that the entry at `index` deleted it.
+    /// Records that the entry at `index` deleted it.
     pub(super) fn delete(&self, index: LogIndex) {
         self.deleted_at.store(index.0, Ordering::Relaxed);
     }
 
-    /// Bytes of its logs on disk.
+    /// Returns the total size of its live `.log` files.
     pub(super) fn size_bytes(&self) -> u64 {
         self.files.lock().live().iter().map(|segment| segment.len).sum()
     }
 
-    /// Its segments, for retention.
+    /// Returns the sizes and times of its segments, for retention and compaction.
     pub(super) fn facts(&self) -> PartitionFacts {
         let list = self.files.lock();
         let segments = list.live().iter().map(Segment::facts).collect();
         PartitionFacts { of: self.id, segments, compacting: list.unreadable || !list.pending.is_empty() }
     }
 
-    /// The segment that holds `offset`, or the first one behind it: compaction leaves holes, and so does a log start that moved up.
+    /// Returns the segment that contains `offset`, or else the first one after it. Compaction and a raised log start
+    /// offset can both remove the segment that held it.
     pub(super) fn segment_from(&self, offset: i64) -> Option<Segment> {
         let files = self.files.lock();
         files.segments.get(files.segments.partition_point(|segment| segment.next <= offset)).copied()
     }
 
-    /// The same; None if what was at `offset` is deleted.
+    /// Returns the same as [`Partition::segment_from`], or None if the offset's segment was deleted below the log
+    /// start.
     pub(super) fn segment_to_read(&self, offset: i64) -> Option<Segment> {
         let found = self.segment_from(offset);
         found.filter(|segment| segment.base <= offset || self.tail.lock().log_start(LogIndex(u64::MAX)) <= offset)
     }
 
-    /// The segment that begins at `base`.
+    /// Returns the segment with this base offset.
     pub(super) fn segment_at(&self, base: i64) -> Option<Segment> {
         let files = self.files.lock();
         let found = files.segments.binary_search_by_key(&base, |segment| segment.base);

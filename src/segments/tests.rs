@@ -1,4 +1,4 @@
-//! The room as a whole, over the disk that loses what was not synced.
+//! Tests of the whole `segments` module, on the faulty disk that loses unsynced data.
 
 mod compaction;
 mod crash;
@@ -30,7 +30,7 @@ const DIR: &str = "/segments";
 /// Small, so that every test crosses tails, segments and open files.
 const SEGMENT_BYTES: u64 = 3_000;
 
-/// Room for three batches of some 500 bytes.
+/// Fits three batches of about 500 bytes.
 const TAIL_BYTES_MAX: usize = 2_000 + 3 * SEGMENT_BATCH_OVERHEAD_BYTES;
 
 fn options() -> SegmentOptions {
@@ -80,7 +80,7 @@ fn content(disk: &dyn Disk, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// One step of the log as this room sees it.
+/// One Raft entry, as the `segments` module sees it.
 #[derive(Clone, Debug)]
 struct Step {
     index: LogIndex,

@@ -1,8 +1,9 @@
-//! The time index of a segment, in Kafka's format: 12 bytes per entry, {timestamp i64, relative offset i32}, big-endian.
+//! The time index of a segment, in Kafka's format. An entry has 12 bytes: an i64 timestamp and an i32 relative offset,
+//! both big-endian.
 //!
-//! An entry (t, o) says: t is the greatest timestamp up to and including offset o, and the batch that ends at o has it.
-//! Timestamps and offsets both ascend. Entries are added beside those of the offset index, and one more when the
-//! segment is sealed (Kafka's `LogSegment.onBecomeInactiveSegment`).
+//! An entry (t, o) means that t is the greatest timestamp up to and including offset o, and that the batch ending at o
+//! has it. Timestamps and offsets both ascend. Entries are added together with those of the offset index, and when the
+//! segment is sealed, as in Kafka's `LogSegment.onBecomeInactiveSegment`.
 
 use std::io;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ fn decode(entry: &[u8; ENTRY_BYTES as usize]) -> (i64, i32) {
     (i64::from_be_bytes(timestamp), i32::from_be_bytes([a, b, c, d]))
 }
 
-/// The last of the first `entries` entries that satisfies `is_before`, which must hold for a prefix of them.
+/// Returns the last of the first `entries` entries that satisfies `is_before`, which must hold for a prefix of them.
 pub(super) fn last_where(
     file: &Arc<dyn File>,
     entries: u32,

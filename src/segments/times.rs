@@ -1,4 +1,5 @@
-//! Time queries of a partition at a visible index: segments first, then the tail, exact to the record.
+//! Finds records by timestamp, in a partition at a visible index. It searches the segments first and then the tail, and
+//! returns the exact record.
 
 use super::reading::Reading;
 use super::segment::{Kind, SegmentName};
@@ -7,12 +8,15 @@ use super::tail::{Partition, TailItem};
 use super::{SegmentError, Segments, records};
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
 
-/// Batches that a time query looks at per hold of a tail's lock: apply pushes under it.
+/// The most batches that a time query scans each time it locks a tail. Apply needs the same lock.
 const SCAN_BATCHES: usize = 256;
 
 impl Segments {
-    /// Walks over what time queries look at, in offset order: segments up to an offset, then the tail's visible batches
-    /// with their base offsets, and its staged runs. Each closure gets the log start offset. Stops at the first answer.
+    /// Visits a partition in offset order, and stops at the first `Some`.
+    ///
+    /// `in_segment` gets each segment, the log start offset, and the offset at which the tail starts. `in_batch` gets
+    /// each visible tail batch that satisfies `wanted`, with its base offset and the log start offset. `in_run` gets
+    /// each staged run and the log start offset.
     fn walk<T>(
         &self,
         partition: &Partition,
@@ -33,8 +37,8 @@ impl Segments {
             });
             let Some(next) = scanned else {
                 let until = partition.tail.lock().begin();
-                // One after another: what was looked at stays so, whatever is compacted or deleted meanwhile.
-                // What was deleted is passed over: the log starts behind it by now.
+                // Fetch each segment just before its search, because compaction or deletion may change the list. A
+                // deleted segment is skipped: it is below the log start offset.
                 while let Some(segment) = partition.segment_from(from).filter(|segment| segment.base < until) {
                     if let Some(reading) = Reading::open(&self.shared, partition, segment)? {
                         if let Some(answer) = in_segment(&reading, start, until)? {
@@ -72,7 +76,7 @@ impl Segments {
         Ok((!bytes.is_empty()).then(|| RecordBatch::stored(bytes)))
     }
 
-    /// First record with a timestamp ≥ `timestamp_ms`: (timestamp, offset). Exact inside compressed batches.
+    /// Returns the timestamp and offset of the first record at or after `timestamp_ms`, also inside a compressed batch.
     ///
     /// # Errors
     /// If there is no such partition or a file cannot be read.
@@ -106,11 +110,12 @@ impl Segments {
         )
     }
 
-    /// The segments of a partition, for retention, and for each of these offsets, which no segment may hold yet, the time of
-    /// its batch if that is in memory. Nothing is read from files; None if there is no such partition.
+    /// Returns a partition's segment facts for retention, and for each offset the time of its batch if that batch is in
+    /// memory. This covers offsets that are not in a segment yet. Reads no files. Returns None for an unknown
+    /// partition.
     pub fn facts_at(&self, of: TopicPartition, offsets: &[Offset]) -> Option<(PartitionFacts, Vec<Option<i64>>)> {
         let partition = self.shared.table.read().get(&of).cloned()?;
-        // In this order: what leaves the memory in between is in a segment before it does.
+        // Read the tail first. A batch that is evicted between the two steps is in a segment by then.
         let times = {
             let tail = partition.tail.lock();
             offsets.iter().map(|offset| tail.time_of(offset.0)).collect()
@@ -120,9 +125,9 @@ impl Segments {
 
     /// Returns the facts of a partition for a decision that removes records older than `cutoff_ms`. May read files.
     ///
-    /// A segment's greatest timestamp misses unstamped batches. So a segment that is too old by it, but was written to since the
-    /// cutoff, is scanned for them. Any other segment counts as no older than its last write, which changes no decision at this
-    /// cutoff, and is safe if the decision is taken a little later.
+    /// A segment's greatest timestamp misses unstamped batches. So a segment is scanned for them if that timestamp is
+    /// before the cutoff but its last write is not. Any other segment counts as no older than its last write. That
+    /// changes no decision at this cutoff, and is safe if the decision is made a little later.
     pub(crate) fn aged_facts(&self, of: TopicPartition, cutoff_ms: Option<i64>) -> Option<PartitionFacts> {
         let partition = self.shared.table.read().get(&of).cloned()?;
         let mut facts = partition.facts();
@@ -148,7 +153,8 @@ impl Segments {
         Some(facts)
     }
 
-    /// The record with the greatest timestamp (KIP-734): (timestamp, offset), None in an empty partition.
+    /// Returns the timestamp and offset of the record with the greatest timestamp (KIP-734), or None if no record has a
+    /// timestamp.
     ///
     /// # Errors
     /// If there is no such partition or a file cannot be read.
@@ -200,8 +206,8 @@ impl Segments {
     }
 }
 
-/// First record of a batch, from the offset `from` on, at or after a time. Where the records cannot be decoded (they were
-/// stored without validation) the batch answers as a whole.
+/// Returns the first record of a batch, from offset `from` on, at or after `timestamp_ms`. If the records were stored
+/// without validation and cannot be decoded, the batch's header decides.
 pub(super) fn first_record_at(
     batch: &RecordBatch,
     base_offset: i64,
@@ -218,7 +224,8 @@ pub(super) fn first_record_at(
     }
 }
 
-/// Greatest timestamp of a batch's records from the offset `from` on; of the whole batch where they cannot be decoded.
+/// Returns the greatest timestamp of a batch's records from offset `from` on. Falls back to the batch's header if the
+/// records cannot be decoded.
 pub(super) fn greatest_from(batch: &RecordBatch, base_offset: i64, from: i64) -> i64 {
     match records::greatest_from(batch, from - base_offset) {
         Ok(found) => found.unwrap_or(-1),

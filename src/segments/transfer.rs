@@ -1,11 +1,14 @@
-//! What this node gives to one that is far behind: the newest durable manifest, and the files it names, piece by piece.
+//! Sends a checkpoint to a node that is far behind: the newest durable manifest and its files, piece by piece.
 //!
-//! A checkpoint that somebody pulls is held: files that it names are not removed meanwhile, and the log behind it is kept
-//! (`Segments::held`). A hold ends when nobody has asked for a while, and in any case after a bound, so that a node that
-//! pulls without ever finishing cannot fill this one's disk. Files of one name only ever grow, so a piece below the length in
-//! the manifest is the same whenever it is read; the manifest itself stays readable through its open handle.
+//! A checkpoint is held while another node fetches it. Its files are not removed, and the Raft log after it is kept
+//! (`Segments::held`). A hold ends when requests stop for a while. It also has a maximum duration, so that a node that
+//! never finishes cannot fill this node's disk.
 //!
-//! Every batch that a piece overlaps is verified first, and so is an index. A damaged piece is refused until it is repaired.
+//! A segment file is only appended to, so a piece below the length in the manifest never changes. A replaced manifest
+//! stays readable through its open handle.
+//!
+//! Every batch that a piece overlaps is verified first, and so is an index. A damaged piece is refused until it is
+//! repaired.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +25,7 @@ use crate::disk::File;
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Term, TopicPartition};
 
-/// A checkpoint that can be pulled.
+/// A checkpoint that another node can fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
     /// Index of the last entry in it.
@@ -42,14 +45,14 @@ pub struct FileRef(pub(super) Name);
 pub(super) enum Name {
     /// The manifest.
     Manifest,
-    /// A file of the segment with this base offset, as it was appended.
+    /// A file of the segment with this base offset, which compaction has not rewritten.
     Segment(TopicPartition, i64, Kind),
     /// A file that compaction wrote.
     Compacted(TopicPartition, SegmentName, Kind),
 }
 
 impl Name {
-    /// Of a segment's file.
+    /// Returns the name of a segment's file.
     pub(super) fn of(of: TopicPartition, name: SegmentName, kind: Kind) -> Self {
         match name.written_by {
             0 => Name::Segment(of, name.base, kind),
@@ -58,41 +61,41 @@ impl Name {
     }
 }
 
-/// A piece that is asked for.
+/// A request for a piece of a checkpoint's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Want {
-    /// Of the checkpoint at this index.
+    /// The checkpoint's log index.
     pub checkpoint: LogIndex,
-    /// Of this file.
+    /// The file.
     pub file: FileRef,
-    /// Where it starts.
+    /// The byte position of the piece.
     pub position: u64,
     /// Its length.
     pub len: u32,
-    /// The bytes; false if their checksum is enough, because the asker may have them.
+    /// Whether to send the bytes. If false, only their CRC is sent, because the receiver may already have them.
     pub bytes: bool,
 }
 
-/// A piece.
+/// The response to a [`Want`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// CRC-32C of the piece.
     pub crc: u32,
-    /// The piece, if it was asked for.
+    /// The bytes, or empty if only the CRC was requested.
     pub bytes: Bytes,
 }
 
 impl Piece {
-    /// Whether it came as it was sent, and is as long as what was asked for.
+    /// Returns whether the bytes, if they were requested, have the requested length and match the CRC.
     pub fn answers(&self, want: &Want) -> bool {
         !want.bytes || (self.bytes.len() == want.len as usize && crc32c(&self.bytes) == self.crc)
     }
 }
 
-/// Why there is no piece.
+/// Why a piece cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
-    /// The checkpoint is not held any more (or the piece is too large): ask for an offer again.
+    /// The checkpoint is not held, or the piece is too large. The receiver needs a new offer.
     #[error("this checkpoint is not held (any more)")]
     Gone,
     /// The file cannot be read.
@@ -100,7 +103,7 @@ pub enum TransferError {
     Segments(#[from] SegmentError),
 }
 
-/// A durable checkpoint with its manifest, open.
+/// A durable checkpoint with its open manifest file.
 #[derive(Clone, Debug)]
 struct Durable {
     offer: Offer,
@@ -130,14 +133,14 @@ impl State {
     }
 }
 
-/// The newest durable checkpoint, and those that are being pulled.
+/// The newest durable checkpoint, and those that other nodes are fetching.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
     state: Mutex<State>,
 }
 
 impl Transfers {
-    /// A manifest has become durable. To be called before anything is removed that it does not name.
+    /// Records a new durable manifest. Call it before removing any file that the manifest does not list.
     pub(super) fn wrote(&self, offer: Offer, manifest: Arc<dyn File>) {
         self.state.lock().newest = Some(Durable { offer, manifest });
     }
@@ -172,7 +175,7 @@ impl Transfers {
         }
     }
 
-    /// The oldest checkpoint that is being pulled: files that it may name stay.
+    /// Returns the oldest held checkpoint. Files that it may list must not be removed.
     pub(super) fn least(&self, now: Instant) -> Option<LogIndex> {
         let mut state = self.state.lock();
         state.expire(now);
@@ -181,22 +184,23 @@ impl Transfers {
 }
 
 impl Segments {
-    /// The newest durable checkpoint, held from now on for whoever pulls it. None if there is none, or too many are pulled.
+    /// Holds the newest durable checkpoint for a transfer, and returns it. Returns None if there is none, or if too
+    /// many checkpoints are held.
     pub fn offer(&self) -> Option<Offer> {
         self.shared.transfers.offer(Instant::now())
     }
 
-    /// Somebody waits to pull this checkpoint.
+    /// Renews the hold on a checkpoint that another node is still waiting to fetch.
     pub fn keep(&self, checkpoint: LogIndex) {
         self.shared.transfers.keep(checkpoint, Instant::now());
     }
 
-    /// The oldest checkpoint that is being pulled: the log behind it is still needed.
+    /// Returns the oldest held checkpoint. The Raft log after it must not be purged.
     pub fn held(&self) -> Option<LogIndex> {
         self.shared.transfers.least(Instant::now())
     }
 
-    /// A piece of a held checkpoint. Reads files: call it where blocking is fine.
+    /// Reads a piece of a held checkpoint. This reads files, so call it where blocking is allowed.
     ///
     /// # Errors
     /// If the checkpoint is not held any more, or a file is damaged or cannot be read.

@@ -1,5 +1,6 @@
-//! Reads every batch that the newest manifest names: `katomic check`. Changes nothing. What stands behind is not looked at: a
-//! restart makes it again from the log.
+//! Verifies every batch that the newest manifest covers, for `katomic check`. It changes nothing.
+//!
+//! Data after the checkpoint is not checked, because a restart writes it again from the Raft log.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use super::walk::{Rules, Walk};
 use crate::disk::Disk;
 use crate::types::LogIndex;
 
-/// What was read.
+/// The result of a verification.
 #[derive(Debug, Default)]
 pub struct Verified {
     /// Partitions with records. The hidden partitions of open transactions are read too, but not counted here.
@@ -20,14 +21,14 @@ pub struct Verified {
     pub batches: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// What is wrong: the first fault of each file.
+    /// The first error of each damaged or unreadable file.
     pub faults: Vec<SegmentError>,
 }
 
-/// Reads all segments; `progress` is told after each of them.
+/// Verifies all segments, and calls `progress` after each one. Without a manifest the result is empty.
 ///
 /// # Errors
-/// If there is no manifest that can be read.
+/// If the manifest is damaged or unreadable.
 pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) -> Result<Verified, SegmentError> {
     let mut verified = Verified::default();
     let Some(loaded) = checkpoint::load(disk, dir)? else { return Ok(verified) };
@@ -36,8 +37,8 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
     for topic in &loaded.manifest.topics {
         for partition in topic.partitions.iter().filter(|partition| !partition.segments.is_empty()) {
             verified.partitions += u64::from(!is_hidden(topic.id));
-            // As a start finds it: a topic deleted since has another folder until the next manifest, and its name may be another's; and a node
-            // that ended while it installed a checkpoint has its own files aside.
+            // Find the files as start-up would. A topic that was deleted after the checkpoint has a renamed folder, and
+            // a new topic may have its name. An interrupted checkpoint installation leaves files set aside.
             let of = |deleted| folder(dir, &topic.name, topic.id, partition.partition, deleted);
             let (folder, names) = match disk.list(&of(true)) {
                 Ok(names) => (of(true), names),

@@ -1,4 +1,4 @@
-//! Walks over the batches of a log file and verifies them. Fetches, transfers, compaction, the scrub and repair all use it.
+//! Iterates over the batches of a log file and verifies them, for fetches, transfers, compaction, the scrub and repair.
 //!
 //! A batch's CRC does not cover its base offset, length and leader epoch. These are checked against its neighbours:
 //!
@@ -98,7 +98,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// Parses the header at the start of `bytes`. Returns None if no batch can have it.
+    /// Parses the header at the start of `bytes`. Returns None if it is not a possible batch header.
     pub(super) fn parse(bytes: &[u8], position: u64) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let i32_at = |at: usize| bytes[at..].first_chunk().copied().map(i32::from_be_bytes);
@@ -136,7 +136,7 @@ impl Header {
 /// Damage that a walk found.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// Where the walk stopped. None if only the CRC of the whole file is wrong, so that any batch may be the damaged one.
+    /// Where the walk stopped. None if only the CRC of the whole file is wrong, so that any batch may be damaged.
     pub at: Option<Place>,
     /// The last place that is known to be the start of a batch. A repair begins there.
     pub resume: Place,
@@ -264,7 +264,8 @@ impl<S: Source> Walk<S> {
         if self.checksum(header).map_err(|error| self.failed(error))? != header.crc {
             return Err(self.fault("the checksum does not match"));
         }
-        // A raised offset or epoch shows only in the following header, which then fits the previous batch but not this one.
+        // An offset or epoch that is too high shows only in the following header, which then fits the previous batch
+        // but not this one.
         if let Ok(Some(following)) = self.header_at(header.end()) {
             if self.rules.has_gaps && (self.place.offset + 1..=header.last).contains(&following.base) {
                 return Err(self.fault("the offset is out of order"));
@@ -302,7 +303,7 @@ impl<S: Source> Walk<S> {
         self.horizon = end.saturating_add(HEADER_BYTES as u64).min(self.rules.len);
     }
 
-    /// Reads everything that was announced at once, so that [`Walk::copy`] finds it in memory.
+    /// Reads the whole announced range in one call, so that [`Walk::copy`] finds it in memory.
     pub(super) fn buffer_expected(&mut self) {
         let len = self.horizon.saturating_sub(self.place.position) as usize;
         // If this fails, the walk meets the error again at the batch that it concerns.

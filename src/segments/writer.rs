@@ -1,11 +1,10 @@
-//! The segment writer: one thread that carries out the queue in log order and is the only one to change files.
+//! The segment writer: the thread that runs the queued jobs in log order, and the only one that appends to segments.
 //!
-//! Batches of one drain are written per partition, many with one call, without fsync: the log has them, and a restart
-//! makes the segments again from the last manifest. So the bytes must be a function of the log alone; where a write
-//! begins and how many batches it holds must not show in the files.
+//! It groups the queued batches by partition and writes each group with few calls and no fsync. A restart writes them
+//! again from the Raft log, so the files must depend only on that log, and not on how the writes were grouped.
 //!
-//! No space is not a failure: the writer keeps what it has, tries again, and nothing is admitted meanwhile
-//! (`Segments::is_full`). Any other error is final and stops the node (`Segments::failure`).
+//! On a full disk the writer keeps its batches and retries, and no writes are admitted (`Segments::is_full`). Any other
+//! error stops the node (`Segments::failure`).
 
 mod compact;
 pub(super) mod copies;
@@ -35,37 +34,37 @@ use copies::Copies;
 use syncing::Indexes;
 use tails::Written;
 
-/// How long to wait before a write that found no space is tried again, and between looks at free space.
+/// The interval between free-space checks, and between retries of a write on a full disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(500);
-/// Bytes between two looks at free space.
+/// Written bytes that trigger an earlier free-space check.
 const SPACE_INTERVAL_BYTES: usize = 16 << 20;
-/// How soon to look again whether readers let go of what should be trimmed.
+/// How soon to retry an eviction or a segment replacement that a pin or a hold has blocked.
 const TRIM_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why the writer ends early.
 #[derive(Debug)]
 enum Stop {
-    /// Closed while it waited for space; the log has what was not written.
+    /// The queue was closed during a wait for space. The Raft log still has the unwritten batches.
     Closed,
     /// An error that must stop the node.
     Failed(String),
 }
 
-/// What the writer knows, in log order: apply may be ahead of it.
+/// The writer's state as of the last job that it ran. Apply may be ahead of it.
 pub(super) struct Writer {
     shared: Arc<Shared>,
-    /// When segments of topics end.
+    /// When each topic's segments roll.
     rolls: BTreeMap<TopicId, Roll>,
     partitions: BTreeMap<TopicPartition, Arc<Partition>>,
-    /// The log's start, and the offset behind the last batch written.
+    /// Each partition's log start offset, and the offset after its last written batch.
     bounds: BTreeMap<TopicPartition, (i64, i64)>,
     /// Segments with bytes that were not synced.
     dirty: BTreeSet<(TopicPartition, i64)>,
-    /// Folders with names that were not synced.
+    /// Partition folders with unsynced directory entries.
     dirty_folders: BTreeSet<TopicPartition>,
-    /// Folders were renamed and the root directory not synced since.
+    /// Whether a folder was renamed since the last sync of the root directory.
     renamed: bool,
-    /// Folders were made and the root directory not synced since.
+    /// Whether a folder was created since the last sync of the root directory.
     root_dirty: bool,
     removals: Removals,
     compactions: Compactions,
@@ -78,7 +77,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// A writer that goes on from a checkpoint's content.
+    /// Creates a writer that continues from a checkpoint's partitions.
     pub(super) fn new(
         shared: Arc<Shared>,
         rolls: BTreeMap<TopicId, Roll>,
@@ -109,10 +108,10 @@ impl Writer {
         &self.shared.files
     }
 
-    /// Until closed and drained, or failed.
+    /// Runs until the queue is closed and drained, or an error occurs.
     pub(super) fn run(mut self) {
         self.compact_next();
-        // Before anybody is served: the disk may be full from an earlier life.
+        // Check before any request is served, because the disk may already be full.
         if let Err(Stop::Failed(failure)) = self.look_at_space() {
             return self.shared.queue.end(Some(failure), None);
         }
@@ -139,7 +138,7 @@ impl Writer {
         } else if self.resident_bytes > self.shared.tail_bytes_max || self.compactions.is_held() {
             Some(TRIM_INTERVAL)
         } else {
-            // Also without work here: the log and other programs take space that nobody else looks at.
+            // Wake up even when idle: the Raft log and other programs use space too, and only this thread checks it.
             Some(SPACE_INTERVAL)
         }
     }
@@ -265,7 +264,7 @@ impl Writer {
 
     fn start_segment(&mut self, partition: &Arc<Partition>, base: i64) -> Result<(), Stop> {
         if self.renamed {
-            // A folder of this name may have been renamed away: after a crash both must be told apart.
+            // A deleted topic's folder may have had this name. Its rename must be durable before the name is reused.
             self.sync_root()?;
         }
         let name = SegmentName::appended(base);
@@ -282,7 +281,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes batches and index entries behind `segment`'s content, then publishes `next` to readers.
+    /// Appends batches and index entries to `segment`'s files, then publishes `next` to readers.
     fn append(
         &mut self,
         partition: &Arc<Partition>,
@@ -318,7 +317,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Does it, again and again while there is no space. Writes are at positions, so doing half of it first is harmless.
+    /// Retries `attempt` while the disk is full. Writes name their position, so repeating a partial one is harmless.
     fn retry_no_space(&self, path: &std::path::Path, mut attempt: impl FnMut() -> io::Result<()>) -> Result<(), Stop> {
         loop {
             match attempt() {
@@ -337,8 +336,8 @@ impl Writer {
         }
     }
 
-    /// Segments wholly below the log's start are not written to any more, and no manifest names them. The last one too: the
-    /// next batch begins another.
+    /// Drops the segments that are entirely below the log start offset, so that no later manifest lists them. If that
+    /// includes the active segment, the next batch starts a new one.
     fn drop_below(&mut self, partition: &Arc<Partition>, index: LogIndex, start: i64) {
         self.bounds.get_mut(&partition.id).expect("trims come between create and delete").0 = start;
         let mut list = partition.files.lock();
@@ -349,7 +348,7 @@ impl Writer {
         }
     }
 
-    /// Renames the topic's folders; the files themselves stay until the next manifest is durable.
+    /// Renames a deleted topic's folders. The files stay until the next manifest is durable.
     fn delete(&mut self, topic: TopicId, index: LogIndex) -> Result<(), Stop> {
         let ids: Vec<_> = partitions_of(&self.partitions, topic).collect();
         for id in ids {
@@ -413,7 +412,7 @@ impl Writer {
             Err(checkpoint::WriteError { path, source, sync: false })
                 if is_no_space(&source) || source.kind() == io::ErrorKind::TimedOut =>
             {
-                // The old manifest stays in force, and the next checkpoint tries again.
+                // The old manifest stays current, and the next checkpoint tries again.
                 done(Err(super::SegmentError::Io { path, source }));
                 Ok(())
             }
@@ -433,7 +432,7 @@ impl Writer {
                 let (name, roll) = (partition.topic.to_string(), self.rolls[&id.topic]);
                 topics.push(checkpoint::Topic { id: id.topic, name, roll, partitions: Vec::new() });
             }
-            // Not the tail's start: apply may be ahead of what the manifest is about.
+            // The tail's log start offset may be ahead of this checkpoint.
             let (log_start, end) = self.bounds[id];
             let list = partition.files.lock();
             let entry = checkpoint::Partition {
@@ -466,13 +465,13 @@ impl Writer {
     }
 }
 
-/// Where a partition that was just taken from a manifest starts, for every reader, and ends: its tail is empty.
+/// Returns the log start offset and end offset of a partition that was just loaded, and so has an empty tail.
 fn bounds_of(partition: &Partition) -> (i64, i64) {
     let tail = partition.tail.lock();
     (tail.log_start(LogIndex(u64::MAX)), tail.begin())
 }
 
-/// Ids of a topic's partitions.
+/// Returns the ids of a topic's partitions.
 fn partitions_of(
     partitions: &BTreeMap<TopicPartition, Arc<Partition>>,
     topic: TopicId,

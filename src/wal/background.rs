@@ -1,13 +1,13 @@
-//! What the writer leaves to a second thread, off the acknowledgement path: zeros ahead of it, and what becomes of
-//! purged files.
+//! The background thread. It zero-fills the active file ahead of the writer and disposes of purged files, so that
+//! neither delays an acknowledgement.
 //!
-//! A fdatasync after overwriting zeros takes about half of one after growing the file (storage.md): the file's extents
-//! and length need no journal commit. Zeros are synced here, through a handle of this thread's own, so that the
-//! writer's next fdatasync does not have to carry them and an error is reported to both.
+//! An fdatasync after overwriting zeros takes about half as long as one after growing the file, because the file's
+//! extents and length need no journal commit. This thread syncs the zeros through its own file handle. The writer's
+//! next fdatasync then need not flush them, and a write-back error is reported to both threads.
 //!
-//! Some purged files are kept to be written again (`spares`). The others of a large purge (a member that was behind has
-//! caught up) are unlinked at leisure: what a file frees costs the file system a journal commit, and a discard on some, and
-//! zeros must not wait for a GiB of that.
+//! Some purged files are kept for reuse (`spares`). The others are unlinked with pauses in between. Freeing a file
+//! costs a journal commit, and a discard on some file systems. Zero-filling must not wait for that during a large
+//! purge, such as the one after a lagging follower has caught up.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,29 +23,29 @@ use super::queue::Shared;
 use super::spares::Spares;
 use crate::disk::Disk;
 
-/// Zeros are written and synced in pieces of this size: the writer waits for one at most.
+/// Zeros are written and synced in pieces of this size. The writer waits for at most one piece.
 const ZEROS_BYTES: usize = 256 << 10;
 
-/// Time between two files that are unlinked.
+/// The pause between two unlinks.
 const UNLINK_EVERY: Duration = Duration::from_millis(100);
-/// Purged files above which none is waited for: they come faster than that.
+/// With more purged files waiting than this, they are unlinked without a pause.
 const PURGED_MAX: usize = 32;
-/// How often it is looked whether the files kept must give their space back, though nothing is purged: others fill the disk too.
+/// How often an idle thread checks whether spare files must be removed to free space. Other data can fill the disk too.
 const SPACE_EVERY: Duration = if cfg!(test) { Duration::from_millis(20) } else { Duration::from_secs(5) };
 
-/// Something to do when nobody waits for it.
+/// Work for the background thread.
 #[derive(Debug)]
 pub(super) enum Job {
     /// Zero-fill this file up to a position.
     Fill(Arc<LogFile>, u64),
-    /// Keep these files for later or remove them, oldest first: no entry in them is stored any more.
+    /// Keep these files as spares or remove them, oldest first. All their entries are purged or truncated.
     Retire(Vec<Arc<LogFile>>),
 }
 
-/// Starts the thread; it ends when all senders are gone.
+/// Starts the thread. It ends when all senders are dropped.
 ///
 /// # Errors
-/// If no thread can be had.
+/// If the thread cannot be spawned.
 pub(super) fn start(
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -77,7 +77,7 @@ fn run(disk: &dyn Disk, dir: &Path, shared: &Shared, jobs: Receiver<Job>) {
             Err(ended) => {
                 let count = if ended == RecvTimeoutError::Timeout { usize::from(due) } else { purged.len() };
                 if let Err(error) = retire(disk, dir, &shared.spares, &mut purged, count) {
-                    // Space is not freed, but nothing is wrong with the log: the next purge or opening tries again.
+                    // The space is not freed, but the log is intact. The next purge or start tries again.
                     tracing::warn!(dir = %dir.display(), %error, "cannot put purged log files away");
                     stuck = true;
                 }
@@ -90,17 +90,17 @@ fn run(disk: &dyn Disk, dir: &Path, shared: &Shared, jobs: Receiver<Job>) {
     }
 }
 
-/// How long after one purged file the next goes, of so many.
+/// Returns the pause before the next unlink when `purged` files are waiting.
 fn pause(purged: usize) -> Duration {
     if purged > PURGED_MAX { Duration::ZERO } else { UNLINK_EVERY }
 }
 
-/// Fills up to `target`, as far as there is space.
+/// Zero-fills the file up to `target`, or until the disk is full.
 ///
 /// # Errors
-/// If a sync fails: then what the writer wrote meanwhile may be lost too.
+/// If a sync fails. The writer's concurrent writes may then be lost too.
 fn fill(disk: &dyn Disk, log: &LogFile, zeros: &[u8], target: u64) -> io::Result<()> {
-    // Without a handle or space the writer grows the file itself and meets the error, if there is one.
+    // If the open or a write fails, the writer grows the file itself and reports any error that persists.
     let Ok(file) = disk.open(&log.path, false) else {
         return Ok(());
     };
@@ -110,8 +110,8 @@ fn fill(disk: &dyn Disk, log: &LogFile, zeros: &[u8], target: u64) -> io::Result
     Ok(())
 }
 
-/// Puts so many files away one by one, each durably before the next, and leaves in `purged` what it did not get to: neither
-/// a crash nor an error leaves a gap in their numbers.
+/// Removes up to `count` files from `purged`, and unlinks them or renames them to spares. Each step is durable before
+/// the next, so neither a crash nor an error leaves a gap in the file numbers.
 fn retire(
     disk: &dyn Disk,
     dir: &Path,
@@ -128,7 +128,7 @@ fn retire(
         };
         match gone {
             Ok(()) => {}
-            // Removed before, but not known to be durably so.
+            // An earlier attempt removed the file, but may not have synced the directory.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
@@ -174,7 +174,7 @@ mod tests {
         let [one, two, three, _four] = [1, 2, 3, 4].map(|n| log(&disk, n));
         let two_path = two.path.clone();
         let mut purged = VecDeque::from([one, two]);
-        // Files of this size are none to keep.
+        // The files are too small to be kept as spares.
         let (root, spares) = (Path::new("/"), Spares::new(1 << 20));
         disk.fail_sync_in(1);
         assert!(retire(&disk, root, &spares, &mut purged, 2).is_err());

@@ -1,8 +1,8 @@
-//! Frames go to the file as whole blocks: what the last block holds already is written again in front of them, and zeros fill
-//! the new last one.
+//! Writes frames as whole disk blocks. The earlier bytes of the first block are written again, and the last block is
+//! padded with zeros.
 //!
-//! The kernel would write the same blocks, but to change part of one that it has not cached it reads it first. In a file that is
-//! written again (`spares`) that is a read from the disk in front of nearly every sync. Whole blocks also go past the page cache.
+//! The kernel would write the same blocks, but it first reads a partly changed block that is not cached. In a reused
+//! file (`spares`) that would add a disk read to nearly every sync. Whole blocks can also bypass the page cache.
 
 use std::io;
 
@@ -11,15 +11,15 @@ use crate::disk::BLOCK_BYTES;
 
 static ZEROS: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
 
-/// The frames' bytes in the block in which they end; none where they end with a block, as a file's header does.
+/// The bytes of the last, partly filled block. Empty if the data ends at a block boundary, as the file header does.
 #[derive(Debug, Default)]
 pub(super) struct LastBlock(Vec<u8>);
 
 impl LastBlock {
-    /// Of a file whose frames end at `end`.
+    /// Reads the last block of a file whose frames end at `end`.
     ///
     /// # Errors
-    /// As the disk says, or if the file is shorter.
+    /// If the disk reports an error, or the file is shorter than `end`.
     pub fn read(log: &LogFile, end: u64) -> io::Result<Self> {
         let mut bytes = vec![0; (end % BLOCK_BYTES) as usize];
         if log.file.read_at(&mut bytes, end - end % BLOCK_BYTES)? < bytes.len() {
@@ -28,10 +28,11 @@ impl LastBlock {
         Ok(Self(bytes))
     }
 
-    /// Writes `frames` at `position`, where those before them end. No zeros go beyond `file_bytes_max`.
+    /// Writes `frames` at `position`, the end of the previous frames. The padding never extends beyond
+    /// `file_bytes_max`.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn append(&mut self, log: &LogFile, frames: &[&[u8]], position: u64, file_bytes_max: u64) -> io::Result<()> {
         assert_eq!(position % BLOCK_BYTES, self.0.len() as u64, "frames follow each other");
         let end = position + frames.iter().map(|slice| slice.len() as u64).sum::<u64>();

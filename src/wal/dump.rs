@@ -1,4 +1,4 @@
-//! Prints a log file for people: `katomic dump`. Reads only, needs no other file, and goes on to the first bad frame.
+//! Prints a log file for `katomic dump`. It reads only that file, changes nothing, and stops at the first bad frame.
 
 use std::fmt;
 use std::io;
@@ -9,28 +9,30 @@ use super::format::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind};
 use super::reader::{End, Window, look_behind, walk};
 use crate::disk::Disk;
 
-/// Of a payload so many bytes are shown.
+/// Bytes that are printed of each payload.
 const SHOWN_BYTES: usize = 32;
 
-/// A log file as text. `Display` prints all of it.
+/// The contents of a log file. `Display` prints them.
 #[derive(Clone, Debug)]
 pub struct Dump {
-    /// What the file's header says.
+    /// The file header.
     pub header: FileHeader,
-    /// Its whole frames in order.
+    /// The valid frames, in order.
     pub frames: Vec<DumpedFrame>,
-    /// Where the whole frames end.
+    /// The position after the last valid frame.
     pub end: u64,
-    /// Bytes that are not zero from `end` on, and why they are no frame; None after a clean end.
+    /// The bytes from `end` to the end of the last frame with a valid header, and why the frame at `end` is invalid.
+    /// None if no valid frame header follows `end`.
     pub torn: Option<(u64, &'static str)>,
-    /// What follows tells that more than these was synced: no torn write, and the log refuses to open.
+    /// Whether a frame shows that data after `end` had been synced. That is damage, not a torn write, and the log
+    /// cannot be opened.
     pub is_damaged: bool,
 }
 
-/// One frame of a [`Dump`]; `Display` prints it on a line.
+/// One frame of a [`Dump`]. `Display` prints it on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DumpedFrame {
-    /// Where it stands.
+    /// Its byte position in the file.
     pub position: u64,
     /// Its header.
     pub header: FrameHeader,

@@ -1,7 +1,7 @@
-//! One log file: its handle, what its header said, and how far it is filled with zeros ahead of the writer.
+//! One open log file: its handle, sequence number and salt, and how far it is zero-filled.
 //!
-//! A file gets its name only once its header is durable, so a named file with a bad header is damage, never a torn
-//! creation.
+//! A file gets its final name only after its header is durable. A bad header is therefore always damage, never an
+//! interrupted creation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,18 @@ use parking_lot::Mutex;
 use super::format::{FileHeader, file_name};
 use crate::disk::{BLOCK_BYTES, Disk, File};
 
-/// A log file that is open.
 #[derive(Debug)]
 pub(super) struct LogFile {
     pub path: PathBuf,
     pub file: Arc<dyn File>,
     pub sequence: u64,
     pub salt: u64,
-    /// Bytes below this are zero-filled, written, or left by an earlier life of the file. Stored only under `filling`; the writer, which stays below it,
-    /// reads it without the lock.
+    /// The bytes below this position are zero-filled, written, or left from the file's previous use. It changes only
+    /// under `filling`. The writer reads it without the lock.
     filled_to: AtomicU64,
-    /// Held while zeros are written and while the writer moves past `filled_to`: zeros never land on a frame.
+    /// Held while zeros are written and while the writer moves past `filled_to`, so that zeros never overwrite a frame.
     filling: Mutex<()>,
-    /// Set by the writer when it asks for zeros, cleared by the thread that writes them.
+    /// Set by the writer when it requests zero-filling. Cleared by the background thread when it is done.
     pub fill_asked: AtomicBool,
 }
 
@@ -42,11 +41,12 @@ impl LogFile {
         }
     }
 
-    /// Makes a file with this header, durable in content and name, and returns it with the header's CRC. It is written over
-    /// `spare`, if there is one: the header's salt is new, so nothing that stands behind it counts as a frame.
+    /// Creates a file with this header, makes its content and name durable, and returns it with the header's CRC.
+    ///
+    /// Reuses `spare` if there is one. The salt is new, so the spare's old frames fail their CRC check.
     ///
     /// # Errors
-    /// As the disk says; nothing of the file counts then.
+    /// If the disk reports an error. The file must then not be used.
     pub fn create(disk: &dyn Disk, dir: &Path, header: &FileHeader, spare: Option<PathBuf>) -> io::Result<(Self, u32)> {
         let path = dir.join(file_name(header.sequence));
         let unnamed = path.with_extension("wal.tmp");
@@ -71,7 +71,7 @@ impl LogFile {
         self.filled_to.load(Ordering::Acquire)
     }
 
-    /// Takes the bytes below `end` for frames: no zeros are written there once this returns.
+    /// Reserves the bytes below `end` for frames. No zeros are written there after this returns.
     pub fn claim(&self, end: u64) {
         if end > self.filled_to() {
             let _held = self.filling.lock();
@@ -79,11 +79,11 @@ impl LogFile {
         }
     }
 
-    /// Writes the next whole blocks of zeros through `file` (another handle of this file), up to `target`. False if there was
-    /// nothing to do.
+    /// Writes the next whole blocks of zeros below `target`, through `file`, which is a second handle of this file.
+    /// Returns false if nothing was left to write.
     ///
     /// # Errors
-    /// As the disk says, a full one above all.
+    /// If the disk is full or reports another error.
     pub fn fill(&self, file: &dyn File, zeros: &[u8], target: u64) -> io::Result<bool> {
         let _held = self.filling.lock();
         let (from, target) = (self.filled_to().next_multiple_of(BLOCK_BYTES), target - target % BLOCK_BYTES);

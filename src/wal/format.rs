@@ -1,10 +1,11 @@
-//! The bytes of a log file: a header of 4 KiB, then frames, then zeros. `src/docs/log_format.md` draws it and gives
-//! the crash argument; a test compares the two. All numbers are little-endian.
+//! The format of a log file: a 4 KiB header, then frames, then zeros. All numbers are little-endian.
 //!
-//! Every CRC is CRC-32C. A frame header's CRC is seeded with the file's random salt and the frame's own position, and
-//! covers the CRC of the frame before it: so old bytes of a recycled file, or a copy of a frame inside a payload, never
-//! pass, a frame follows only the one it was written after, and yet each header can be checked alone. Recovery needs
-//! the last to find whole frames behind a bad one.
+//! `docs/storage.md` describes the format and its crash safety. A test compares that page with this module.
+//!
+//! Every CRC is CRC-32C. A frame header's CRC is seeded with the file's random salt and the frame's position, so the
+//! old frames of a reused file, and a copy of a frame inside a payload, are invalid. The CRC also covers the previous
+//! frame's CRC, so a frame is accepted only after the frame that it was written after. Each header can still be checked
+//! alone, which recovery needs to find valid frames after a bad one.
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ use crate::types::{LogIndex, Term};
 
 /// First bytes of a log file.
 pub const FILE_MAGIC: [u8; 8] = *b"KATOMWAL";
-/// Version of this layout; another one is refused.
+/// The version of this format. Files of another version are rejected.
 pub const FORMAT_VERSION: u32 = 1;
 /// Bytes of a file's header; the first frame starts here.
 pub const FILE_HEADER_BYTES: u64 = 4096;
@@ -21,9 +22,9 @@ pub const FILE_HEADER_BYTES: u64 = 4096;
 pub const FRAME_MAGIC: [u8; 4] = *b"KFRM";
 /// Bytes of a frame's header; its payload follows.
 pub const FRAME_HEADER_BYTES: u64 = 48;
-/// Greatest payload: four of the greatest entries (`ENTRY_BYTES_MAX`). A greater length in a header is damage.
+/// The largest payload: four times the largest entry (`ENTRY_BYTES_MAX`). A header with a larger length is invalid.
 pub const PAYLOAD_BYTES_MAX: usize = 64 << 20;
-/// Greatest vote, committed marker or purged log id: each has a fixed place in the file header.
+/// The largest vote, committed marker or purged log id. Each has a fixed slot in the file header.
 pub const OPAQUE_BYTES_MAX: usize = 1024;
 
 /// Field table of the file header: (offset, bytes, name).
@@ -74,19 +75,19 @@ const PRESENT_VOTE: u64 = 2;
 const PRESENT_COMMITTED: u64 = 4;
 const PRESENT_PURGED: u64 = 8;
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum FrameKind {
-    /// A log entry; payload: the entry.
+    /// A log entry. The payload is the encoded entry.
     Entry = 1,
-    /// The vote from here on; payload: opaque.
+    /// A new vote. The payload is opaque.
     Vote = 2,
-    /// The committed marker from here on; payload: opaque.
+    /// A new committed marker. The payload is opaque.
     Committed = 3,
-    /// Entries from `index` on are removed; no payload.
+    /// Removes the entries from `index` on. There is no payload.
     Truncate = 4,
-    /// Entries up to `index` are forgotten; payload: the log id, opaque.
+    /// Removes the entries up to and including `index`. The payload is the opaque log id.
     Purge = 5,
 }
 
@@ -99,15 +100,15 @@ impl FrameKind {
 /// A frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// What the frame is.
+    /// The frame's type.
     pub kind: FrameKind,
     /// Bytes of the payload.
     pub len: u32,
-    /// Header CRC of the frame before, or the CRC of the file header before the first.
+    /// The previous frame's header CRC. In the first frame, the CRC of the file header.
     pub previous_crc: u32,
-    /// Term of an entry, else 0.
+    /// The entry's term, or 0 for other kinds.
     pub term: Term,
-    /// Index, as the kind says.
+    /// The index of the entry, truncation or purge, or 0 for other kinds.
     pub index: LogIndex,
     /// Everything in this file below this position was known to be synced when the frame was written.
     pub synced_to: u64,
@@ -116,7 +117,7 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// Appends the header's bytes, as they stand at `position` of a file with `salt`, and returns their CRC.
+    /// Appends the header, encoded for `position` in a file with `salt`, to `out`. Returns the header's CRC.
     pub fn encode(&self, salt: u64, position: u64, out: &mut Vec<u8>) -> u32 {
         let start = out.len();
         out.extend_from_slice(&FRAME_MAGIC);
@@ -132,7 +133,7 @@ impl FrameHeader {
         crc
     }
 
-    /// Reads a header and its CRC, if these bytes are one that was written at `position` of the file with `salt`.
+    /// Decodes a header and its CRC. Returns None unless the bytes were written at `position` in a file with `salt`.
     pub fn decode(bytes: &[u8], salt: u64, position: u64) -> Option<(Self, u32)> {
         let bytes: &[u8; FRAME_BYTES] = bytes.get(..FRAME_BYTES)?.try_into().ok()?;
         if bytes[..4] != FRAME_MAGIC {
@@ -156,7 +157,7 @@ impl FrameHeader {
         Some((header, crc))
     }
 
-    /// Bytes of the frame with its payload.
+    /// Returns the size of the frame, including its header.
     pub fn frame_bytes(&self) -> u64 {
         FRAME_HEADER_BYTES + u64::from(self.len)
     }
@@ -169,7 +170,7 @@ fn header_crc(salt: u64, position: u64, bytes: &[u8]) -> u32 {
     crc32c_append(0, [&seed[..], bytes])
 }
 
-/// What the log remembers besides entries; each file's header carries it on, so that older files can be unlinked.
+/// The log's state other than entries. Every file header repeats it, so that older files can be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Carried {
     /// The last vote.
@@ -181,7 +182,7 @@ pub struct Carried {
 }
 
 impl Carried {
-    /// Remembers a purge, unless a later one is known.
+    /// Records a purge, unless a later one is already recorded.
     pub fn purge(&mut self, index: LogIndex, log_id: Bytes) {
         if self.purged.as_ref().is_none_or(|(purged, _)| *purged <= index) {
             self.purged = Some((index, log_id));
@@ -194,19 +195,19 @@ impl Carried {
 pub struct FileHeader {
     /// The cluster the log belongs to.
     pub cluster_id: [u8; 16],
-    /// Number of the file, from 1, without gaps.
+    /// The file's number. Numbers start at 1 and have no gaps.
     pub sequence: u64,
-    /// Random; seeds the CRC of every frame in the file.
+    /// A random value that seeds the header CRC of every frame in the file.
     pub salt: u64,
-    /// The index the next entry was expected to have when the file was begun.
+    /// The expected index of the next entry when the file was created.
     pub first_index: LogIndex,
     /// The last entry before this file, if one was stored.
     pub previous: Option<(LogIndex, Term)>,
-    /// Where the frames of the file before end (0 in file 1).
+    /// Where the frames of the previous file end (0 in file 1).
     pub previous_end: u64,
-    /// CRC of the last frame of the file before (0 in file 1).
+    /// The header CRC of the previous file's last frame (0 in file 1).
     pub previous_crc: u32,
-    /// Vote, committed marker and purge as they stood.
+    /// The vote, committed marker and purge when the file was created.
     pub carried: Carried,
 }
 
@@ -235,10 +236,10 @@ impl std::fmt::Display for BadFileHeader {
 }
 
 impl FileHeader {
-    /// The header's bytes and their CRC.
+    /// Returns the encoded header and its CRC.
     ///
     /// # Panics
-    /// If a vote, marker or log id is longer than [`OPAQUE_BYTES_MAX`]; `Wal` refuses those on entry.
+    /// If a vote, marker or log id is longer than [`OPAQUE_BYTES_MAX`]. `Wal` checks that when it receives them.
     pub fn encode(&self) -> (Vec<u8>, u32) {
         let mut out = vec![0; HEADER_BYTES];
         let mut put = |at: usize, bytes: &[u8]| out[at..at + bytes.len()].copy_from_slice(bytes);
@@ -281,7 +282,7 @@ impl FileHeader {
     /// Reads a header and its CRC.
     ///
     /// # Errors
-    /// If these bytes are none.
+    /// If the bytes are not a valid header.
     pub fn decode(bytes: &[u8]) -> Result<(Self, u32), BadFileHeader> {
         if bytes.get(..8) != Some(&FILE_MAGIC[..]) {
             return Err(BadFileHeader::Magic);
@@ -328,12 +329,12 @@ impl FileHeader {
     }
 }
 
-/// Name of the file with this number.
+/// Returns the name of the file with this sequence number.
 pub fn file_name(sequence: u64) -> String {
     format!("{sequence:016}.wal")
 }
 
-/// The number in a log file's name.
+/// Returns the sequence number in a log file's name, or None for any other name.
 pub fn file_sequence(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".wal")?;
     let sequence = digits.parse().ok()?;

@@ -1,7 +1,8 @@
-//! Where each stored entry is: runs of consecutive entries, each within one file and unbroken by a truncation.
+//! The in-memory index from a log index to a file position.
 //!
-//! A run knows the position of every entry while its file is written, and of every 64th once it is sealed; the rest
-//! are found by walking the frames, which is sound because nothing inside a run was ever truncated.
+//! It consists of runs: consecutive entries in one file, with no truncation between them. A run of the active file has
+//! the position of every entry, and a run of a sealed file that of every 64th. Other entries are found by scanning
+//! forward, which is safe because a run contains no truncated frames.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use super::file::LogFile;
 use crate::types::{LogIndex, Term};
 
-/// Of a sealed run every so many positions are kept: 8 bytes for 64 entries, and at most 63 frames to walk.
+/// A sealed run keeps one position per this many entries. That costs 8 bytes, and a read skips at most 63 entries.
 const SPARSE_STRIDE: u64 = 64;
 
 #[derive(Debug)]
@@ -17,7 +18,7 @@ struct Run {
     file: Arc<LogFile>,
     first: u64,
     count: u64,
-    /// `positions[n]` is that of entry `first + n * stride`.
+    /// `positions[n]` is the position of entry `first + n * stride`.
     stride: u64,
     positions: Vec<u64>,
     /// (first index, term), one for each change of term.
@@ -41,35 +42,35 @@ impl Run {
     }
 }
 
-/// Where to start looking for an entry.
+/// Where the scan for an entry starts.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub file: Arc<LogFile>,
-    /// Position of an entry's frame at or before the one wanted.
+    /// The position of the wanted entry's frame, or of an earlier one in the same run.
     pub position: u64,
-    /// The last index of the run: all up to it follow in this file.
+    /// The last index of the run. All entries up to it are in this file.
     pub run_last: LogIndex,
 }
 
 /// The entries that are stored.
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    /// By first index; not overlapping.
+    /// Keyed by first index. Runs do not overlap.
     runs: BTreeMap<u64, Run>,
-    /// The last entry of the files that were unlinked before the first one found, until it is truncated away.
+    /// The last entry before the oldest file, according to that file's header. A truncation can lower it.
     before: Option<(LogIndex, Term)>,
     purged: Option<LogIndex>,
-    /// A truncation came after the last entry: the next one starts a run.
+    /// Whether a truncation followed the last entry. The next entry then starts a new run.
     broken: bool,
 }
 
 impl Index {
-    /// The index of a log whose first file's header names `before` and `purged`.
+    /// Creates an empty index from the previous entry and the purged index in the oldest file's header.
     pub fn new(before: Option<(LogIndex, Term)>, purged: Option<LogIndex>) -> Self {
         Self { before, purged, ..Self::default() }
     }
 
-    /// Whether an entry that is neither stored nor purged is said to exist: files are missing.
+    /// Returns the last entry before the oldest file if it was neither purged nor truncated. A file is then missing.
     pub fn lacks(&self) -> Option<LogIndex> {
         self.before.map(|(index, _)| index).filter(|index| self.purged.is_none_or(|purged| purged < *index))
     }
@@ -86,7 +87,7 @@ impl Index {
         self.before.filter(|(index, _)| self.purged.is_none_or(|purged| purged < *index))
     }
 
-    /// Whether an entry with this index may come next.
+    /// Returns whether an entry with this index may be appended.
     pub fn accepts(&self, index: LogIndex) -> bool {
         match self.last() {
             Some((last, _)) => index.0 == last.0 + 1,
@@ -94,7 +95,7 @@ impl Index {
         }
     }
 
-    /// What [`Self::accepts`] expects, as far as it is known.
+    /// Returns the lowest index that [`Self::accepts`].
     pub fn next(&self) -> LogIndex {
         self.last().map(|(last, _)| last).or(self.purged).map_or(LogIndex(0), |last| LogIndex(last.0 + 1))
     }
@@ -134,17 +135,18 @@ impl Index {
             entry.get_mut().keep_to(from.0 - 1);
         }
         self.before = match self.before {
-            // The term is that of a removed entry, but what is left was purged, or opening fails.
+            // The term belongs to a removed entry. It is never used: the remaining entries are purged, or opening
+            // fails.
             Some((index, term)) if index >= from => from.0.checked_sub(1).map(|last| (LogIndex(last), term)),
             before => before,
         };
-        // A run that began below the purged index may now end there.
+        // The truncation may have left a run with only purged entries.
         if let Some(purged) = self.purged {
             self.purge(purged);
         }
     }
 
-    /// Forgets entries up to `index`.
+    /// Removes the entries up to and including `index`.
     pub fn purge(&mut self, index: LogIndex) {
         self.purged = self.purged.max(Some(index));
         while let Some(entry) = self.runs.first_entry()
@@ -154,7 +156,7 @@ impl Index {
         }
     }
 
-    /// Thins the runs of a file that is no longer written.
+    /// Drops all but every 64th position from the runs of a sealed file.
     pub fn seal(&mut self, sequence: u64) {
         for run in self.runs.values_mut().rev().take_while(|run| run.file.sequence >= sequence) {
             if run.stride == 1 {
@@ -164,13 +166,13 @@ impl Index {
         }
     }
 
-    /// Number of the oldest file with a stored entry.
+    /// Returns the sequence number of the oldest file with a stored entry.
     pub fn oldest_file(&self) -> Option<u64> {
-        // Runs are in the order of files: a later file's entries come after an earlier one's.
+        // Index order is also file order.
         self.runs.values().next().map(|run| run.file.sequence)
     }
 
-    /// First stored index of the newest `files` files; None if there are no more than that.
+    /// Returns the first index in the newest `files` files that hold entries, or None if no older file holds any.
     pub fn first_of_newest_files(&self, files: usize) -> Option<LogIndex> {
         let mut sequences = std::collections::BTreeSet::new();
         let mut first = None;
@@ -184,7 +186,7 @@ impl Index {
         None
     }
 
-    /// Where an entry is found.
+    /// Returns where to scan for an entry, or None if it is not stored.
     pub fn locate(&self, index: LogIndex) -> Option<Place> {
         let (_, run) = self.runs.range(..=index.0).next_back()?;
         if index.0 > run.last() || self.purged.is_some_and(|purged| index <= purged) {

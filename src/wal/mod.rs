@@ -1,5 +1,9 @@
-//! The write-ahead log: opaque frames, one fdatasync per group of appends, on a writer thread of its own.
-//! Format and crash argument: `src/docs/log_format.md`. Knows bytes only; entries are `log`'s.
+//! The write-ahead log that stores the Raft log on disk.
+//!
+//! It stores opaque bytes in checksummed frames. The `log` module encodes and decodes the entries. One writer thread
+//! takes all queued operations as a group, writes them, and calls fdatasync once (group commit).
+//!
+//! `docs/storage.md` describes the format, and why a crash loses nothing that was acknowledged.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,7 +48,7 @@ pub struct Frame {
     pub term: Term,
     /// Index of the entry.
     pub index: LogIndex,
-    /// Its bytes, in pieces that are written vectored.
+    /// The entry's bytes, in pieces for a vectored write.
     pub payload: Vec<Bytes>,
 }
 
@@ -55,97 +59,102 @@ pub struct StoredFrame {
     pub term: Term,
     /// Index of the entry.
     pub index: LogIndex,
-    /// Its bytes.
+    /// The entry's bytes.
     pub payload: Bytes,
 }
 
-/// Called once by the writer thread when the operation is durable, or can never be.
+/// A completion callback. The writer thread calls it once, when the operation is durable or has failed. If the log is
+/// closed, the caller's thread does.
 pub type Done = Box<dyn FnOnce(Result<(), Arc<std::io::Error>>) + Send>;
 
-/// What the writer's thread does around the completions of a group.
+/// A hook that wraps the completion callbacks of one group, on the writer thread.
 pub trait Around: Send + Sync + std::fmt::Debug {
     /// Must call `call_back`, which calls every [`Done`] of the group.
     fn call(&self, call_back: &mut dyn FnMut());
 }
 
-/// Where and how.
+/// The configuration of a [`Wal`].
 #[derive(Clone, Debug)]
 pub struct WalOptions {
     /// Directory of the log files.
     pub dir: PathBuf,
-    /// Written into every file's header; a log of another cluster is refused.
+    /// Written into every file's header. Opening fails if a file has another cluster id.
     pub cluster_id: [u8; 16],
-    /// Size at which a file is sealed (256 MiB; 4 MiB under test).
+    /// Size at which a file is sealed and the next one is started.
     pub file_bytes_max: u64,
     /// How far ahead of the writer a file is zero-filled.
     pub prefill_bytes: u64,
-    /// Whether its writer goes before what computes, where the system permits it.
+    /// Whether the writer thread gets real-time priority, if the system permits it.
     pub runs_first: bool,
-    /// Lets the writer's thread go on with what follows from a group of few entries. The next group waits meanwhile.
+    /// Wraps the completions of groups with few entries, so that the work that they trigger can run on the writer
+    /// thread. The next group waits meanwhile.
     pub around_small_groups: Option<Arc<dyn Around>>,
 }
 
-/// What opening found.
+/// The state of the log when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// The last vote saved.
     pub vote: Option<Bytes>,
-    /// The last committed marker saved (lazy: may be behind).
+    /// The last stored committed marker. It is written lazily, so it may be out of date.
     pub committed: Option<Bytes>,
-    /// What the last purge named (opaque: a log id), and its index.
+    /// The index and the opaque log id of the last purge.
     pub purged: Option<(LogIndex, Bytes)>,
     /// First index stored.
     pub first: Option<LogIndex>,
     /// Last index stored, with its term.
     pub last: Option<(LogIndex, Term)>,
-    /// Bytes cut off the end as a torn write.
+    /// Bytes of an incomplete (torn) write at the end of the log, which are discarded.
     pub torn_bytes: u64,
 }
 
 /// Why the log cannot be opened or read.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What it said.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// Damage below what is known to have been synced: never repaired silently.
+    /// Data that is known to have been synced is damaged. This is never repaired automatically.
     #[error("{path} is damaged at byte {position}: {what}; refusing to start")]
     Damaged {
-        /// Which file.
+        /// The damaged file.
         path: PathBuf,
-        /// Where.
+        /// The byte position of the damage.
         position: u64,
         /// What is wrong.
         what: String,
     },
-    /// The files are of another cluster.
+    /// A file belongs to another cluster.
     #[error("{path} belongs to another cluster")]
     OtherCluster {
-        /// Which file.
+        /// The file.
         path: PathBuf,
     },
-    /// Asked for an index that is not stored.
+    /// The requested entry is not stored.
     #[error("entry {0:?} is not stored")]
     Missing(LogIndex),
 }
 
-/// The open log. All operations are queued to one writer thread and become durable in the order of the calls; what becomes durable
-/// together is completed newest first, so a completion means «up to here».
-/// Clones are the same log; when the last is dropped, what is queued is synced and the thread ends.
+/// An open write-ahead log.
+///
+/// Operations are queued for one writer thread, and become durable in the order of the calls. Operations that become
+/// durable together are completed newest first, so a completion also covers all earlier operations.
+///
+/// Clones share the log. Dropping the last one syncs the queued operations and ends the threads.
 #[derive(Clone, Debug)]
 pub struct Wal {
     handle: Arc<Handle>,
 }
 
-/// Ends the threads when the last `Wal` goes.
+/// Ends the threads when the last `Wal` is dropped.
 struct Handle {
     shared: Arc<Shared>,
-    /// The writer first: the background thread ends once the writer has dropped its sender.
+    /// The writer comes first, because the background thread ends only after the writer has dropped its sender.
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -166,19 +175,20 @@ impl Handle {
         self.shared.close();
         let this = std::thread::current().id();
         let threads = std::mem::take(&mut *self.threads.lock());
-        // A callback that closes the log runs on the writer thread, which can wait neither for itself nor for the one that ends after it.
+        // A callback that closes the log runs on the writer thread. That thread can join neither itself nor the
+        // background thread, which ends after it.
         if threads.iter().all(|thread| thread.thread().id() != this) {
-            // A panic of a thread has been reported by its own hook.
+            // The panic hook has already reported any panic.
             threads.into_iter().for_each(|thread| drop(thread.join()));
         }
     }
 }
 
 impl Wal {
-    /// Opens or creates the log, cuts a torn tail, and starts the writer thread.
+    /// Opens or creates the log, discards a torn write at its end, and starts the threads.
     ///
     /// # Errors
-    /// If a file cannot be read, is damaged in the middle, or is another cluster's.
+    /// If a file is unreadable, damaged or missing, or belongs to another cluster.
     pub fn open(disk: Arc<dyn Disk>, options: WalOptions) -> Result<(Self, Recovered), WalError> {
         let mut opened = recovery::recover(&*disk, &options)?;
         let recovered = opened.recovered.clone();
@@ -196,8 +206,8 @@ impl Wal {
         Ok((Self { handle: Arc::new(Handle { shared, threads }) }, recovered))
     }
 
-    /// Appends entries with consecutive indexes. An index that does not follow the last entry kills the log: it would
-    /// be a hole.
+    /// Appends entries with consecutive indexes. An index that does not follow the last entry would leave a gap, and
+    /// fails the log permanently.
     ///
     /// # Panics
     /// If a payload is longer than [`PAYLOAD_BYTES_MAX`].
@@ -209,7 +219,7 @@ impl Wal {
         self.handle.shared.enqueue(Action::Append(frames), done);
     }
 
-    /// Stores the vote (opaque); durable when `done` is called.
+    /// Stores the opaque vote, and calls `done` when it is durable.
     ///
     /// # Panics
     /// If it is longer than [`OPAQUE_BYTES_MAX`].
@@ -218,7 +228,7 @@ impl Wal {
         self.handle.shared.enqueue(Action::Vote(vote), done);
     }
 
-    /// Stores the committed marker (opaque) with the next group, or alone after some milliseconds; nobody waits for it.
+    /// Stores the opaque committed marker with the next group, or alone after a short delay. There is no completion.
     ///
     /// # Panics
     /// If it is longer than [`OPAQUE_BYTES_MAX`].
@@ -233,7 +243,7 @@ impl Wal {
         self.handle.shared.enqueue(Action::TruncateFrom(from), done);
     }
 
-    /// Forgets entries up to and including `index`, which may lie beyond the last one; files are unlinked later.
+    /// Removes the entries up to and including `index`, which may be beyond the last entry. Files are removed later.
     ///
     /// # Panics
     /// If the log id is longer than [`OPAQUE_BYTES_MAX`].
@@ -242,11 +252,11 @@ impl Wal {
         self.handle.shared.enqueue(Action::Purge(index, log_id), done);
     }
 
-    /// Reads entries from `from` to before `to`, stopping after about `bytes_max` but never before the first.
-    /// Only what was durable or written before the call is found; the caller caches what is still queued.
+    /// Reads the entries in `from..to`. Stops at about `bytes_max`, but always returns the first entry.
     ///
-    /// # Errors
-    /// If one is missing or damaged.
+    /// Entries that are still queued are not found, so the caller must cache them.
+    ///
+    /// If an entry is missing, damaged or unreadable.
     pub fn read(&self, from: LogIndex, to: LogIndex, bytes_max: usize) -> Result<Vec<StoredFrame>, WalError> {
         let mut out = Vec::new();
         let mut bytes = 0;
@@ -261,17 +271,17 @@ impl Wal {
         Ok(out)
     }
 
-    /// First stored index of the newest `files` files; None if there are no more than that.
+    /// Returns the first index in the newest `files` files that hold entries, or None if no older file holds any.
     pub fn first_of_newest_files(&self, files: usize) -> Option<LogIndex> {
         self.handle.shared.index.read().first_of_newest_files(files)
     }
 
-    /// The first error of the writer, if the log is dead: the node must stop.
+    /// Returns the error that failed the log, if any. The node must then stop.
     pub fn failure(&self) -> Option<Arc<std::io::Error>> {
         self.handle.shared.failure()
     }
 
-    /// Counters for metrics.
+    /// Returns the counters for metrics, and resets `sync_ns_max`.
     pub fn stats(&self) -> WalStats {
         let shared = &self.handle.shared;
         WalStats {
@@ -294,12 +304,12 @@ impl Wal {
 pub struct WalStats {
     /// fdatasync calls.
     pub syncs: u64,
-    /// Time in them, nanoseconds.
+    /// Total time in fdatasync, in nanoseconds.
     pub sync_ns: u64,
-    /// Slowest of them since the last call, nanoseconds.
+    /// The slowest fdatasync since the last call of [`Wal::stats`], in nanoseconds.
     pub sync_ns_max: u64,
     /// Bytes written.
     pub bytes: u64,
-    /// Bytes of all log files, and of those that are kept to be written again.
+    /// Bytes of all log files, including the spare files that are kept for reuse.
     pub files_bytes: u64,
 }

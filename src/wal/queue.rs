@@ -1,4 +1,4 @@
-//! The way from callers to the writer thread: one queue in the order of the calls, and the writer's state that others look at.
+//! The queue from callers to the writer thread, in call order, and the writer's shared state.
 
 use std::io;
 use std::sync::atomic::AtomicU64;
@@ -13,8 +13,8 @@ use super::spares::Spares;
 use super::{Done, Frame};
 use crate::types::LogIndex;
 
-/// How long a committed marker waits for a group to travel with before it is written alone. It is a hint for the next
-/// start, so this only bounds how much an idle log's start applies again.
+/// How long a committed marker waits for a group before it is written alone. The marker is only a hint for how far the
+/// next start can apply the log, so a late one is harmless.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
 
 /// What an operation writes.
@@ -36,17 +36,17 @@ pub(super) struct Op {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sleep {
     No,
-    /// Will look at the committed marker by itself soon.
+    /// The writer wakes within [`COMMITTED_DELAY`], so a committed marker need not wake it.
     Short,
-    /// Until it is woken.
+    /// The writer sleeps until it is notified.
     Long,
 }
 
-/// What callers leave for the writer. Its bytes are bounded where proposals are admitted (storage.md, «byte
-/// semaphore»): an operation is here only between its proposal and its acknowledgement.
+/// The pending operations. The queue has no limit of its own: an entry is here only between its proposal and its
+/// acknowledgement, and the leader limits the bytes of proposals in flight (`PROPOSED_BYTES_MAX`).
 struct Queue {
     ops: Vec<Op>,
-    /// Only the newest marker counts.
+    /// The newest committed marker. It replaces an unwritten older one.
     committed: Option<Bytes>,
     sleep: Sleep,
     closing: bool,
@@ -56,7 +56,7 @@ struct Queue {
 pub(super) struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
-    /// Written by the writer once per group, after the write; read by callers of `read`.
+    /// Updated by the writer after each write. Read by `Wal::read`.
     pub index: RwLock<Index>,
     failure: OnceLock<Arc<io::Error>>,
     pub syncs: AtomicU64,
@@ -84,7 +84,7 @@ impl Shared {
         }
     }
 
-    /// Queues an operation; after `close` it gets an error at once, on the caller's thread.
+    /// Queues an operation. After `close`, calls `done` with an error at once, on the caller's thread.
     pub fn enqueue(&self, action: Action, done: Done) {
         let mut queue = self.queue.lock();
         if queue.closing {
@@ -100,7 +100,7 @@ impl Shared {
         }
     }
 
-    /// Leaves a committed marker for the next group.
+    /// Sets the committed marker that is written with the next group.
     pub fn leave_committed(&self, committed: Bytes) {
         let mut queue = self.queue.lock();
         queue.committed = Some(committed);
@@ -111,13 +111,14 @@ impl Shared {
         }
     }
 
-    /// Asks the writer to finish what is queued and end.
+    /// Makes the writer finish the queued operations and exit.
     pub fn close(&self) {
         self.queue.lock().closing = true;
         self.wake.notify_one();
     }
 
-    /// Waits for something to do and moves it into `ops`. Returns the committed marker, and whether this is the end.
+    /// Waits for work and moves the queued operations into `ops`. Returns the committed marker, and whether the writer
+    /// must exit.
     pub fn take(&self, ops: &mut Vec<Op>) -> (Option<Bytes>, bool) {
         let mut queue = self.queue.lock();
         let mut waited = false;
@@ -132,7 +133,7 @@ impl Shared {
             if waited {
                 queue.sleep = Sleep::Long;
                 self.wake.wait(&mut queue);
-                // A marker that woke us may wait for company like any other.
+                // A marker that ended the long sleep still waits for a group first.
                 waited = queue.committed.is_none();
             } else {
                 queue.sleep = Sleep::Short;
@@ -142,7 +143,7 @@ impl Shared {
         }
     }
 
-    /// Kills the log: the first error wins.
+    /// Fails the log permanently. Returns the first error, which is the one that is kept.
     pub fn fail(&self, error: io::Error) -> Arc<io::Error> {
         let error = Arc::clone(self.failure.get_or_init(|| Arc::new(error)));
         tracing::error!(%error, "the log failed; nothing more is written");

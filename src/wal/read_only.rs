@@ -1,4 +1,4 @@
-//! Reads the log of a stopped node without writing to it. A torn tail is ignored, not cut.
+//! Reads the log of a stopped node without writing to it. A torn write at the end is ignored and left in place.
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
-//! Reading frames: one at a place, or all of a file in order.
+//! Reads frames, either at a given position or through a whole file.
 //!
-//! A frame counts as whole only if its header's CRC, its link to the frame before and its payload's CRC hold.
+//! A frame is whole (valid) only if its header CRC, its link to the previous frame and its payload CRC are all correct.
 
 use std::io;
 use std::sync::Arc;
@@ -15,17 +15,17 @@ use crate::disk::File;
 use crate::types::LogIndex;
 use crate::types::checksum::crc32c;
 
-/// Read ahead when walking a file: large enough for a disk's full speed.
+/// Read size for scanning a whole file. It is large enough to reach a disk's full speed.
 const WALK_BYTES: usize = 1 << 20;
 
-/// Read ahead when entries are asked for: a few small ones need one read, large ones are read exactly.
+/// Read size for fetching entries. Several small entries take one read, and a larger entry is read at its exact size.
 const READ_BYTES: usize = 64 << 10;
 
-/// A file seen through a buffer that moves forward.
+/// A read buffer that slides forward over a file.
 #[derive(Debug)]
 pub(super) struct Window {
     file: Arc<dyn File>,
-    /// Allocated once per size and never cleared: only `filled` bytes of it count.
+    /// Reallocated only to grow, and never cleared. Only the first `filled` bytes are valid.
     buffer: Vec<u8>,
     filled: usize,
     start: u64,
@@ -37,15 +37,15 @@ impl Window {
         Self { file, buffer: Vec::new(), filled: 0, start: 0, ahead }
     }
 
-    /// For walking a whole file.
+    /// Creates a window for scanning a whole file.
     pub fn walking(file: Arc<dyn File>) -> Self {
         Self::new(file, WALK_BYTES)
     }
 
-    /// The bytes at `position`: `len` of them, or fewer at the end of the file.
+    /// Returns `len` bytes at `position`, or fewer at the end of the file.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn bytes(&mut self, position: u64, len: usize) -> io::Result<&[u8]> {
         let inside = position >= self.start && position + len as u64 <= self.start + self.filled as u64;
         if !inside {
@@ -53,7 +53,7 @@ impl Window {
             if self.buffer.len() < want {
                 self.buffer = vec![0; want];
             }
-            // Nothing of the old content counts if the read fails.
+            // A failed read must not leave the old content valid.
             self.filled = 0;
             self.filled = self.file.read_at(&mut self.buffer[..want], position)?;
             self.start = position;
@@ -63,7 +63,7 @@ impl Window {
     }
 }
 
-/// What stands at a place where a frame is expected.
+/// The result of reading a frame.
 #[derive(Debug)]
 pub(super) enum Found<'a> {
     Whole {
@@ -71,15 +71,15 @@ pub(super) enum Found<'a> {
         crc: u32,
         payload: &'a [u8],
     },
-    /// The header is whole, the payload is not.
+    /// The header is valid, but the payload is not.
     BadPayload,
     BadHeader,
 }
 
-/// Looks for a frame at `position`.
+/// Reads and checks the frame at `position`.
 ///
 /// # Errors
-/// As the disk says.
+/// If the disk reports an error.
 pub(super) fn frame_at(window: &mut Window, salt: u64, position: u64) -> io::Result<Found<'_>> {
     let head = window.bytes(position, FRAME_HEADER_BYTES as usize)?;
     let Some((header, crc)) = FrameHeader::decode(head, salt, position) else {
@@ -92,23 +92,23 @@ pub(super) fn frame_at(window: &mut Window, salt: u64, position: u64) -> io::Res
     Ok(Found::Whole { header, crc, payload })
 }
 
-/// Where the whole frames of a file end.
+/// Where the valid frames of a file end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
-    /// Behind the last whole frame.
+    /// The position after the last valid frame.
     pub position: u64,
-    /// CRC of the last whole frame (of the file header, if there is none).
+    /// The header CRC of the last valid frame, or the CRC of the file header if there is none.
     pub crc: u32,
-    /// The highest `synced_to` in the whole frames.
+    /// The highest `synced_to` of the valid frames.
     pub synced_to: u64,
     /// Why there is no further frame.
     pub why: &'static str,
 }
 
-/// Shows all whole frames from the first on to `visit`, with their positions, and says where and why they end.
+/// Calls `visit` with each valid frame and its position, in order. Returns where and why the valid frames end.
 ///
 /// # Errors
-/// As the disk, or `visit`, says.
+/// If the disk or `visit` returns an error.
 pub(super) fn walk<E: From<io::Error>>(
     window: &mut Window,
     salt: u64,
@@ -133,20 +133,22 @@ pub(super) fn walk<E: From<io::Error>>(
     }
 }
 
-/// What follows the last whole frame of a file.
+/// What follows the last valid frame of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rest {
-    /// The highest `synced_to` in any frame header that is whole by itself.
+    /// The highest `synced_to` in any valid frame header.
     pub synced_to: u64,
-    /// Behind the last frame whose header is whole by itself; `from` if there is none.
+    /// The end of the last frame with a valid header, or the start of the scan if there is none.
     pub whole_to: u64,
 }
 
-/// Looks at everything from `from` on: an unsynced group may have left whole frames behind a torn one, and damage
-/// leaves frames that know it was synced.
+/// Searches the file from `from` on for valid frame headers.
+///
+/// An unsynced group may have left valid frames after a torn one. If one of them says that the bad frame had been
+/// synced, the file is damaged.
 ///
 /// # Errors
-/// As the disk says.
+/// If the disk reports an error.
 pub(super) fn look_behind(window: &mut Window, salt: u64, from: u64) -> io::Result<Rest> {
     let mut rest = Rest { synced_to: 0, whole_to: from };
     let mut position = from;
@@ -160,17 +162,17 @@ pub(super) fn look_behind(window: &mut Window, salt: u64, from: u64) -> io::Resu
             }
         }
         if piece.len() < WALK_BYTES {
-            // The last of them may be cut short by the end of the file.
+            // The end of the file may cut the last frame short.
             rest.whole_to = rest.whole_to.min(position + piece.len() as u64).max(from);
             return Ok(rest);
         }
-        // Overlapping, so that a header across the seam is seen whole.
+        // The pieces overlap, so that a header on the boundary is complete in the next one.
         position += (WALK_BYTES as u64) - FRAME_HEADER_BYTES;
     }
 }
 
-/// Reads entries that follow each other in one run, from `from` to before `to`, into `out`; stops at `bytes_max`
-/// (counted in `bytes`) but never before the first of `out`. Returns the index it did not read.
+/// Appends the entries in `from..to` that belong to one run to `out`, and adds their sizes to `bytes`. Stops before
+/// `bytes` exceeds `bytes_max`, unless `out` is empty. Returns the first index that was not read.
 ///
 /// # Errors
 /// If a frame is damaged or cannot be read.
@@ -188,7 +190,7 @@ pub(super) fn read_run(
     let mut position = place.position;
     let mut next = from;
     while next < to && next <= place.run_last {
-        // The index leads to an entry somewhat before: those in between are passed by their headers alone.
+        // The scan may start at an earlier entry. Frames before the wanted one are skipped by their headers alone.
         let head = window.bytes(position, FRAME_HEADER_BYTES as usize).map_err(io_error)?;
         if let Some((header, _)) = FrameHeader::decode(head, *salt, position)
             && (header.kind != FrameKind::Entry || header.index < next)

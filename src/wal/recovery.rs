@@ -1,9 +1,11 @@
-//! Opening: finds the files, replays their frames, and makes the end of the last one fit to append to.
+//! Opens the log: lists the files, replays their frames, and prepares the last file for appending.
 //!
-//! All files are walked whole, sealed ones too: at the checkpoint interval (1 GiB or 60 s) there are a handful, the
-//! start needs their entries anyway to apply them again, and every CRC gets checked. A bad frame in a sealed file, or
-//! below the highest `synced_to` seen in the last one, is damage and refused. Any other bad frame is a torn tail: an
-//! unsynced group, of which nothing was acknowledged. It is cut, and whole frames behind it with it.
+//! Every file is read completely, which checks every CRC. Checkpoints (by default every 1 GiB or 60 s) keep the number
+//! of files small, and the start needs their entries anyway to apply them again.
+//!
+//! A bad frame is damage if it is in a sealed file, or below the highest `synced_to` of the last file. Opening then
+//! fails. Any other bad frame starts a torn tail: part of an unsynced group, of which nothing was acknowledged. The
+//! torn tail is overwritten with zeros, including any valid frames in it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +24,7 @@ use super::{Recovered, WalError, WalOptions};
 use crate::disk::{Disk, File};
 use crate::types::LogIndex;
 
-/// How much is zeroed or written again at once.
+/// Bytes that are zeroed or rewritten per call.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// A log that is ready to be appended to.
@@ -38,11 +40,11 @@ pub(super) struct Opened {
     /// CRC of the last frame.
     pub crc: u32,
     pub recovered: Recovered,
-    /// Files that an earlier life kept to write again.
+    /// Spare files from before the restart.
     pub spares: Vec<PathBuf>,
 }
 
-/// Either error of a walk.
+/// Why a replay stopped: an I/O error, or an out-of-order entry at a position.
 enum Stop {
     Io(io::Error),
     Entry(u64, String),
@@ -54,10 +56,10 @@ impl From<io::Error> for Stop {
     }
 }
 
-/// Opens the log of `options.dir`, or begins it.
+/// Opens the log in `options.dir`, or creates it.
 ///
 /// # Errors
-/// If a file cannot be read, is damaged, is missing, or is another cluster's.
+/// If a file is unreadable, damaged or missing, or belongs to another cluster.
 pub(super) fn recover(disk: &dyn Disk, options: &WalOptions) -> Result<Opened, WalError> {
     let dir = &options.dir;
     let in_dir = |source| WalError::Io { path: dir.clone(), source };
@@ -73,11 +75,11 @@ pub(super) fn recover(disk: &dyn Disk, options: &WalOptions) -> Result<Opened, W
         } else if is_spare(&name) {
             spares.push(path);
         } else if name.to_string_lossy().ends_with(".wal.tmp") {
-            // A file whose creation did not finish: it held nothing.
+            // The file's creation was interrupted, so it holds no frames.
             disk.remove_file(&path).map_err(in_dir)?;
         }
     }
-    // Files we only saw in the cache of the file system must not vanish after we have built on them.
+    // The listed names may exist only in the cache. They must be durable before anything depends on them.
     disk.sync_dir(dir).map_err(in_dir)?;
     let opened = if paths.is_empty() { begin(disk, options) } else { replay(disk, options, paths) }?;
     Ok(Opened { spares, ..opened })
@@ -108,7 +110,7 @@ fn begin(disk: &dyn Disk, options: &WalOptions) -> Result<Opened, WalError> {
     })
 }
 
-/// A salt for a new file.
+/// Returns a salt for a new file.
 pub(super) fn random_salt() -> u64 {
     uuid::Uuid::new_v4().as_u64_pair().0
 }
@@ -156,7 +158,7 @@ pub(super) fn scan(disk: &dyn Disk, dir: &Path, cluster_id: [u8; 16], paths: Fil
     let mut end = End { position: 0, crc: 0, synced_to: 0, why: "" };
     let count = paths.len();
     for (sequence, path) in paths {
-        // From the disk, after a mere kill too: the log is written past the page cache.
+        // This reads from the disk even if only the process was killed, because log writes bypass the page cache.
         tracing::info!(file = files.len() + 1, of = count, "reading the log");
         let (file, header, header_crc) = open_file(disk, cluster_id, sequence, &path)?;
         match files.last() {
@@ -172,7 +174,7 @@ pub(super) fn scan(disk: &dyn Disk, dir: &Path, cluster_id: [u8; 16], paths: Fil
         }
         carried = header.carried;
         if let Some((purged, _)) = &carried.purged {
-            // The header may know of a purge whose frame follows in this file, and may be torn.
+            // The header may record a purge whose own frame follows in this file, and that frame may be torn.
             index.purge(*purged);
         }
         let file = Arc::new(file);
@@ -227,7 +229,7 @@ fn open_file(
     Ok((LogFile::new(path.to_owned(), file, &header, len), header, crc))
 }
 
-/// Does to the index and the rest what the writer did when it wrote this frame.
+/// Applies a frame to `index` and `carried`, as the writer did when it wrote the frame.
 fn replay_frame(
     file: &Arc<LogFile>,
     position: u64,
@@ -268,10 +270,10 @@ fn torn_end(file: &LogFile, end: End) -> Result<u64, WalError> {
     Ok(rest.whole_to)
 }
 
-/// Cuts a torn tail off the active file and makes all before it durable.
+/// Zeroes the torn tail of the active file, and makes the file durable.
 fn cut(file: &LogFile, end: End, whole_to: u64, window: &mut Window) -> io::Result<()> {
-    // The frames that may never have been synced are written again: if a sync of them failed before this process,
-    // the kernel took their pages for clean, and syncing once more would prove nothing.
+    // Rewrite the frames that may be unsynced. If their sync failed in the previous process, the kernel marked their
+    // pages clean, and another sync alone would not write them.
     let mut position = end.synced_to;
     while position < end.position {
         let piece = window.bytes(position, PIECE_BYTES.min((end.position - position) as usize))?.to_vec();
@@ -282,7 +284,7 @@ fn cut(file: &LogFile, end: End, whole_to: u64, window: &mut Window) -> io::Resu
         position += piece.len() as u64;
     }
     let zeros = vec![0; PIECE_BYTES];
-    // What was never whole cannot become so, and what an earlier life of the file left has another salt.
+    // Bytes after `whole_to` can stay. They contain no valid header, and a reused file's old frames have another salt.
     while position < whole_to {
         let count = PIECE_BYTES.min((whole_to - position) as usize);
         file.file.write_all_at(&[&zeros[..count]], position)?;

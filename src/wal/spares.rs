@@ -1,8 +1,10 @@
-//! Purged files that are written again, under a new name and with a new salt, so that no frame of their old life counts.
+//! Keeps purged files as spares for reuse. A reused file gets a new name and a new salt, which invalidates its old
+//! frames.
 //!
-//! A write over bytes that the file system has already placed needs no journal commit: a fdatasync takes half as long as one
-//! after growing the file (storage.md), no zeros have to be written ahead, and nothing is freed and placed anew for every
-//! byte that the log takes. A file is kept only if nobody reads it any more: its bytes are about to change.
+//! Overwriting allocated blocks needs no journal commit, so fdatasync takes about half as long as after growing a file.
+//! Reuse also avoids zero-filling, and freeing and allocating blocks for everything that the log writes.
+//!
+//! A file is kept only if no reader still holds it, because its bytes will change.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,23 +15,23 @@ use parking_lot::Mutex;
 use super::file::LogFile;
 use crate::disk::Disk;
 
-/// Files that are kept at most: what the log takes between two checkpoints under load (1 GiB, in files of 256 MiB).
+/// The most spare files. Under load the log writes this many between two checkpoints (1 GiB in files of 256 MiB).
 pub(super) const SPARES_MAX: usize = 4;
 
-/// No file is kept while the disk has room for less than so many: then space is worth more than time.
+/// No spare is kept while the free space is less than this many files. Space then matters more than speed.
 const KEEP_FREE_FILES: u64 = 16;
 
-/// What the name of a spare file ends with.
+/// The extension of a spare file.
 const SUFFIX: &str = "spare";
 
-/// A file to write again.
+/// A file that is kept for reuse.
 #[derive(Debug)]
 pub(super) struct Spare {
     path: PathBuf,
     len: u64,
 }
 
-/// The files kept. The background thread brings them, the writer takes them.
+/// The spare files. The background thread adds them, and the writer takes them.
 #[derive(Debug)]
 pub(super) struct Spares {
     files: Mutex<Vec<Spare>>,
@@ -37,7 +39,7 @@ pub(super) struct Spares {
     file_bytes: u64,
 }
 
-/// Whether a name is one that this module gives.
+/// Returns whether a file name is that of a spare.
 pub(super) fn is_spare(name: &Path) -> bool {
     name.extension().is_some_and(|end| end == SUFFIX)
 }
@@ -47,10 +49,10 @@ impl Spares {
         Self { files: Mutex::new(Vec::new()), file_bytes }
     }
 
-    /// Takes what an earlier life of the log kept, and removes what is too much.
+    /// Takes over the spares from before a restart. Removes those that exceed the limit or have the wrong size.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn adopt(&self, disk: &dyn Disk, paths: &[PathBuf]) -> io::Result<()> {
         for path in paths {
             let len = disk.open(path, false)?.len()?;
@@ -63,7 +65,7 @@ impl Spares {
         Ok(())
     }
 
-    /// A file of about the size that the next one will have: a shorter one would have to grow, and need zeros.
+    /// Returns whether a file has about the size of a full log file. A shorter one would need growing and zero-filling.
     fn fits(&self, len: u64) -> bool {
         len >= self.file_bytes - self.file_bytes / 8 && len <= self.file_bytes
     }
@@ -72,11 +74,11 @@ impl Spares {
         disk.free_bytes(dir).is_ok_and(|free| free / KEEP_FREE_FILES >= self.file_bytes)
     }
 
-    /// Takes a purged file's name from it. None if it is not to be kept, and still has its name. What is returned may be
-    /// kept once the directory is synced.
+    /// Renames a purged file to a spare. Returns None, and leaves the name unchanged, if the file is not to be kept.
+    /// The caller must sync the directory before it passes the result to [`Spares::keep`].
     pub fn rename(&self, disk: &dyn Disk, dir: &Path, file: &Arc<LogFile>) -> Option<Spare> {
         let len = file.file.len().ok()?;
-        // The index names it no more: nobody new can come to hold it.
+        // The index has dropped the file, so no new reader can get it.
         let read = Arc::strong_count(file) > 1;
         if read || self.files.lock().len() >= SPARES_MAX || !self.fits(len) || !self.is_room(disk, dir) {
             return None;
@@ -91,15 +93,15 @@ impl Spares {
         self.files.lock().push(spare);
     }
 
-    /// Gives a file to be written again.
+    /// Takes a spare for reuse.
     pub fn take(&self) -> Option<PathBuf> {
         self.files.lock().pop().map(|spare| spare.path)
     }
 
-    /// Gives the space back if it is getting scarce.
+    /// Removes spares while the disk is low on space.
     ///
     /// # Errors
-    /// As the disk says.
+    /// If the disk reports an error.
     pub fn shrink(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         while !self.is_room(disk, dir)
             && let Some(path) = self.take()
@@ -109,7 +111,7 @@ impl Spares {
         Ok(())
     }
 
-    /// Bytes of the files kept.
+    /// Returns the total size of the spares.
     pub fn bytes(&self) -> u64 {
         self.files.lock().iter().map(|spare| spare.len).sum()
     }

@@ -1,4 +1,4 @@
-//! Tests of the whole log, over the faulty disk unless they need the real one.
+//! Tests of the whole write-ahead log. They use the faulty disk unless they need the real one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

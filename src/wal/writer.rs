@@ -1,9 +1,9 @@
-//! The writer thread: takes everything that is queued, writes it as whole blocks, syncs once, and calls back
-//! for all of it, newest first. While one fdatasync runs the next group gathers by itself; nobody waits on purpose.
+//! The writer thread. It takes all queued operations as one group, writes them as whole blocks, syncs once, and runs
+//! their callbacks, newest first. The next group accumulates during the fdatasync. There is no linger time.
 //!
-//! An error is sticky: after one failed write or sync nothing is written any more, and every later operation gets the
-//! first error. A failed fdatasync says nothing about which pages were lost, and a second one lies, so it is never
-//! repeated.
+//! After a failed write or sync nothing more is written, and every later operation gets the first error. A failed
+//! fdatasync is never retried: it does not say which pages were lost, and a second call can succeed without writing
+//! them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,28 +25,29 @@ use crate::disk::{BLOCK_BYTES, Disk, run_first};
 use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, Term};
 
-/// Groups of this size and more, on average, grow the file themselves. Zeros ahead save a fdatasync about 0.1 ms, and cost a
-/// second write of every byte: as much, for this size at 300 MB/s.
+/// Zero-filling stops when groups average this size or more. It saves about 0.1 ms per fdatasync, but writes every byte
+/// twice. At 300 MB/s the two are equal for a group of this size.
 const LARGE_GROUP_BYTES: u64 = 32 << 10;
 
-/// So many entries are applied in less time than a sync takes. More are worth another thread, beside the next sync.
+/// Up to this many entries are applied in less time than a sync takes. A larger group is better applied on another
+/// thread, in parallel with the next sync.
 const SMALL_GROUP_ENTRIES_MAX: u64 = 16;
 
 /// A piece of the next vectored write.
 enum Part {
-    /// Frame headers: bytes of `Batch::heads` up to here, from where the one before ended.
+    /// Frame headers: the bytes of `Batch::heads` from the end of the previous such part up to this position.
     HeadsTo(usize),
     Payload(Bytes),
 }
 
-/// What the index learns once the batch is written.
+/// An index update that is applied after the batch is written.
 enum Change {
     Entry(LogIndex, Term, u64),
     TruncateFrom(LogIndex),
     Purge(LogIndex),
 }
 
-/// Frames that are encoded but not written. Kept between groups for its allocations.
+/// Frames that are encoded but not yet written. The buffers are reused for the next group.
 #[derive(Default)]
 struct Batch {
     heads: Vec<u8>,
@@ -54,35 +55,35 @@ struct Batch {
     changes: Vec<Change>,
 }
 
-/// Which index the next entry may have: exactly `index`, or, in an empty log, any from it on.
+/// The index that the next entry must have. In an empty log `exact` is false, and any higher index is allowed too.
 #[derive(Clone, Copy, Debug)]
 struct Next {
     index: LogIndex,
     exact: bool,
 }
 
-/// The thread's own state; nobody else sees it.
+/// The private state of the writer thread.
 pub(super) struct Writer {
     disk: Arc<dyn Disk>,
     options: WalOptions,
     shared: Arc<Shared>,
     background: Sender<Job>,
-    /// Oldest first; the last one is `active`.
+    /// The files with their lengths, oldest first. The last one is `active`.
     files: VecDeque<(Arc<LogFile>, u64)>,
     active: Arc<LogFile>,
-    /// Where the next frame goes, batch included.
+    /// The position of the next frame, after those in `batch`.
     position: u64,
-    /// Where the batch begins.
+    /// The position of the first frame in `batch`.
     written_to: u64,
     last_block: LastBlock,
-    /// All below is durable.
+    /// Everything below this position is durable.
     synced_to: u64,
-    /// CRC of the last frame, batch included.
+    /// The header CRC of the last frame, including those in `batch`.
     crc: u32,
     carried: Carried,
     next: Next,
     batch: Batch,
-    /// Moving average of the writes of entries: a small one between large ones asks for no zeros.
+    /// Moving average of the write size, so that one small write among large ones does not trigger zero-filling.
     group_bytes: u64,
 }
 
@@ -119,7 +120,7 @@ impl Writer {
         writer
     }
 
-    /// Works until the log is closed.
+    /// Runs until the log is closed.
     pub fn run(mut self) {
         if self.options.runs_first {
             run_first();
@@ -135,10 +136,10 @@ impl Writer {
                 Some(error) => Err(error),
                 None => self.group(&mut ops, &mut dones, committed, end).map_err(|error| self.shared.fail(error)),
             };
-            // The background thread's sync may have failed meanwhile; this group's own sync reported it as well then.
+            // If the background thread's sync failed meanwhile, this group's own sync has reported the error too.
             dones.extend(ops.drain(..).map(|op| op.done));
-            // The newest first: each completion says «durable up to here», so the reader of that watermark is woken
-            // once per group, not once per append.
+            // Newest first. A completion means "durable up to here", so the task that watches the durable index is
+            // woken once per group, not once per append.
             let mut call_back = || dones.drain(..).rev().for_each(|done| done(result.clone()));
             let is_small = self.next.index.0.abs_diff(first.0) <= SMALL_GROUP_ENTRIES_MAX;
             match &self.options.around_small_groups {
@@ -155,7 +156,7 @@ impl Writer {
         }
     }
 
-    /// Writes a group, and syncs if anybody waits for it.
+    /// Writes a group and syncs it. A committed marker alone is synced only when the log closes.
     fn group(
         &mut self,
         ops: &mut Vec<Op>,
@@ -221,8 +222,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Encodes a frame behind the others, rolling first if it does not fit, and returns its position. The payload is
-    /// not copied.
+    /// Adds a frame to the batch and returns its position. Rolls to a new file first if the frame does not fit. The
+    /// payload is not copied.
     fn stage(&mut self, kind: FrameKind, term: Term, index: LogIndex, payload: Vec<Bytes>) -> io::Result<u64> {
         let len: usize = payload.iter().map(Bytes::len).sum();
         let frame_bytes = FRAME_HEADER_BYTES + len as u64;
@@ -246,7 +247,7 @@ impl Writer {
         Ok(position)
     }
 
-    /// Writes the batch; after that its entries can be read.
+    /// Writes the batch and updates the index, which makes its entries readable.
     fn write_batch(&mut self) -> io::Result<()> {
         if self.batch.parts.is_empty() {
             return Ok(());
@@ -294,8 +295,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Seals the active file and begins the next. The old file is durable before the new one has a name, and the name
-    /// before the first frame: only the last file can have a torn tail.
+    /// Seals the active file and starts the next. The old file is durable before the new one gets its name, and that
+    /// name is durable before the first frame is written. So only the last file can have a torn tail.
     fn roll(&mut self) -> io::Result<()> {
         self.write_batch()?;
         self.sync()?;
@@ -325,7 +326,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Has the files put away, oldest first, that hold no stored entry. The purge that allows it is durable.
+    /// Passes the files without stored entries to the background thread, oldest first. Call it only when the purge is
+    /// durable.
     fn retire_purged(&mut self) {
         let oldest = self.shared.index.read().oldest_file().unwrap_or(self.active.sequence);
         let mut purged = Vec::new();

@@ -1,14 +1,14 @@
-//! The content of a file on the faulty disk, and what a power cut leaves of it.
+//! The content of a file on the faulty disk, and what survives a power failure.
 
 /// The unit in which unsynced writes are kept or lost.
 pub(super) const PAGE_BYTES: usize = 4096;
 
-/// Where all randomness of a disk comes from.
+/// The seeded random number generator of a disk.
 #[derive(Clone, Debug)]
 pub(super) struct Random(pub u64);
 
 impl Random {
-    /// The next number of splitmix64.
+    /// Returns the next number of splitmix64.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -17,7 +17,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number from 0 to `most`, both included.
+    /// Returns a number in `0..=most`.
     pub fn up_to(&mut self, most: usize) -> usize {
         usize::try_from(self.draw() % (most as u64 + 1)).expect("not above `most`")
     }
@@ -28,7 +28,8 @@ pub(super) struct Node {
     pub durable: Vec<u8>,
     pub current: Vec<u8>,
     pub unsynced: Vec<Change>,
-    /// Failed syncs so far. Each handle is told once (Linux errseq), whichever of them synced.
+    /// The number of failed syncs. As with Linux's errseq, every handle reports a failure once, whichever handle made
+    /// the failed call.
     pub sync_errors: u64,
 }
 
@@ -54,10 +55,10 @@ impl Change {
 }
 
 impl Node {
-    /// What is left: each page, and the length, as after some number of the unsynced changes.
+    /// Returns the content after a crash. Each page, and the length, reflects a random number of the unsynced changes.
     pub fn after_crash(&self, random: &mut Random) -> Vec<u8> {
         let count = self.unsynced.len();
-        // A crash of the process alone keeps all; a disk with no cache at all keeps nothing. Both are worth much weight.
+        // Two cases are tested often: all changes survive, as when only the process crashes, and none does.
         match random.draw() % 4 {
             0 => return self.unsynced.iter().fold(self.durable.clone(), applied),
             1 => return self.durable.clone(),
@@ -77,7 +78,7 @@ impl Node {
                 if from >= to {
                     continue;
                 }
-                // Torn: the front of the page is new, the rest still the version before.
+                // In a torn page the start is new and the rest is the previous version.
                 let tear = if random.draw().is_multiple_of(4) { from + random.up_to(to - from) } else { to };
                 longest.resize(longest.len().max(to), 0);
                 let old = before.get(tear..to.min(before.len()).max(tear)).unwrap_or_default().to_vec();

@@ -1,5 +1,5 @@
-//! One compaction: notes the last offset of each key among the records that came since the last one, then leaves out what is
-//! older. Where there are more keys than memory may take it goes over the log again for the rest, and the outcome is the same.
+//! Runs one compaction. It maps each key in the uncompacted segments to its last offset, and then drops the older
+//! records. If the keys exceed the memory limit, it makes further passes over the log, with the same result.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,53 +17,55 @@ use crate::segments::walk::{Fault, Rules, Walk};
 use crate::types::records::{Keyed, Sifted, each_key, sift};
 use crate::types::{Key, RecordBatch, keys::KEY_BYTES};
 
-/// How long to wait for space, or for the segment writer to catch up.
+/// How long to wait for disk space, or for the cancellation that follows a topic's deletion.
 const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 500 });
-/// Shorter waits are added up.
+/// The throttle accumulates shorter waits until they reach this.
 const WAIT_MIN: Duration = Duration::from_millis(10);
-/// What was not used of its pace for as long as this is lost.
+/// The throttle discards its unused time once it exceeds this.
 const CREDIT_MAX: Duration = Duration::from_secs(1);
-/// How often a long compaction tells how far it is.
+/// How often a long compaction logs its progress.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// Why a compaction ends early.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// Its partition is gone, the node stops, or a received checkpoint says more.
+    /// The partition was deleted, the node is stopping, or a received checkpoint replaced the segments.
     Over,
     /// A segment is damaged, and listed for repair.
     Damaged,
-    /// A file cannot be read, or holds what cannot be.
+    /// A file cannot be read or has invalid content.
     Unreadable(String),
     /// A file cannot be written.
     Failed(String),
 }
 
-/// A segment, and what it is by now.
+/// An input segment, and its latest rewritten version.
 struct Source {
     segment: Segment,
     rewritten: Option<Rewritten>,
-    /// The log starts behind it by now.
+    /// Whether the segment was deleted meanwhile.
     gone: bool,
 }
 
-/// A compaction under way.
+/// A running compaction.
 pub(super) struct Passes<'a> {
     shared: &'a Shared,
     work: Work,
     sources: Vec<Source>,
-    /// The last offset of each key, by the first half of its BLAKE3 (`types/keys.rs` says why).
+    /// The last offset of each key. A key is stored as the first 16 bytes of its BLAKE3 hash, so that an entry's size
+    /// does not depend on the key's length.
     keys: HashMap<Key, i64>,
-    /// How many segments were begun anew, and the one that is not finished.
+    /// The number of drafts that were started. `draft` is the unfinished one.
     drafts: u32,
     draft: Option<Draft>,
-    /// Bytes read and written since `began`, by which it is paced.
+    /// Bytes read and written since `began`, for the throttle.
     moved: u64,
     began: Instant,
     told: Instant,
     passes: u32,
     left: u64,
-    /// A batch could not be read, or may have been one that could not: an older value of any key may be in it, so tombstones behind it stay.
+    /// Whether an earlier batch is, or may be, undecodable. It could hold an older value of any key, so the tombstones
+    /// after it are kept.
     unread: bool,
 }
 
@@ -73,7 +75,7 @@ impl<'a> Passes<'a> {
         let sources = work.segments.iter().map(source).collect();
         let now = Instant::now();
         let keys = HashMap::new();
-        // What it finished before a restart is not looked at again.
+        // Segments that were finished before a restart are not read again, so they may hold an undecodable batch.
         let done = |segment: &Segment| segment.compacted.by == work.pending.index.0;
         let unread = work.partition.files.lock().live().iter().any(done);
         Self {
@@ -92,7 +94,7 @@ impl<'a> Passes<'a> {
         }
     }
 
-    /// Bytes before and after, and how often it went over the log.
+    /// Returns the bytes before and after the compaction, and the number of passes.
     pub(super) fn did(&self) -> (u64, u64, u32) {
         (self.sources.iter().map(|source| source.segment.len).sum(), self.left, self.passes)
     }
@@ -116,7 +118,8 @@ impl<'a> Passes<'a> {
         }
     }
 
-    /// Notes the keys of records from `from` on that no compaction has seen; returns the first offset that is left for another pass.
+    /// Maps the keys of uncompacted records from offset `from` on. If the map fills up, returns the offset at which the
+    /// next pass starts.
     fn note_keys(&mut self, from: i64) -> Result<Option<i64>, Ended> {
         self.keys.clear();
         for at in 0..self.sources.len() {
@@ -134,7 +137,7 @@ impl<'a> Passes<'a> {
                     }
                 });
                 if let Err(error) = noted {
-                    // Written before the topic was compacted. Nobody looked at it then, and now it stays.
+                    // The batch was stored without validation, before the topic became compacted. It is kept.
                     tracing::debug!(%error, base, "records that cannot be read are not compacted");
                     continue;
                 }
@@ -149,7 +152,7 @@ impl<'a> Passes<'a> {
         Ok(None)
     }
 
-    /// Leaves out of a segment what is superseded, as far as the keys noted tell; waits while there is no space.
+    /// Drops the records of a segment that the key map supersedes. Waits and retries while the disk is full.
     fn leave_last(&mut self, at: usize, until: Option<i64>) -> Result<(), Ended> {
         let mut waits = false;
         loop {
@@ -168,7 +171,7 @@ impl<'a> Passes<'a> {
                 Err(Stopped::Write(error)) if error.kind() == io::ErrorKind::InvalidData => {
                     return Err(Ended::Unreadable(error.to_string()));
                 }
-                // The folder of a deleted topic has another name: the segment writer tells at once.
+                // A deleted topic's folder is renamed, and the segment writer cancels the compaction right afterwards.
                 Err(Stopped::Write(error)) if error.kind() == io::ErrorKind::NotFound && self.is_over_soon() => {
                     return Err(Ended::Over);
                 }
@@ -222,7 +225,7 @@ impl<'a> Passes<'a> {
         }
     }
 
-    /// Removes what was written and not handed over.
+    /// Removes the drafts that were not passed to the segment writer.
     pub(super) fn discard(&mut self) {
         self.discard_draft();
         for rewritten in self.sources.iter_mut().filter_map(|source| source.rewritten.take()) {
@@ -234,7 +237,7 @@ impl<'a> Passes<'a> {
         self.shared.compactor.pause(self.work.number, PAUSE)
     }
 
-    /// A new file for a segment, with the batches before `position`, which stay as they are.
+    /// Starts a draft of a segment, and copies the unchanged batches before `position` into it.
     fn begin_anew(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
         let Segment { base, len, .. } = self.sources[at].segment;
         let files = &self.shared.files;
@@ -253,7 +256,8 @@ impl<'a> Passes<'a> {
         Ok(out)
     }
 
-    /// As Kafka's `Cleaner.shouldRetainRecord`. Nothing is kept for the sake of its producer: that state is replicated.
+    /// Returns what remains of a batch, by the rules of Kafka's `Cleaner.shouldRetainRecord`. No batch is kept to
+    /// preserve producer state, because that state is replicated separately.
     fn left_of(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Sifted {
         let Compacted { by, horizon_ms, .. } = self.sources[at].segment.compacted;
         let tombstones_go = by > 0 && horizon_ms <= self.work.pending.now_ms && !self.unread;
@@ -267,14 +271,14 @@ impl<'a> Passes<'a> {
             let is_last = self.keys.get(&hash(key)).is_none_or(|last| *last <= offset);
             is_last && (has_value || !tombstones_go)
         };
-        // What cannot be read stays.
+        // A batch that cannot be decoded is kept.
         sift(batch, COMPACTION_UNPACKED_BYTES_MAX, stays).unwrap_or_else(|_| {
             self.unread = true;
             Sifted::Whole
         })
     }
 
-    /// The segment is what it will be.
+    /// Passes a finished segment to the segment writer.
     fn hand_over(&mut self, at: usize) {
         let pending = self.work.pending;
         let source = &mut self.sources[at];
@@ -301,7 +305,7 @@ impl<'a> Passes<'a> {
         self.shared.queue.push(vec![Job::Compacted(self.work.number, Step::Ready(Box::new(replaced)))]);
     }
 
-    /// The batches of a segment as it is by now; None if it is gone.
+    /// Opens the latest version of a segment. Returns None if the segment was deleted.
     fn open(&self, at: usize) -> Result<Option<Walk>, Ended> {
         let source = &self.sources[at];
         let rules = self.shared.damage.rules(&source.segment);
@@ -325,7 +329,7 @@ impl<'a> Passes<'a> {
         }
     }
 
-    /// The next batch, at its time.
+    /// Reads the next batch, and applies the throttle.
     fn next(&mut self, at: usize, batches: &mut Walk) -> Result<Option<RecordBatch>, Ended> {
         let batch = batches.next_batch().map_err(|fault| self.unreadable(at, fault))?;
         self.moved += batch.as_ref().map_or(0, |batch| batch.size_bytes() as u64);
@@ -346,7 +350,7 @@ impl<'a> Passes<'a> {
         Ended::Unreadable(fault.into_error(path).to_string())
     }
 
-    /// Waits for as long as it was faster than it may be, and while the segment writer is behind or may replace nothing.
+    /// Waits to stay within the rate limit. Also waits while the segment writer is behind or may not replace segments.
     fn keep_pace(&mut self) -> Result<(), Ended> {
         let due = Duration::from_secs_f64(self.moved as f64 / COMPACTION_BYTES_PER_SECOND as f64);
         let elapsed = self.began.elapsed();
@@ -372,10 +376,10 @@ impl<'a> Passes<'a> {
     }
 }
 
-/// Why a segment is not finished.
+/// Why the rewrite of a segment stopped.
 enum Stopped {
     Ended(Ended),
-    /// Of the new file.
+    /// The draft cannot be written.
     Write(io::Error),
 }
 
@@ -385,7 +389,7 @@ impl From<Ended> for Stopped {
     }
 }
 
-/// As much of a cryptographic hash as tells keys apart, by chance and on purpose.
+/// Returns the first 16 bytes of the key's BLAKE3 hash. A cryptographic hash also resists deliberate collisions.
 fn hash(key: &[u8]) -> Key {
     let mut half = Key::default();
     half.copy_from_slice(&blake3::hash(key).as_bytes()[..KEY_BYTES]);

@@ -1,4 +1,4 @@
-//! A segment that is written anew: its log and both indexes, counted as if its batches had been appended.
+//! Writes the new version of a compacted segment. Its log and both indexes are built as if its batches were appended.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,14 +13,15 @@ use crate::types::checksum::crc32c_append;
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 
-/// What is being written, in its partition's folder: the same one, so that one sync makes its last name durable. No manifest
-/// names it, so a restart removes it.
+/// The temporary files of a segment that is being rewritten. No manifest lists them, so a restart removes them.
+///
+/// They are in the partition's folder, so that one directory sync makes their final rename durable.
 #[derive(Clone, Debug)]
 pub(in crate::segments) struct Draft {
     folder: PathBuf,
-    /// The compaction's entry.
+    /// The index of the compaction's entry.
     index: u64,
-    /// Which of its drafts.
+    /// The draft's number within the compaction.
     number: u32,
 }
 
@@ -29,12 +30,12 @@ impl Draft {
         Self { folder, index, number }
     }
 
-    /// One of its files.
+    /// Returns the path of one of its files.
     pub(in crate::segments) fn path(&self, kind: Kind) -> PathBuf {
         self.folder.join(format!("{}.{}.{}.cleaned", self.index, self.number, kind.extension()))
     }
 
-    /// Removes it. What cannot be removed goes with the next restart.
+    /// Removes its files. The next restart removes any that remain.
     pub(in crate::segments) fn discard(&self, disk: &dyn Disk) {
         for kind in Kind::ALL {
             let _ = disk.remove_file(&self.path(kind));
@@ -59,13 +60,13 @@ pub(in crate::segments) struct Rewriting {
 pub(in crate::segments) struct Rewritten {
     pub draft: Draft,
     pub log: Arc<dyn File>,
-    /// What was counted; nothing is known of what was there before.
+    /// Describes only the new files. It has none of the old segment's other metadata.
     pub segment: Segment,
     pub crc: u32,
 }
 
 impl Rewriting {
-    /// Begins; there is room for `bytes` more.
+    /// Starts a draft. Fails with `StorageFull` unless the disk has space for `bytes` plus a reserve.
     pub(in crate::segments) fn begin(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -73,7 +74,7 @@ impl Rewriting {
         base: i64,
         bytes: u64,
     ) -> io::Result<Self> {
-        // Not the last bytes of the disk: what clients write comes first.
+        // Leave the last free space to client writes.
         if disk.free_bytes(dir)? < bytes.saturating_add(2 * FREE_BYTES_MIN) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -95,7 +96,7 @@ impl Rewriting {
     pub(in crate::segments) fn push(&mut self, batch: &RecordBatch) -> io::Result<()> {
         let size_bytes = batch.size_bytes() as u64;
         if self.segment.len + size_bytes > i32::MAX as u64 {
-            // What is packed again may grow, if the client packed harder.
+            // A recompressed batch can grow if the client used a higher compression level.
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the compacted segment is too long for its index"));
         }
         let last = batch.base_offset() + i64::from(batch.last_offset_delta());
@@ -117,7 +118,7 @@ impl Rewriting {
         Ok(())
     }
 
-    /// Ends the segment, and makes it durable but for its names.
+    /// Writes the indexes and syncs all files. Does not sync the directory.
     pub(in crate::segments) fn finish(mut self) -> io::Result<Rewritten> {
         self.write()?;
         self.log.sync_data()?;

@@ -7,7 +7,7 @@ use super::{Plan, io_error};
 use crate::disk::Disk;
 use crate::segments::SegmentError;
 
-/// Removes everything in `incoming/` that no plan wants.
+/// Removes everything in `incoming/` except the marker and the planned files.
 pub(super) fn clean(disk: &dyn Disk, dir: &Path, plans: &[Plan], marker: &Path) -> Result<(), SegmentError> {
     let wanted: BTreeSet<&Path> = plans.iter().map(|plan| plan.path.as_path()).collect();
     let folders: BTreeSet<&Path> = wanted.iter().filter_map(|path| path.parent()).collect();

@@ -1,8 +1,9 @@
-//! Finds the timestamps of unstamped batches in a segment: those whose MaxTimestamp is below their first timestamp.
+//! Finds the timestamps of unstamped batches in a segment. A batch is unstamped if its MaxTimestamp is below its first
+//! timestamp.
 //!
 //! Sarama before 1.45.2 sends -1 there, and builds that did not validate records stored it. A segment's time index and
-//! greatest timestamp miss such batches. They stay as they are, because replicas of every build must write the same files.
-//! Instead a segment is scanned when there is a reason, and the result is kept in memory.
+//! greatest timestamp miss such batches. The files are not corrected, because replicas of every build must write the
+//! same bytes. Instead a segment is scanned when needed, and the result is kept in memory.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,7 @@ impl Reading<'_> {
         })
     }
 
-    /// Returns the greatest timestamp in the unstamped batches from `from` on and below `until`, and its batch's last offset.
+    /// Returns the greatest timestamp of the unstamped batches in `from..until`, and its batch's last offset.
     pub(in crate::segments) fn max_unstamped_in(
         &self,
         from: i64,
@@ -80,10 +81,10 @@ impl Reading<'_> {
         Ok(self.scan_whole()?.map(|greatest| greatest.timestamp))
     }
 
-    /// Returns whether the whole segment is worth a scan. Scanning every segment would make a time query read the whole log.
+    /// Returns whether to scan the whole segment. Scanning every segment would make a time query read the whole log.
     ///
-    /// In a large segment this looks only after the last time index entry before `timestamp_ms`. An unstamped record before
-    /// that entry can match only if a later batch has older timestamps.
+    /// In a large segment this checks only the batches after the last time index entry before `timestamp_ms`. An
+    /// unstamped record before that entry can match only if a later batch has older timestamps.
     fn may_have_unstamped(&self, timestamp_ms: i64, until: i64) -> Result<bool, SegmentError> {
         if self.segment.len <= ALWAYS_SCAN_BYTES || self.scanned().greatest.is_some() {
             return Ok(true);

@@ -1,4 +1,4 @@
-//! What a repair requests from other replicas, and how a replica answers.
+//! The requests that a repair sends to other replicas, and the code that serves them.
 
 use std::io;
 

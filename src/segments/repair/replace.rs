@@ -1,8 +1,8 @@
-//! Repairs a segment that the other replicas have compacted, while this node's compaction stopped at the damage.
+//! Repairs a segment that the other replicas have compacted while this node's compaction was stopped by the damage.
 //!
-//! Their files of the same name are gone, so this node takes what their compaction produced. It takes the older segments too,
-//! oldest first: a key's old value must be gone before a segment loses that key's tombstone. The segment writer puts each one in
-//! place like a result of its own, so a crash leaves the old files or the new ones.
+//! The other replicas have removed the original file, so this node takes their compacted version. It takes the older
+//! segments too, oldest first: a key's old value must be gone before a segment loses that key's tombstone. The segment
+//! writer installs each one like a local compaction result, so a crash leaves the old files or the new ones.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -93,8 +93,8 @@ impl Repair<'_> {
     }
 }
 
-/// Returns the changes that bring the local segments up to `damaged` as far as the other replica's. Returns None if they would
-/// not replace the damaged file, or if the two lists are not versions of the same segments.
+/// Returns the changes that bring the local segments, up to and including `damaged`, to the other replica's state.
+/// Returns None if they would not replace the damaged file, or if the two lists are not versions of the same segments.
 fn plan(own: &[Segment], theirs: &[Segment], damaged: &Segment) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     for own in own.iter().take_while(|own| own.base <= damaged.base) {

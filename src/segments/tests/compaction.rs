@@ -1,4 +1,4 @@
-//! Compaction: which records stay, what readers meet, what power cuts leave; replicas stay byte-identical.
+//! Tests compaction: which records remain, what readers see, crash recovery, and that replicas stay byte-identical.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Rolls, restarts, power cuts, damage.
+//! Tests segment rolls, restarts, power failures and damaged files.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Detection of damage: by reads, time queries, transfers and the scrub.
+//! Tests that reads, time queries, transfers and the scrub detect damage.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

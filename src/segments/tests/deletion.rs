@@ -1,4 +1,4 @@
-//! Deleted and recreated topics.
+//! Tests deleted and recreated topics.
 
 use super::*;
 

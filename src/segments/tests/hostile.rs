@@ -1,7 +1,7 @@
-//! Partition logs whose files were damaged while nobody looked.
+//! Tests partition logs whose files were damaged on disk.
 //!
-//! A manifest is refused, and a wrong index costs time only. Segment files are not read through at a start, but every read
-//! verifies its batches: it returns what was written, or an error.
+//! A damaged manifest is rejected, and a wrong index only makes reads slower. Start-up does not read whole segment
+//! files, but every read verifies its batches. It returns what was written, or an error.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! Tails and files against a list of batches; visibility.
+//! Compares reads from tails and files with a reference list of batches, and tests visibility.
 
 use proptest::prelude::*;
 

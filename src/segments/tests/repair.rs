@@ -1,4 +1,4 @@
-//! Repair of damaged segments from other replicas.
+//! Tests the repair of damaged segments from other replicas.
 
 use std::io;
 use std::path::PathBuf;

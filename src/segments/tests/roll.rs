@@ -1,4 +1,4 @@
-//! When a segment ends: by size, by time, by its indexes; the same on every replica.
+//! Tests that segments roll by size, time and index size, at the same batch on every replica.
 
 use kafka_protocol::records::Compression;
 

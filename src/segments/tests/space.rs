@@ -1,4 +1,4 @@
-//! A full disk, a full queue, a failing disk.
+//! Tests a full disk, a full queue and a failing disk.
 
 use std::time::{Duration, Instant};
 

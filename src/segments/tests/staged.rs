@@ -1,4 +1,5 @@
-//! Transactions whose batches wait in a hidden partition. Each test compares with a node that keeps them inline.
+//! Tests transactions whose batches are stored in a hidden partition. Each test compares the result with a node that
+//! uses no hidden partition.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,4 +1,4 @@
-//! Time queries, exact to the record.
+//! Tests that time queries find the exact record.
 
 use bytes::BytesMut;
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};

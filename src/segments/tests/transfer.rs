@@ -1,4 +1,4 @@
-//! A node that takes another's checkpoint: bytes, power cuts, what is reused.
+//! Tests checkpoint transfers: the received bytes, power failures, and the reuse of local files.
 
 use super::*;
 use crate::config::limits::TRANSFER_UNSYNCED_BYTES_MAX;
@@ -279,7 +279,7 @@ fn readers_of_an_earlier_index_see_nothing_of_what_was_installed() {
 
 #[test]
 fn a_topic_made_again_after_an_installation_keeps_its_files() {
-    // The leader's log starts in the middle, or has no segment left; the target had begun to remove them itself, or not.
+    // The leader's log starts in the middle or has no segment left. The target may have begun to remove segments too.
     for (start, noted) in [(6, false), (6, true), (18, false), (18, true)] {
         let mut leader = World::new(16);
         leader.create(1, "topic", 1);

@@ -1,4 +1,5 @@
-//! Log starts that move up: what readers see, which files stay, what power cuts leave; replicas stay byte-identical.
+//! Tests raising the log start offset: what readers see, which files remain, crash recovery, and that replicas stay
+//! byte-identical.
 
 use kafka_protocol::records::Compression;
 use proptest::prelude::*;

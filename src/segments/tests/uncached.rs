@@ -1,4 +1,4 @@
-//! Which writes go past the page cache, and that nobody can tell by what they read.
+//! Tests which writes bypass the page cache, and that reads return the same bytes either way.
 
 use super::*;
 use crate::config::limits::{CACHED_AFTER_A_READ_BYTES, UNCACHED_WRITE_BYTES_MIN};

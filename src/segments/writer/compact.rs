@@ -1,7 +1,7 @@
-//! Compactions in log order: begins them one after another, and puts the segments that are ready in place.
+//! The writer's part of compaction. It starts one compaction at a time, and installs the finished segments.
 //!
-//! A segment's new files bear another name than the old ones, which stay until the next manifest is durable. A power cut leaves
-//! either, and what the manifest says is still to be done is done again.
+//! A segment's new files have other names than the old ones, which stay until the next manifest is durable. After a
+//! crash the manifest lists one version or the other, and its pending compactions run again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,32 +14,33 @@ use crate::segments::segment::{Kind, Segment};
 use crate::segments::tail::{Partition, SegmentList};
 use crate::types::{TopicId, TopicPartition};
 
-/// What is to be compacted.
+/// The waiting and running compactions.
 #[derive(Default)]
 pub(super) struct Compactions {
     /// Partitions whose [`SegmentList::pending`] is not empty, each once, unless they are parked.
     waiting: VecDeque<TopicPartition>,
     /// Partitions whose first pending compaction waits for the repair of a segment.
     parked: BTreeSet<TopicPartition>,
-    /// The number of the compaction that runs, of the first of these.
+    /// The number of the running compaction. It belongs to the first partition in `waiting`.
     running: Option<u64>,
-    /// What is done of it and not taken yet.
+    /// Progress reports that are not processed yet, each with its compaction's number.
     steps: VecDeque<(u64, Step)>,
-    /// Tails to evict up to this offset: compaction went over their records, or their staged run is copied.
+    /// Tails to evict up to an offset, because those records were compacted or their staged run is copied.
     pub tails: BTreeMap<TopicPartition, i64>,
     #[cfg(test)]
     settling: Vec<std::sync::mpsc::Sender<()>>,
 }
 
 impl Compactions {
-    /// Those that a checkpoint left.
+    /// Queues the compactions that a checkpoint lists as pending.
     pub(super) fn of(partitions: &BTreeMap<TopicPartition, Arc<Partition>>) -> Self {
         let waits = |(_, partition): &(&TopicPartition, &Arc<Partition>)| !partition.files.lock().pending.is_empty();
         let waiting = partitions.iter().filter(waits).map(|(id, _)| *id).collect();
         Self { waiting, ..Self::default() }
     }
 
-    /// Those of a received checkpoint. What is done of the old ones is discarded when its turn comes.
+    /// Starts over with the compactions of a received checkpoint. Queued reports of the old ones are kept, so that
+    /// their drafts are removed when they are processed.
     pub(super) fn begin_again(&mut self, partitions: &BTreeMap<TopicPartition, Arc<Partition>>) {
         let steps = std::mem::take(&mut self.steps);
         *self = Self { steps, ..Self::of(partitions) };
@@ -51,13 +52,13 @@ impl Compactions {
         *known = upto.max(*known);
     }
 
-    /// Whether something waits for readers, or for whoever holds the segments, to let go.
+    /// Returns whether an eviction or a replacement is waiting for a pin or a hold to be released.
     pub(super) fn is_held(&self) -> bool {
         !self.tails.is_empty() || !self.steps.is_empty()
     }
 }
 
-/// The segments of a compaction, oldest first; none if nothing came since the one before. The last one is appended to.
+/// Returns the sealed segments that a compaction covers, oldest first. Returns none if all were compacted before.
 fn segments_of(list: &SegmentList, pending: Pending) -> Vec<Segment> {
     let sealed = list.live().split_last().map_or(&[][..], |(_, sealed)| sealed);
     let is_due = |segment: &&Segment| segment.next <= pending.upto && segment.compacted.by < pending.index.0;
@@ -66,7 +67,7 @@ fn segments_of(list: &SegmentList, pending: Pending) -> Vec<Segment> {
 }
 
 impl Writer {
-    /// An entry asks for it.
+    /// Queues a compaction that an entry requested.
     pub(super) fn compact(&mut self, partition: &Arc<Partition>, pending: Pending) {
         {
             let mut list = partition.files.lock();
@@ -81,7 +82,7 @@ impl Writer {
         self.compact_next();
     }
 
-    /// Begins the next one, unless one runs.
+    /// Starts the next compaction, unless one is running.
     pub(super) fn compact_next(&mut self) {
         while self.compactions.running.is_none()
             && let Some(id) = self.compactions.waiting.front()
@@ -112,13 +113,13 @@ impl Writer {
         }
     }
 
-    /// The compaction with that number got further.
+    /// Takes a progress report of the compaction with this number.
     pub(super) fn compacted(&mut self, number: u64, step: Step) -> Result<(), Stop> {
         self.compactions.steps.push_back((number, step));
         self.follow_compaction()
     }
 
-    /// Takes what compaction has done, unless segments must stay as they are.
+    /// Processes the queued progress reports, unless a checkpoint transfer holds the segments.
     pub(super) fn follow_compaction(&mut self) -> Result<(), Stop> {
         self.resume_repaired();
         if self.compactions.steps.is_empty() {
@@ -169,7 +170,8 @@ impl Writer {
         }
     }
 
-    /// Puts another replica's compaction result in place, unless the local segment has changed or is in use by a compaction.
+    /// Installs another replica's compaction result, unless the local segment has changed, is being compacted, or is
+    /// held by a checkpoint transfer.
     pub(super) fn replace_for_repair(&mut self, job: ReplaceJob) -> Result<(), Stop> {
         let ReplaceJob { partition, before, replaced, done } = job;
         let shared = self.shared.clone();
@@ -188,7 +190,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Nobody wants its files.
+    /// Removes the draft files of an unused result.
     fn discard(&self, replaced: &Replaced) {
         if let Some(draft) = &replaced.draft {
             draft.discard(&**self.files().disk());
@@ -198,7 +200,7 @@ impl Writer {
     fn replace(&mut self, partition: &Arc<Partition>, replaced: &Replaced) -> Result<(), Stop> {
         let Replaced { old, new, draft } = replaced;
         let found = partition.files.lock().live().iter().find(|segment| segment.name() == *old).copied();
-        // The log starts behind it by now.
+        // The log start offset has passed the segment meanwhile.
         let Some(before) = found else {
             self.discard(replaced);
             return Ok(());
@@ -208,7 +210,7 @@ impl Writer {
         }
         if let (Some(new), Some(draft)) = (new, draft) {
             let name = new.name();
-            // They may have been here before a received checkpoint went back behind them.
+            // Files of this name may be awaiting removal, if a received checkpoint was less compacted than this node.
             self.removals.keep(|of, leftover| (of, leftover) == (partition.id, name));
             let kinds = [
                 (Kind::Log, true),
@@ -240,7 +242,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The topic is gone, and so is what was to be done of it.
+    /// Cancels the running and waiting compactions of a deleted topic.
     pub(super) fn forget_compactions(&mut self, topic: TopicId) {
         let compactions = &mut self.compactions;
         if compactions.waiting.front().is_some_and(|id| id.topic == topic) && compactions.running.take().is_some() {

@@ -1,8 +1,8 @@
-//! Copies committed batches from hidden partitions into their real partitions.
+//! Copies committed batches from hidden partitions into their real partitions (see `staged.rs`).
 //!
-//! A copy proceeds in slices between the writer's other jobs. Later batches of the same partition wait behind it, in memory,
-//! where they can be read. A job that depends on a partition's files waits for that partition's copies, so the files are the
-//! same as if every batch had been written in log order. A manifest never contains half a copy.
+//! A copy proceeds in slices between the writer's other jobs. Later batches of the same partition wait behind it in
+//! memory, where they can be read. A job that depends on a partition's files waits for that partition's copies, so the
+//! files are the same as if every batch had been written in log order. A manifest never contains half a copy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -30,9 +30,9 @@ pub(super) struct Copies {
     backlogs: BTreeMap<TopicPartition, VecDeque<TailItem>>,
     /// The hidden topics that those runs read.
     sources: BTreeMap<TopicId, Source>,
-    /// The partition that got the last slice. Partitions take turns.
+    /// The partition that got the last slice. Partitions are served round-robin.
     last: Option<TopicPartition>,
-    /// Bytes that were written since the last slices. Copying as much keeps the backlog from growing.
+    /// Bytes that other jobs wrote since the last slices. Copying at least as much keeps the backlog from growing.
     pub owed_bytes: usize,
     /// Whether the last slice was refused for lack of space.
     paused: bool,
@@ -89,7 +89,7 @@ impl Writer {
     /// Finishes the copies of the selected partitions. Returns false if the disk has no space for them.
     pub(super) fn try_finish_copies(&mut self, selects: impl Fn(TopicPartition) -> bool) -> Result<bool, Stop> {
         let mut selected: VecDeque<_> = self.copies.backlogs.keys().copied().filter(|id| selects(*id)).collect();
-        // In turns, so that the hidden partition is read from the disk once and not once for each partition.
+        // Round-robin, so that the hidden partition is read from the disk once and not once for each partition.
         while let Some(id) = selected.pop_front() {
             if self.copy_slice(id)?.is_none() {
                 return Ok(false);
@@ -133,7 +133,7 @@ impl Writer {
         self.shared.queue.uncopied_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
         if run.copied() == run.next {
             self.note_written(Written { partition, through: run.next, bytes: SEGMENT_BATCH_OVERHEAD_BYTES });
-            // The run's references take memory that no bound counts.
+            // The run's batch references use memory that no limit counts.
             self.compactions.evict_tail(id, run.next);
             self.write_deferred(id)?;
             self.end_run(&run)?;

@@ -1,8 +1,13 @@
-//! A received checkpoint takes the place of this node's own: renames, one durable manifest, new partitions.
+//! Installs a received checkpoint: moves its files into place, replaces the manifest, and rebuilds the partition table.
 //!
-//! Until the manifest is renamed and that is synced, the old one stays in force, and everything it names is still there:
-//! a replaced file only grew, or it was compacted and is set aside, for it may have become something else on the other node; a folder in the
-//! way has its deleted name. Recovery gives both back. What the new manifest does not name goes with the next checkpoint.
+//! The old manifest stays current until the new one's rename is synced. Until then a crash can still recover everything
+//! that the old manifest lists:
+//!
+//! - An uncompacted file is replaced only by one that starts with the same bytes.
+//! - A compacted file may differ on the other node, so it is set aside first.
+//! - The folders of topics that the new manifest lacks are only renamed.
+//!
+//! Files that the new manifest does not list are removed after the next checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -20,7 +25,7 @@ use crate::segments::{Installed, SegmentError};
 use crate::types::{LogIndex, TopicPartition};
 
 impl Writer {
-    /// Carries out an installation; an error of the disk ends the writer, anything else leaves all as it was.
+    /// Installs a checkpoint. A disk error stops the writer. A failed check changes nothing.
     pub(super) fn install(&mut self, job: InstallJob) -> Result<(), Stop> {
         let InstallJob { staged, done } = job;
         if let Err(error) = self.check(&staged) {
@@ -42,7 +47,7 @@ impl Writer {
         }
     }
 
-    /// Every segment that the manifest names must be staged, or be here as it says.
+    /// Checks that every segment in the manifest was received, or exists here unchanged.
     fn check(&self, staged: &Staged) -> Result<(), SegmentError> {
         let logs = staged.files.iter().filter(|file| file.kind == Kind::Log);
         let received: BTreeSet<_> = logs.map(|file| (file.of, file.name.base)).collect();
@@ -65,8 +70,9 @@ impl Writer {
 
     fn put_in_place(&mut self, staged: &Staged) -> Result<Installed, Stop> {
         let named: BTreeMap<TopicPartition, (&str, &checkpoint::Partition)> = staged.partitions().collect();
-        // What stays in place must be durable before a manifest names it. Where more comes behind this node's last segment, it is
-        // sealed from then on, and nobody looks at the content of its indexes again: they are synced like it.
+        // Local files that stay must be durable before the manifest lists them. If the checkpoint has segments after
+        // this node's active one, that segment becomes sealed. A restart does not check the CRCs of a sealed segment's
+        // indexes, so they must be synced too.
         for (of, partition) in &self.partitions {
             let last = partition.files.lock().live().last().map(|last| last.base);
             let followed =
@@ -115,7 +121,7 @@ impl Writer {
             let folder = folder(self.files().dir(), name, file.of.topic, file.of.partition, false);
             if folders.insert(folder.clone()) {
                 disk.create_dir_all(&folder).map_err(failed(folder.clone()))?;
-                // Open handles are of the files that are replaced.
+                // The cached handles refer to the files that are being replaced.
                 self.files().forget(file.of);
             }
             let path = folder.join(file_name(file.name, file.kind));
@@ -127,15 +133,15 @@ impl Writer {
         for folder in &folders {
             disk.sync_dir(folder).map_err(failed(folder.clone()))?;
         }
-        // Again: a reader may have opened an old file between the first time and its replacement.
+        // Close them again: a reader may have reopened an old file before it was replaced.
         for file in &staged.files {
             self.files().forget(file.of);
         }
-        // Some may be new: the manifest must not outlive their names.
+        // New folders must be durable before the manifest that lists them.
         if folders.is_empty() { Ok(()) } else { self.sync_root() }
     }
 
-    /// Removes what was set aside, before another manifest may follow.
+    /// Durably removes the files that were set aside. This must happen before the next manifest is written.
     fn remove_replaced(
         &self,
         staged: &Staged,
@@ -154,7 +160,7 @@ impl Writer {
         folders.into_iter().try_for_each(|folder| disk.sync_dir(&folder).map_err(failed(folder)))
     }
 
-    /// Removes `incoming/`: installed, or of no use any more.
+    /// Removes `incoming/` after its checkpoint is installed or has become obsolete.
     pub(super) fn remove_incoming(&self) -> Result<(), Stop> {
         let dir = self.files().dir().join(fetcher::DIR);
         match self.files().disk().remove_dir_all(&dir) {
@@ -165,20 +171,20 @@ impl Writer {
         }
     }
 
-    /// Removes `incoming/` once this node has got further without it.
+    /// Removes `incoming/` if its checkpoint is not ahead of `applied`, or it has no marker.
     pub(super) fn drop_stale_incoming(&self, applied: LogIndex) -> Result<(), Stop> {
         let Ok(names) = self.files().disk().list(&self.files().dir().join(fetcher::DIR)) else { return Ok(()) };
         let index = names.iter().filter_map(|name| name.to_str()?.strip_prefix(fetcher::MARKER)?.parse::<u64>().ok());
         if index.max().is_none_or(|index| index <= applied.0)
             && let Err(Stop::Failed(error)) = self.remove_incoming()
         {
-            // A transfer may begin in it just now. What is left goes with the next checkpoint.
+            // A new transfer may be starting in the directory. The next checkpoint tries again.
             tracing::warn!(error, "what came of an old transfer cannot be removed");
         }
         Ok(())
     }
 
-    /// The writer goes on from the new content.
+    /// Resets the writer's state to the installed checkpoint.
     fn take_over(&mut self, staged: &Staged) -> Installed {
         let index = staged.checkpoint().applied.map_or(LogIndex(0), |(index, _)| index);
         self.shared.compactor.cancel();
@@ -189,10 +195,10 @@ impl Writer {
                 None => name.into(),
             };
             self.note_leftovers(id, &entry.segments);
-            // Who reads at an earlier index must not see a part of what this brings.
+            // The partition counts as created at `index`, so that readers at an earlier index see none of its data.
             let bounds = (entry.log_start.0, entry.end.0);
             let partition = Partition::new(id, name, index, bounds, entry.segments.clone());
-            // The folder is there even if the checkpoint has no segment for it: a deletion must rename it.
+            // The folder exists even if the checkpoint has no segment in it, and a deletion must rename it.
             let had_folder = self.partitions.get(&id).is_some_and(|own| own.files.lock().folder);
             {
                 let mut list = partition.files.lock();
@@ -202,7 +208,7 @@ impl Writer {
             partitions.insert(id, Arc::new(partition));
         }
         self.removals.forget_segments_of(&partitions);
-        // Compaction may have been further here: what it had replaced is back.
+        // This node may have compacted further than the checkpoint, so replaced files can be in use again.
         let is_named = |of: TopicPartition, name: SegmentName| {
             let found = partitions.get(&of).and_then(|partition| partition.segment_at(name.base));
             found.is_some_and(|segment| segment.name() == name)
@@ -222,7 +228,7 @@ impl Writer {
         Installed { table, index }
     }
 
-    /// Files of a partition that stays, of segments that the new manifest does not name.
+    /// Schedules the removal of a partition's segments that the new manifest does not list.
     fn note_leftovers(&mut self, id: TopicPartition, named: &[Segment]) {
         let Some(partition) = self.partitions.get(&id) else { return };
         let named: BTreeSet<SegmentName> = named.iter().map(Segment::name).collect();

@@ -1,4 +1,4 @@
-//! Makes durable what a manifest will name, before it does.
+//! Syncs the files and folders that the next manifest will list.
 
 use std::sync::Arc;
 
@@ -6,18 +6,18 @@ use super::{Stop, Writer};
 use crate::segments::files::side_by_side;
 use crate::segments::segment::Kind;
 
-/// Whose indexes are synced with the segments.
+/// Which indexes to sync together with the log files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Indexes {
-    /// Not the active segments': a manifest has their checksums, and a restart that finds them wrong makes them again.
+    /// Only those of sealed segments. The manifest has the CRCs of the others, and a restart rebuilds a wrong one.
     Sealed,
-    /// Every dirty segment's.
+    /// Those of all dirty segments.
     All,
 }
 
 impl Writer {
-    /// Syncs what was written since the last time. Of many partitions a few threads do: each sync waits for the disk, and batches wait for
-    /// all of them.
+    /// Syncs everything that was written since the last call. Uses several threads if there are many files, because no
+    /// batches are written until all syncs have finished.
     pub(super) fn sync(&mut self, indexes: Indexes) -> Result<(), Stop> {
         let mut dirty = Vec::new();
         for (id, base) in std::mem::take(&mut self.dirty) {

@@ -1,4 +1,4 @@
-//! What stays in memory of what was written.
+//! Evicts written batches from the tails, to keep their memory within its limit.
 
 use std::sync::Arc;
 
@@ -6,24 +6,24 @@ use super::Writer;
 use crate::segments::tail::Partition;
 use crate::types::LogIndex;
 
-/// A written stretch of a tail that may be trimmed, oldest first.
+/// A written part of a tail, which may be evicted.
 pub(super) struct Written {
     pub partition: Arc<Partition>,
-    /// Offset behind its last batch.
+    /// Offset after its last batch.
     pub through: i64,
-    /// Bytes not trimmed yet.
+    /// Bytes that are not evicted yet.
     pub bytes: usize,
 }
 
 impl Writer {
-    /// Moves a stretch of a tail from the unwritten bytes to those that may be trimmed.
+    /// Moves a part of a tail from the unwritten bytes to the evictable bytes.
     pub(super) fn note_written(&mut self, written: Written) {
         self.resident_bytes += written.bytes;
         self.shared.queue.written(written.bytes);
         self.written.push_back(written);
     }
 
-    /// Brings written tails under their bound, oldest first, as far as readers let go of them.
+    /// Evicts written batches, oldest first, until the tails are within their limit or a reader's pin prevents it.
     pub(super) fn trim(&mut self) {
         let Some(least) = self.shared.pins.least() else { return };
         self.leave_compacted(least);
@@ -41,13 +41,13 @@ impl Writer {
             if oldest.bytes == 0 {
                 self.written.pop_front();
             } else if trimmed == 0 {
-                // A reader holds an older index: tried again soon.
+                // A reader has pinned an older index. The writer retries soon.
                 return;
             }
         }
     }
 
-    /// What compaction went over is read from the files from now on: the tail still has the records that it left out.
+    /// Evicts the ranges in `Compactions::tails`. A tail would otherwise keep serving records that compaction removed.
     fn leave_compacted(&mut self, least: LogIndex) {
         let compacted = &mut self.compactions.tails;
         if compacted.is_empty() {
@@ -61,7 +61,7 @@ impl Writer {
         }
         self.written.retain(|written| written.bytes > 0);
         let partitions = &self.partitions;
-        // A reader may hold an older index: tried again soon.
+        // Keep the ranges that a reader's pin has blocked. The writer retries soon.
         compacted.retain(|id, upto| partitions.get(id).is_some_and(|partition| partition.tail.lock().begin() < *upto));
     }
 }

@@ -1,9 +1,9 @@
-//! The crash model: random operations on a log over the faulty disk, with power cuts, failed syncs and restarts at any
-//! step, against a reference that keeps every state the log went through.
+//! A model test of crashes. It runs random operations on the faulty disk, with power failures, failed syncs and
+//! restarts at any step. A reference model records every state that the log went through.
 //!
-//! After a crash the log must be in one of the states from the last acknowledged one on. That is all of the promise
-//! at once: acknowledged entries, votes, truncations and purges survive, nothing is altered, nothing follows a hole,
-//! and what was not acknowledged is there as a prefix or not at all.
+//! After a crash the log must be in the last acknowledged state or a later one. This one check covers all guarantees:
+//! acknowledged entries, votes, truncations and purges survive, nothing is altered, there are no gaps, and only a
+//! prefix of the unacknowledged operations can survive.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,5 +1,7 @@
-//! A log whose files were damaged while nobody looked, or are read. What is found is what was written, or an error: never another
-//! entry, and never a log that lacks what is known to have been synced.
+//! Tests log files that are damaged before they are opened or while they are read.
+//!
+//! The log must return what was written, or an error. It must never return another entry, or open without data that is
+//! known to have been synced.
 
 use std::sync::LazyLock;
 
