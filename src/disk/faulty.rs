@@ -68,7 +68,7 @@ struct FaultyFile {
     state: Arc<Mutex<State>>,
     node: u64,
     /// The `sync_errors` of the node that this handle has reported.
-    sync_errors_told: AtomicU64,
+    sync_errors_reported: AtomicU64,
 }
 
 impl FaultyDisk {
@@ -284,8 +284,8 @@ impl Disk for FaultyDisk {
             }
             None => return Err(io::ErrorKind::NotFound.into()),
         };
-        let sync_errors_told = AtomicU64::new(state.nodes[&node].sync_errors);
-        Ok(Arc::new(FaultyFile { state: Arc::clone(&self.state), node, sync_errors_told }))
+        let sync_errors_reported = AtomicU64::new(state.nodes[&node].sync_errors);
+        Ok(Arc::new(FaultyFile { state: Arc::clone(&self.state), node, sync_errors_reported }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -418,7 +418,7 @@ impl File for FaultyFile {
     fn write_all_at(&self, slices: &[&[u8]], position: u64) -> io::Result<()> {
         let mut bytes = slices.concat();
         let at = usize::try_from(position).map_err(io::Error::other)?;
-        let room = {
+        let writable = {
             let mut state = self.state.lock();
             let state = state.alive()?;
             let own = state.nodes[&self.node].current.len();
@@ -426,8 +426,8 @@ impl File for FaultyFile {
             usize::try_from(free).unwrap_or(usize::MAX).saturating_add(own).saturating_sub(at)
         };
         // A full disk writes the part that fits, as pwrite does.
-        let full = bytes.len() > room;
-        bytes.truncate(room);
+        let full = bytes.len() > writable;
+        bytes.truncate(writable);
         self.change(Change::Write(at, bytes))?;
         if full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
@@ -449,7 +449,7 @@ impl File for FaultyFile {
         } else {
             changes.iter().for_each(|change| change.apply(&mut node.durable));
         }
-        if self.sync_errors_told.swap(node.sync_errors, Ordering::Relaxed) != node.sync_errors {
+        if self.sync_errors_reported.swap(node.sync_errors, Ordering::Relaxed) != node.sync_errors {
             return Err(io::Error::other("injected sync error"));
         }
         state.syncs += 1;

@@ -12,9 +12,9 @@ use std::sync::Once;
 /// It needs CAP_SYS_NICE or an `RLIMIT_RTPRIO` limit. Otherwise the thread keeps its priority, and the failure is
 /// logged once.
 pub fn run_first() {
-    static TOLD: Once = Once::new();
+    static LOGGED: Once = Once::new();
     if let Err(error) = set_realtime() {
-        TOLD.call_once(|| {
+        LOGGED.call_once(|| {
             tracing::info!(%error, "no real-time priority: where all cores are busy, writes wait for their turn of one");
         });
     }

@@ -167,11 +167,11 @@ pub(super) fn run(shared: &Shared) {
         let (topic, partition, upto) = (work.partition.topic.clone(), work.partition.id.partition, work.pending.upto);
         tracing::info!(%topic, partition, upto, segments = work.segments.len(), "compaction begins");
         let mut passes = Passes::new(shared, work);
-        let ended = passes.carry_out();
+        let ended = passes.run();
         passes.discard();
         let step = match ended {
             Ok(()) => {
-                let (bytes, left, count) = passes.did();
+                let (bytes, left, count) = passes.stats();
                 let seconds = started.elapsed().as_secs_f64();
                 tracing::info!(%topic, partition, upto, bytes, left, passes = count, seconds, "compaction is done");
                 metrics::counter!("katomic_compactions_total", "result" => "done").increment(1);
@@ -179,7 +179,7 @@ pub(super) fn run(shared: &Shared) {
                 metrics::counter!("katomic_compaction_removed_bytes_total").increment(bytes.saturating_sub(left));
                 Step::Done
             }
-            Err(Ended::Over) => continue,
+            Err(Ended::Cancelled) => continue,
             Err(Ended::Damaged) => {
                 tracing::warn!(%topic, partition, upto, "compaction waits for the repair of a damaged segment");
                 metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);

@@ -91,7 +91,7 @@ struct Plan {
     derived: Option<Derived>,
     seed: Seed,
     /// The position up to which pieces were requested.
-    asked: u64,
+    requested: u64,
     /// Bytes in place.
     done: u64,
     /// Bytes written since the last sync.
@@ -132,7 +132,7 @@ pub struct Incoming {
     offer: Offer,
     /// The manifest's bytes, filled in as they arrive.
     manifest: Vec<u8>,
-    manifest_asked: u64,
+    manifest_requested: u64,
     manifest_done: u64,
     decoded: Option<(Manifest, Checkpoint)>,
     plans: Vec<Plan>,
@@ -166,7 +166,7 @@ impl Incoming {
             segments,
             offer,
             manifest: vec![0; bytes],
-            manifest_asked: 0,
+            manifest_requested: 0,
             manifest_done: 0,
             decoded: None,
             plans: Vec::new(),
@@ -207,21 +207,21 @@ impl Incoming {
         if let Some(again) = self.again.pop() {
             return Some(again);
         }
-        if self.manifest_asked < self.offer.manifest_bytes {
-            let want = self.want(Name::Manifest, self.manifest_asked, self.offer.manifest_bytes, true);
-            self.manifest_asked += u64::from(want.len);
+        if self.manifest_requested < self.offer.manifest_bytes {
+            let want = self.want(Name::Manifest, self.manifest_requested, self.offer.manifest_bytes, true);
+            self.manifest_requested += u64::from(want.len);
             return Some(Asked { want, plan: 0 });
         }
         while let Some(plan) = self.plans.get(self.next) {
-            if plan.asked < plan.len {
+            if plan.requested < plan.len {
                 let seeded = plan.seed.len();
                 // A piece that is compared by checksum must lie entirely within the local bytes.
-                let whole = plan.len.min(plan.asked + TRANSFER_PIECE_BYTES_MAX as u64) <= seeded;
-                let split = if !whole && plan.asked < seeded { seeded } else { plan.len };
-                let bytes = plan.asked >= seeded;
+                let whole = plan.len.min(plan.requested + TRANSFER_PIECE_BYTES_MAX as u64) <= seeded;
+                let split = if !whole && plan.requested < seeded { seeded } else { plan.len };
+                let bytes = plan.requested >= seeded;
                 let name = Name::of(plan.of, plan.segment.name(), plan.kind);
-                let want = self.want(name, plan.asked, split, bytes);
-                self.plans[self.next].asked += u64::from(want.len);
+                let want = self.want(name, plan.requested, split, bytes);
+                self.plans[self.next].requested += u64::from(want.len);
                 return Some(Asked { want, plan: self.next });
             }
             self.next += 1;
@@ -292,7 +292,7 @@ impl Incoming {
                 return Err(SegmentError::Damaged { path: plan.path.clone(), position: 0, what });
             }
             self.progress.done -= plan.len;
-            (plan.asked, plan.done, plan.seed, plan.repeated) = (0, 0, Seed::Nothing, true);
+            (plan.requested, plan.done, plan.seed, plan.repeated) = (0, 0, Seed::Nothing, true);
             self.next = self.next.min(asked.plan);
         }
         Ok(())
@@ -386,7 +386,7 @@ impl Incoming {
                 len,
                 derived,
                 seed,
-                asked: 0,
+                requested: 0,
                 done: 0,
                 unsynced: 0,
                 repeated: false,

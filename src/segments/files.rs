@@ -61,7 +61,7 @@ impl Files {
 
     /// Returns a permit to send a file range to a client. A slow client can keep an evicted file open, so there are
     /// only `open_max` permits. If this returns None, the caller must read the range into memory.
-    pub(super) fn one_more_range(&self) -> Option<Arc<()>> {
+    pub(super) fn range_permit(&self) -> Option<Arc<()>> {
         (Arc::strong_count(&self.ranges) <= self.open_max).then(|| self.ranges.clone())
     }
 
@@ -137,7 +137,7 @@ impl Files {
         };
         oldest.sort_unstable_by_key(|(_, _, (_, last_use))| *last_use);
         oldest.truncate(oldest.len() / 2);
-        side_by_side(&oldest, |(key, path, (file, _))| {
+        in_parallel(&oldest, |(key, path, (file, _))| {
             // The error loses its kind: the writer retries StorageFull, and a failed sync must never be retried.
             file.sync_data().map_err(|error| io::Error::other(format!("cannot sync {}: {error}", path.display())))?;
             self.open.lock().dirty.remove(key);
@@ -201,7 +201,7 @@ impl Files {
 }
 
 /// Runs `sync` for every item, on several threads if there are many. Waits for all threads and returns the first error.
-pub(super) fn side_by_side<T: Sync, E: Send>(all: &[T], sync: impl Fn(&T) -> Result<(), E> + Sync) -> Result<(), E> {
+pub(super) fn in_parallel<T: Sync, E: Send>(all: &[T], sync: impl Fn(&T) -> Result<(), E> + Sync) -> Result<(), E> {
     let threads = (all.len() / SYNCS_PER_THREAD).clamp(1, SYNC_THREADS_MAX);
     let (here, others) = all.split_at(all.len() / threads);
     let one_part = |part: &[T]| part.iter().try_for_each(&sync);

@@ -306,10 +306,10 @@ impl Segments {
         let mut read = ReadBatches::default();
         let mut from = from.0;
         loop {
-            let room = bytes_max.saturating_sub(read.bytes);
+            let bytes_left = bytes_max.saturating_sub(read.bytes);
             let at_least_one = at_least_one && read.bytes == 0;
-            let looked = partition.tail.lock().read(visible, from, room, at_least_one);
-            let until = match looked {
+            let in_tail = partition.tail.lock().read(visible, from, bytes_left, at_least_one);
+            let until = match in_tail {
                 TailRead::OutOfRange => return Err(SegmentError::OffsetOutOfRange),
                 TailRead::Found(more) => {
                     read.extend(more);
@@ -317,7 +317,7 @@ impl Segments {
                 }
                 TailRead::InFiles(until) => until,
                 TailRead::Staged(run) => {
-                    let (more, next) = self.read_staged(&partition, &run, from, room, at_least_one)?;
+                    let (more, next) = self.read_staged(&partition, &run, from, bytes_left, at_least_one)?;
                     read.extend(more);
                     if read.cut {
                         return Ok(read);
@@ -329,7 +329,7 @@ impl Segments {
             let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
             let opened = Reading::open(&self.shared, &partition, segment).transpose();
             let Some(opened) = opened else { continue };
-            let (more, next) = match opened.and_then(|reading| reading.read(from, until, room, at_least_one)) {
+            let (more, next) = match opened.and_then(|reading| reading.read(from, until, bytes_left, at_least_one)) {
                 Err(SegmentError::Damaged { .. } | SegmentError::Io { .. }) if read.bytes > 0 => {
                     return Ok(ReadBatches { cut: true, ..read });
                 }
@@ -358,8 +358,8 @@ impl Segments {
         at_least_one: bool,
     ) -> Result<Option<ReadBatches>, SegmentError> {
         let partition = self.find(partition, visible)?;
-        let looked = partition.tail.lock().read(visible, from.0, bytes_max, at_least_one);
-        match looked {
+        let in_tail = partition.tail.lock().read(visible, from.0, bytes_max, at_least_one);
+        match in_tail {
             TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
             TailRead::Found(read) => Ok(Some(read)),
             TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
@@ -411,12 +411,12 @@ impl Segments {
 
     /// Returns the bytes that the Raft log and the segments together may write before records are refused.
     pub fn room_bytes(&self) -> u64 {
-        u64::try_from(self.shared.queue.room()).unwrap_or(0)
+        u64::try_from(self.shared.queue.headroom()).unwrap_or(0)
     }
 
     /// Waits until [`Segments::is_full`] is false, or the writer has failed or was closed.
     pub async fn until_room(&self) {
-        self.shared.queue.until_room().await;
+        self.shared.queue.until_not_full().await;
     }
 
     /// Returns the writer's first error. The node must then stop. A full disk is not an error: see

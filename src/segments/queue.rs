@@ -125,7 +125,7 @@ pub(super) struct Queue {
     no_space: AtomicBool,
     /// Bytes that may still be admitted before free space falls below the minimum. Each free-space check resets it.
     /// Between checks every batch is deducted twice, once for the Raft log and once for its segment.
-    room: AtomicI64,
+    headroom: AtomicI64,
     /// Whether `headroom` was negative at the last check.
     low_space: AtomicBool,
     /// The part of the minimum free space that small entries without records may still use.
@@ -138,7 +138,7 @@ pub(super) struct Queue {
     pub(super) awaiting_manifest: AtomicBool,
     failure: OnceLock<String>,
     /// The tasks that wait for `is_full` to become false, without duplicates.
-    waiting_for_room: Mutex<Vec<Waker>>,
+    waiters: Mutex<Vec<Waker>>,
 }
 
 impl Queue {
@@ -151,14 +151,14 @@ impl Queue {
             unwritten: AtomicUsize::new(0),
             unwritten_max,
             no_space: AtomicBool::new(false),
-            room: AtomicI64::new(i64::MAX),
+            headroom: AtomicI64::new(i64::MAX),
             low_space: AtomicBool::new(false),
             reserve: AtomicI64::new(0),
             for_copies: AtomicI64::new(0),
             uncopied_bytes: AtomicU64::new(0),
             awaiting_manifest: AtomicBool::new(false),
             failure: OnceLock::new(),
-            waiting_for_room: Mutex::default(),
+            waiters: Mutex::default(),
         }
     }
 
@@ -166,7 +166,7 @@ impl Queue {
     pub(super) fn push(&self, jobs: Vec<Job>) {
         let bytes: usize = jobs.iter().map(Job::bytes).sum();
         self.unwritten.fetch_add(bytes, Ordering::Relaxed);
-        self.room.fetch_sub(2 * bytes as i64, Ordering::Relaxed);
+        self.headroom.fetch_sub(2 * bytes as i64, Ordering::Relaxed);
         let mut waiting = self.waiting.lock();
         if waiting.closed {
             drop(waiting);
@@ -233,7 +233,7 @@ impl Queue {
     /// Records that the writer has written this many bytes.
     pub(super) fn written(&self, bytes: usize) {
         self.unwritten.fetch_sub(bytes, Ordering::Relaxed);
-        self.tell_room();
+        self.wake_if_not_full();
     }
 
     /// Records whether the last write failed because the disk is full.
@@ -243,7 +243,7 @@ impl Queue {
                 true => tracing::warn!("no space left for segments: nothing is admitted until there is"),
                 false => tracing::info!("segments can be written again"),
             }
-            self.tell_room();
+            self.wake_if_not_full();
         }
     }
 
@@ -260,11 +260,11 @@ impl Queue {
     /// bytes that are still to be written or copied.
     pub(super) fn set_free(&self, free_bytes: u64, floor: u64) {
         let free = i64::try_from(free_bytes).unwrap_or(i64::MAX);
-        let room = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
-        self.room.store(room, Ordering::Relaxed);
+        let headroom = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
+        self.headroom.store(headroom, Ordering::Relaxed);
         // Small entries may use half of the floor, but never the space that a manifest and the Raft log need.
         self.reserve.store((floor - (floor / 2).max(FREE_BYTES_MIN).min(floor)) as i64, Ordering::Relaxed);
-        let on = room < 0;
+        let on = headroom < 0;
         if self.low_space.swap(on, Ordering::Relaxed) != on {
             match on {
                 true => tracing::warn!(free_bytes, "little space left: nothing is admitted until there is more"),
@@ -272,12 +272,12 @@ impl Queue {
             }
         }
         // Wake waiters even if `low_space` is unchanged: batches may have used up the headroom since the last check.
-        self.tell_room();
+        self.wake_if_not_full();
     }
 
     /// Returns the bytes that may still be admitted, counting their copy in the Raft log. It can be negative.
-    pub(super) fn room(&self) -> i64 {
-        self.room.load(Ordering::Relaxed)
+    pub(super) fn headroom(&self) -> i64 {
+        self.headroom.load(Ordering::Relaxed)
     }
 
     /// Returns whether too many bytes wait to be written.
@@ -287,12 +287,12 @@ impl Queue {
 
     /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.
     pub(super) fn is_out_of_space(&self) -> bool {
-        self.no_space.load(Ordering::Relaxed) || self.room() < 0
+        self.no_space.load(Ordering::Relaxed) || self.headroom() < 0
     }
 
     /// Returns whether there is still space for small entries without records.
     pub(super) fn has_reserve(&self) -> bool {
-        !self.no_space.load(Ordering::Relaxed) && self.room() + self.reserve.load(Ordering::Relaxed) >= 0
+        !self.no_space.load(Ordering::Relaxed) && self.headroom() + self.reserve.load(Ordering::Relaxed) >= 0
     }
 
     /// Returns whether nothing more should be admitted.
@@ -300,22 +300,22 @@ impl Queue {
         self.is_behind() || self.is_out_of_space() || self.failure.get().is_some()
     }
 
-    fn tell_room(&self) {
+    fn wake_if_not_full(&self) {
         if !self.is_full() {
             self.wake_waiting();
         }
     }
 
     fn wake_waiting(&self) {
-        std::mem::take(&mut *self.waiting_for_room.lock()).into_iter().for_each(Waker::wake);
+        std::mem::take(&mut *self.waiters.lock()).into_iter().for_each(Waker::wake);
     }
 
     /// Waits until the queue is not full, the writer has failed, or the queue is closed.
-    pub(super) async fn until_room(&self) {
+    pub(super) async fn until_not_full(&self) {
         let over = || !self.is_full() || self.failure.get().is_some() || self.waiting.lock().closed;
         std::future::poll_fn(|context| {
             {
-                let mut waiting = self.waiting_for_room.lock();
+                let mut waiting = self.waiters.lock();
                 if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
                     waiting.push(context.waker().clone());
                 }
@@ -388,7 +388,7 @@ impl super::Segments {
     pub(crate) fn has_room_to_end_stage(&self) -> bool {
         let queue = &self.shared.queue;
         let kept = queue.reserve.load(Ordering::Relaxed) + queue.for_copies.load(Ordering::Relaxed);
-        !queue.no_space.load(Ordering::Relaxed) && queue.room().saturating_add(kept) >= 0
+        !queue.no_space.load(Ordering::Relaxed) && queue.headroom().saturating_add(kept) >= 0
     }
 }
 
@@ -408,14 +408,14 @@ mod tests {
     fn small_entries_have_half_of_what_is_kept_free() {
         const LEAST: u64 = FREE_BYTES_MIN;
         let queue = Queue::new(PathBuf::new(), 100);
-        let standing = |free, floor| {
+        let status = |free, floor| {
             queue.set_free(free, floor);
             (queue.is_out_of_space(), queue.has_reserve())
         };
-        let found = [4 * LEAST, 4 * LEAST - 1, 2 * LEAST, 2 * LEAST - 1].map(|free| standing(free, 4 * LEAST));
+        let found = [4 * LEAST, 4 * LEAST - 1, 2 * LEAST, 2 * LEAST - 1].map(|free| status(free, 4 * LEAST));
         assert_eq!(found, [(false, true), (true, true), (true, true), (true, false)]);
-        assert_eq!(standing(LEAST - 1, LEAST), (true, false), "a manifest needs that");
-        standing(9 * LEAST, LEAST);
+        assert_eq!(status(LEAST - 1, LEAST), (true, false), "a manifest needs that");
+        status(9 * LEAST, LEAST);
         queue.set_no_space(true);
         assert!(!queue.has_reserve(), "whatever the system says of free space");
     }
@@ -424,11 +424,11 @@ mod tests {
     async fn who_waits_for_room_that_was_used_up_between_two_looks_is_told_of_more() {
         let queue = Arc::new(Queue::new(PathBuf::new(), 100));
         queue.set_free(30, 20);
-        queue.room.fetch_sub(2 * 10, Ordering::Relaxed);
+        queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);
         assert!(queue.is_out_of_space(), "by what came, not by a look at the disk");
         let waiting = Arc::clone(&queue);
-        let waiting = tokio::spawn(async move { waiting.until_room().await });
-        while queue.waiting_for_room.lock().is_empty() {
+        let waiting = tokio::spawn(async move { waiting.until_not_full().await });
+        while queue.waiters.lock().is_empty() {
             tokio::task::yield_now().await;
         }
         queue.set_free(1_000, 20);

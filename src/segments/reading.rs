@@ -170,7 +170,7 @@ impl<'a> Reading<'a> {
         }
         let start = first.position;
         let end_max = start.saturating_add(bytes_max.max(first.size) as u64).min(self.segment.len);
-        let counted = (end_max - start >= SEND_BYTES_MIN).then(|| self.shared.files.one_more_range()).flatten();
+        let counted = (end_max - start >= SEND_BYTES_MIN).then(|| self.shared.files.range_permit()).flatten();
         walk.expect_until(end_max);
         if counted.is_some() {
             self.log.fetch_ahead(start, end_max - start);

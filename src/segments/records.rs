@@ -49,7 +49,7 @@ pub(super) fn greatest_from(batch: &RecordBatch, from: i64) -> io::Result<Option
 }
 
 /// Calls `visit` with the timestamp and offset delta of each record, until it returns false.
-fn walk(batch: &RecordBatch, mut look: impl FnMut(i64, i64) -> bool) -> io::Result<()> {
+fn walk(batch: &RecordBatch, mut visit: impl FnMut(i64, i64) -> bool) -> io::Result<()> {
     let mut records = BufReader::new(unpacked(batch, UNPACKED_BLOCK_BYTES_MAX)?.take(UNPACKED_BYTES_MAX));
     for _ in 0..batch.record_count() {
         let size = u64::try_from(varint(&mut records)?.0).map_err(|_| malformed())?;
@@ -58,7 +58,7 @@ fn walk(batch: &RecordBatch, mut look: impl FnMut(i64, i64) -> bool) -> io::Resu
         let (timestamp_delta, timestamp_bytes) = varint(&mut records)?;
         let (offset_delta, offset_bytes) = varint(&mut records)?;
         let timestamp = batch.base_timestamp().wrapping_add(timestamp_delta);
-        if !look(timestamp, offset_delta) {
+        if !visit(timestamp, offset_delta) {
             return Ok(());
         }
         let rest = size.checked_sub(1 + timestamp_bytes + offset_bytes).ok_or_else(malformed)?;

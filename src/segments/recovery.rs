@@ -65,7 +65,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, SegmentE
         for entry in topic.partitions {
             let folder = folder(dir, &name, topic.id, entry.partition, false);
             if !entry.segments.is_empty() {
-                give_back(disk, &folder, applied)?;
+                restore_set_aside(disk, &folder, applied)?;
                 recover_segments(disk, &folder, &entry.segments)?;
             }
             let id = TopicPartition { topic: topic.id, partition: entry.partition };
@@ -132,7 +132,7 @@ fn full(dir: &Path, listed: &Path) -> PathBuf {
 }
 
 /// Restores the files that were set aside by a checkpoint installation that did not finish.
-fn give_back(disk: &dyn Disk, folder: &Path, applied: LogIndex) -> Result<(), SegmentError> {
+fn restore_set_aside(disk: &dyn Disk, folder: &Path, applied: LogIndex) -> Result<(), SegmentError> {
     let mut given = false;
     for path in disk.list(folder).unwrap_or_default() {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -153,7 +153,7 @@ fn recover_segments(disk: &dyn Disk, folder: &Path, segments: &[Segment]) -> Res
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(io_error(folder)(error)),
     };
-    let known: BTreeSet<PathBuf> = segments.iter().flat_map(|segment| kept(folder, segment)).collect();
+    let known: BTreeSet<PathBuf> = segments.iter().flat_map(|segment| paths_of(folder, segment)).collect();
     let present: BTreeSet<PathBuf> = listed.iter().map(|path| full(folder, path)).collect();
     for path in present.difference(&known) {
         disk.remove_file(path).map_err(io_error(path))?;
@@ -181,7 +181,7 @@ fn recover_segments(disk: &dyn Disk, folder: &Path, segments: &[Segment]) -> Res
 }
 
 /// Returns the paths of a segment's files. An index without entries has no file.
-fn kept(folder: &Path, segment: &Segment) -> impl Iterator<Item = PathBuf> {
+fn paths_of(folder: &Path, segment: &Segment) -> impl Iterator<Item = PathBuf> {
     let kinds = [
         (Kind::Log, true),
         (Kind::Index, segment.index.entries > 0),
@@ -247,7 +247,7 @@ fn rebuild(
     if !active {
         again.seal(&mut out);
     }
-    if again.with_what_no_file_holds_of(segment) != *segment {
+    if again.with_metadata_of(segment) != *segment {
         let what = "its batches are not those that the manifest counted".to_owned();
         return Err(SegmentError::Damaged { path: log_path, position: segment.len, what });
     }

@@ -91,7 +91,7 @@ impl Removals {
 
     /// Unlinks the files that the newest manifest omits, unless a reader's pin or a checkpoint transfer still needs
     /// them. Transfers of later checkpoints do not hold them, so a series of transfers cannot keep them forever.
-    pub(super) fn carry_out(&mut self, shared: &Shared) -> Result<(), String> {
+    pub(super) fn remove_unused(&mut self, shared: &Shared) -> Result<(), String> {
         let none = self.unnamed.is_empty() && self.unnamed_leftovers.is_empty();
         if none {
             return Ok(());

@@ -207,7 +207,7 @@ impl Segment {
 
     /// Returns whether the batch can be appended without rolling. This follows Kafka's `LogSegment.shouldRoll`, but
     /// uses no jitter and no local clock.
-    pub(super) fn has_room(&self, batch: Measure, roll: Roll) -> bool {
+    pub(super) fn fits(&self, batch: Measure, roll: Roll) -> bool {
         if self.len == 0 {
             return true;
         }
@@ -227,7 +227,7 @@ impl Segment {
     }
 
     fn relative(&self, offset: i64) -> i32 {
-        i32::try_from(offset - self.base).expect("has_room keeps offsets within an i32 of the base")
+        i32::try_from(offset - self.base).expect("`Segment::fits` keeps offsets within an i32 of the base")
     }
 
     /// Accounts for a batch that is appended at `len`, and adds its index entries to `out`. The steps are in the order
@@ -244,7 +244,7 @@ impl Segment {
             self.max_timestamp = (max_timestamp, last);
         }
         if self.since_index > index::INTERVAL_BYTES {
-            let position = u32::try_from(self.len).expect("has_room keeps positions within an i32");
+            let position = u32::try_from(self.len).expect("`Segment::fits` keeps positions within an i32");
             self.index.push(&index::encode(self.relative(last), position), &mut out.index);
             self.index_time(out);
             self.since_index = 0;
@@ -268,7 +268,7 @@ impl Segment {
 
     /// Copies the metadata that cannot be derived from the files from `other`, which describes the same segment. That
     /// is the entry times, the compaction state and, for a compacted file, the end offset.
-    pub(super) fn with_what_no_file_holds_of(self, other: &Segment) -> Self {
+    pub(super) fn with_metadata_of(self, other: &Segment) -> Self {
         let next = if other.compacted.written_by > 0 { other.next } else { self.next };
         Self { next, entries_ms: other.entries_ms, compacted: other.compacted, ..self }
     }

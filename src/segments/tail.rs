@@ -243,7 +243,7 @@ impl Tail {
         visible: LogIndex,
         from: i64,
         count: usize,
-        mut look: impl FnMut(&TailItem),
+        mut visit: impl FnMut(&TailItem),
     ) -> Option<i64> {
         if from < self.begin() {
             return None;
@@ -251,7 +251,7 @@ impl Tail {
         let first = self.count_before(from);
         let mut next = from;
         for item in self.batches.range(first..).take(count).take_while(|item| item.index() <= visible) {
-            look(item);
+            visit(item);
             next = item.next();
         }
         Some(next)

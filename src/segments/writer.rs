@@ -72,7 +72,7 @@ pub(super) struct Writer {
     written: VecDeque<Written>,
     /// Bytes of `written`.
     resident_bytes: usize,
-    space_looked_at: Option<Instant>,
+    space_checked_at: Option<Instant>,
     bytes_since_space: usize,
 }
 
@@ -99,7 +99,7 @@ impl Writer {
             copies: Copies::default(),
             written: VecDeque::new(),
             resident_bytes: 0,
-            space_looked_at: None,
+            space_checked_at: None,
             bytes_since_space: 0,
         }
     }
@@ -112,16 +112,16 @@ impl Writer {
     pub(super) fn run(mut self) {
         self.compact_next();
         // Check before any request is served, because the disk may already be full.
-        if let Err(Stop::Failed(failure)) = self.look_at_space() {
+        if let Err(Stop::Failed(failure)) = self.check_free_space() {
             return self.shared.queue.end(Some(failure), None);
         }
         while let Some(mut jobs) = self.shared.queue.take(self.idle_max()) {
-            let result = self.look_at_space().and_then(|()| self.carry_out(&mut jobs));
+            let result = self.check_free_space().and_then(|()| self.run_jobs(&mut jobs));
             let result = result.and_then(|()| self.continue_copies()).and_then(|()| self.follow_compaction());
             match result {
                 Ok(()) => {
                     self.trim();
-                    if let Err(failure) = self.removals.carry_out(&self.shared) {
+                    if let Err(failure) = self.removals.remove_unused(&self.shared) {
                         return self.shared.queue.end(Some(failure), jobs);
                     }
                 }
@@ -143,7 +143,7 @@ impl Writer {
         }
     }
 
-    fn carry_out(&mut self, jobs: &mut VecDeque<Job>) -> Result<(), Stop> {
+    fn run_jobs(&mut self, jobs: &mut VecDeque<Job>) -> Result<(), Stop> {
         let mut runs: BTreeMap<TopicPartition, Vec<TailBatch>> = BTreeMap::new();
         while let Some(job) = jobs.pop_front() {
             match job {
@@ -194,7 +194,7 @@ impl Writer {
                     self.write(&mut runs)?;
                     self.try_finish_copies(|_| true)?;
                     self.trim();
-                    self.removals.carry_out(&self.shared).map_err(Stop::Failed)?;
+                    self.removals.remove_unused(&self.shared).map_err(Stop::Failed)?;
                     let _ = done.send(());
                 }
                 #[cfg(test)]
@@ -244,7 +244,7 @@ impl Writer {
             let mut count = 0;
             for batch in rest {
                 let batch = batch.measure();
-                if !next.has_room(batch, roll) {
+                if !next.fits(batch, roll) {
                     break;
                 }
                 next.note(batch, &mut out);
@@ -404,7 +404,7 @@ impl Writer {
                 let applied = applied.map_or(LogIndex(0), |(index, _)| index);
                 self.removals.manifest_is_durable(applied);
                 self.shared.queue.awaiting_manifest.store(false, Ordering::Relaxed);
-                let result = self.removals.carry_out(&self.shared).map_err(Stop::Failed);
+                let result = self.removals.remove_unused(&self.shared).map_err(Stop::Failed);
                 let result = result.and_then(|()| self.drop_stale_incoming(applied));
                 done(Ok(()));
                 result
@@ -447,12 +447,12 @@ impl Writer {
         topics
     }
 
-    fn look_at_space(&mut self) -> Result<(), Stop> {
-        let due = self.space_looked_at.is_none_or(|at| at.elapsed() >= SPACE_INTERVAL);
+    fn check_free_space(&mut self) -> Result<(), Stop> {
+        let due = self.space_checked_at.is_none_or(|at| at.elapsed() >= SPACE_INTERVAL);
         if !due && self.bytes_since_space < SPACE_INTERVAL_BYTES {
             return Ok(());
         }
-        self.space_looked_at = Some(Instant::now());
+        self.space_checked_at = Some(Instant::now());
         self.bytes_since_space = 0;
         self.shared.queue.set_aside_for_copies(self.bytes_to_copy());
         self.shared.queue.set_free(self.free_bytes()?, self.shared.free_bytes_min);

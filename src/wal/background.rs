@@ -31,7 +31,7 @@ const UNLINK_EVERY: Duration = Duration::from_millis(100);
 /// With more purged files waiting than this, they are unlinked without a pause.
 const PURGED_MAX: usize = 32;
 /// How often an idle thread checks whether spare files must be removed to free space. Other data can fill the disk too.
-const SPACE_EVERY: Duration = if cfg!(test) { Duration::from_millis(20) } else { Duration::from_secs(5) };
+const SPACE_INTERVAL: Duration = if cfg!(test) { Duration::from_millis(20) } else { Duration::from_secs(5) };
 
 /// Work for the background thread.
 #[derive(Debug)]
@@ -62,13 +62,13 @@ fn run(disk: &dyn Disk, dir: &Path, shared: &Shared, jobs: Receiver<Job>) {
     let (mut purged, mut stuck, mut unlinked) = (VecDeque::new(), false, Instant::now());
     loop {
         let due = !purged.is_empty() && !stuck;
-        let wait = if due { pause(purged.len()).saturating_sub(unlinked.elapsed()) } else { SPACE_EVERY };
+        let wait = if due { pause(purged.len()).saturating_sub(unlinked.elapsed()) } else { SPACE_INTERVAL };
         match jobs.recv_timeout(wait) {
             Ok(Job::Fill(file, target)) => {
                 if let Err(error) = fill(disk, &file, &zeros, target) {
                     shared.fail(error);
                 }
-                file.fill_asked.store(false, Ordering::Release);
+                file.fill_requested.store(false, Ordering::Release);
             }
             Ok(Job::Retire(files)) => {
                 purged.extend(files);

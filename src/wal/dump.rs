@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::WalError;
 use super::format::{FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind};
-use super::reader::{End, Window, look_behind, walk};
+use super::reader::{End, Window, scan_rest, walk};
 use crate::disk::Disk;
 
 /// Bytes that are printed of each payload.
@@ -60,7 +60,7 @@ pub fn dump(disk: &dyn Disk, path: &Path) -> Result<Dump, WalError> {
         Ok::<_, io::Error>(())
     })
     .map_err(io_error)?;
-    let rest = look_behind(&mut window, header.salt, end).map_err(io_error)?;
+    let rest = scan_rest(&mut window, header.salt, end).map_err(io_error)?;
     let torn = (rest.whole_to > end).then_some((rest.whole_to - end, why));
     let is_damaged = end < synced_to.max(rest.synced_to);
     Ok(Dump { header, frames, end, torn, is_damaged })

@@ -25,7 +25,7 @@ pub(super) struct LogFile {
     /// Held while zeros are written and while the writer moves past `filled_to`, so that zeros never overwrite a frame.
     filling: Mutex<()>,
     /// Set by the writer when it requests zero-filling. Cleared by the background thread when it is done.
-    pub fill_asked: AtomicBool,
+    pub fill_requested: AtomicBool,
 }
 
 impl LogFile {
@@ -37,7 +37,7 @@ impl LogFile {
             salt: header.salt,
             filled_to: AtomicU64::new(filled_to),
             filling: Mutex::new(()),
-            fill_asked: AtomicBool::new(false),
+            fill_requested: AtomicBool::new(false),
         }
     }
 

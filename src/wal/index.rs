@@ -71,7 +71,7 @@ impl Index {
     }
 
     /// Returns the last entry before the oldest file if it was neither purged nor truncated. A file is then missing.
-    pub fn lacks(&self) -> Option<LogIndex> {
+    pub fn last_missing(&self) -> Option<LogIndex> {
         self.before.map(|(index, _)| index).filter(|index| self.purged.is_none_or(|purged| purged < *index))
     }
 

@@ -234,7 +234,7 @@ impl Wal {
     /// If it is longer than [`OPAQUE_BYTES_MAX`].
     pub fn save_committed(&self, committed: Bytes) {
         assert!(committed.len() <= OPAQUE_BYTES_MAX, "a committed marker of {} bytes", committed.len());
-        self.handle.shared.leave_committed(committed);
+        self.handle.shared.set_committed(committed);
     }
 
     /// Removes every entry after `last` (all, if None).

@@ -101,7 +101,7 @@ impl Shared {
     }
 
     /// Sets the committed marker that is written with the next group.
-    pub fn leave_committed(&self, committed: Bytes) {
+    pub fn set_committed(&self, committed: Bytes) {
         let mut queue = self.queue.lock();
         queue.committed = Some(committed);
         let asleep = queue.sleep == Sleep::Long;

@@ -149,7 +149,7 @@ pub(super) struct Rest {
 ///
 /// # Errors
 /// If the disk reports an error.
-pub(super) fn look_behind(window: &mut Window, salt: u64, from: u64) -> io::Result<Rest> {
+pub(super) fn scan_rest(window: &mut Window, salt: u64, from: u64) -> io::Result<Rest> {
     let mut rest = Rest { synced_to: 0, whole_to: from };
     let mut position = from;
     loop {

@@ -17,7 +17,7 @@ use super::blocks::LastBlock;
 use super::file::LogFile;
 use super::format::{Carried, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind, file_name, file_sequence};
 use super::index::Index;
-use super::reader::{End, Window, look_behind, walk};
+use super::reader::{End, Window, scan_rest, walk};
 use super::replacement::Files;
 use super::spares::is_spare;
 use super::{Recovered, WalError, WalOptions};
@@ -188,7 +188,7 @@ pub(super) fn scan(disk: &dyn Disk, dir: &Path, cluster_id: [u8; 16], paths: Fil
         })?;
         files.push(file);
     }
-    if let Some(missing) = index.lacks() {
+    if let Some(missing) = index.last_missing() {
         let path = dir.join(file_name(files[0].sequence - 1));
         return Err(damaged(path, 0, format!("the file is missing, and with it entries up to {}", missing.0)));
     }
@@ -261,7 +261,7 @@ fn replay_frame(
 fn torn_end(file: &LogFile, end: End) -> Result<u64, WalError> {
     let io_error = |source| WalError::Io { path: file.path.clone(), source };
     let mut window = Window::walking(Arc::clone(&file.file));
-    let rest = look_behind(&mut window, file.salt, end.position).map_err(io_error)?;
+    let rest = scan_rest(&mut window, file.salt, end.position).map_err(io_error)?;
     let synced_to = end.synced_to.max(rest.synced_to);
     if end.position < synced_to {
         let what = format!("{}, though the file was synced up to byte {synced_to}", end.why);

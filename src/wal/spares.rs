@@ -70,7 +70,7 @@ impl Spares {
         len >= self.file_bytes - self.file_bytes / 8 && len <= self.file_bytes
     }
 
-    fn is_room(&self, disk: &dyn Disk, dir: &Path) -> bool {
+    fn has_free_space(&self, disk: &dyn Disk, dir: &Path) -> bool {
         disk.free_bytes(dir).is_ok_and(|free| free / KEEP_FREE_FILES >= self.file_bytes)
     }
 
@@ -80,7 +80,7 @@ impl Spares {
         let len = file.file.len().ok()?;
         // The index has dropped the file, so no new reader can get it.
         let read = Arc::strong_count(file) > 1;
-        if read || self.files.lock().len() >= SPARES_MAX || !self.fits(len) || !self.is_room(disk, dir) {
+        if read || self.files.lock().len() >= SPARES_MAX || !self.fits(len) || !self.has_free_space(disk, dir) {
             return None;
         }
         let path = file.path.with_extension(SUFFIX);
@@ -103,7 +103,7 @@ impl Spares {
     /// # Errors
     /// If the disk reports an error.
     pub fn shrink(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        while !self.is_room(disk, dir)
+        while !self.has_free_space(disk, dir)
             && let Some(path) = self.take()
         {
             disk.remove_file(&path)?;

@@ -128,7 +128,7 @@ impl Writer {
         let mut ops = Vec::new();
         let mut dones = Vec::new();
         self.retire_purged();
-        self.ask_for_zeros();
+        self.request_prefill();
         loop {
             let (committed, end) = self.shared.take(&mut ops);
             let first = self.next.index;
@@ -148,7 +148,7 @@ impl Writer {
             }
             if result.is_ok() {
                 self.retire_purged();
-                self.ask_for_zeros();
+                self.request_prefill();
             }
             if end {
                 return;
@@ -343,13 +343,13 @@ impl Writer {
         self.count_files();
     }
 
-    fn ask_for_zeros(&self) {
+    fn request_prefill(&self) {
         let target = (self.position + self.options.prefill_bytes).min(self.options.file_bytes_max);
         let low = (self.position + self.options.prefill_bytes / 2).min(self.options.file_bytes_max);
         if self.options.prefill_bytes > 0
             && self.group_bytes < LARGE_GROUP_BYTES
             && self.active.filled_to() < low - low % BLOCK_BYTES
-            && !self.active.fill_asked.swap(true, Ordering::AcqRel)
+            && !self.active.fill_requested.swap(true, Ordering::AcqRel)
         {
             let _ = self.background.send(Job::Fill(Arc::clone(&self.active), target));
         }

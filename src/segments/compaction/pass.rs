@@ -24,13 +24,13 @@ const WAIT_MIN: Duration = Duration::from_millis(10);
 /// The throttle discards its unused time once it exceeds this.
 const CREDIT_MAX: Duration = Duration::from_secs(1);
 /// How often a long compaction logs its progress.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a compaction ends early.
 #[derive(Debug)]
 pub(super) enum Ended {
     /// The partition was deleted, the node is stopping, or a received checkpoint replaced the segments.
-    Over,
+    Cancelled,
     /// A segment is damaged, and listed for repair.
     Damaged,
     /// A file cannot be read or has invalid content.
@@ -61,7 +61,7 @@ pub(super) struct Passes<'a> {
     /// Bytes read and written since `began`, for the throttle.
     moved: u64,
     began: Instant,
-    told: Instant,
+    logged_at: Instant,
     passes: u32,
     left: u64,
     /// Whether an earlier batch is, or may be, undecodable. It could hold an older value of any key, so the tombstones
@@ -87,7 +87,7 @@ impl<'a> Passes<'a> {
             draft: None,
             moved: 0,
             began: now,
-            told: now,
+            logged_at: now,
             passes: 0,
             left: 0,
             unread,
@@ -95,11 +95,11 @@ impl<'a> Passes<'a> {
     }
 
     /// Returns the bytes before and after the compaction, and the number of passes.
-    pub(super) fn did(&self) -> (u64, u64, u32) {
+    pub(super) fn stats(&self) -> (u64, u64, u32) {
         (self.sources.iter().map(|source| source.segment.len).sum(), self.left, self.passes)
     }
 
-    pub(super) fn carry_out(&mut self) -> Result<(), Ended> {
+    pub(super) fn run(&mut self) -> Result<(), Ended> {
         let mut from = i64::MIN;
         loop {
             self.passes += 1;
@@ -108,9 +108,9 @@ impl<'a> Passes<'a> {
                 if until.is_some_and(|until| self.sources[at].segment.base >= until) {
                     break;
                 }
-                self.leave_last(at, until)?;
+                self.compact_segment(at, until)?;
                 if until.is_none() {
-                    self.hand_over(at);
+                    self.submit(at);
                 }
             }
             let Some(until) = until else { return Ok(()) };
@@ -153,10 +153,10 @@ impl<'a> Passes<'a> {
     }
 
     /// Drops the records of a segment that the key map supersedes. Waits and retries while the disk is full.
-    fn leave_last(&mut self, at: usize, until: Option<i64>) -> Result<(), Ended> {
+    fn compact_segment(&mut self, at: usize, until: Option<i64>) -> Result<(), Ended> {
         let mut waits = false;
         loop {
-            let result = self.sift_segment(at, until);
+            let result = self.filter_segment(at, until);
             match result {
                 Err(Stopped::Write(error)) if is_no_space(&error) => {
                     if !waits {
@@ -165,15 +165,15 @@ impl<'a> Passes<'a> {
                     waits = true;
                     self.discard_draft();
                     if self.shared.compactor.pause(self.work.number, PAUSE) {
-                        return Err(Ended::Over);
+                        return Err(Ended::Cancelled);
                     }
                 }
                 Err(Stopped::Write(error)) if error.kind() == io::ErrorKind::InvalidData => {
                     return Err(Ended::Unreadable(error.to_string()));
                 }
                 // A deleted topic's folder is renamed, and the segment writer cancels the compaction right afterwards.
-                Err(Stopped::Write(error)) if error.kind() == io::ErrorKind::NotFound && self.is_over_soon() => {
-                    return Err(Ended::Over);
+                Err(Stopped::Write(error)) if error.kind() == io::ErrorKind::NotFound && self.is_cancelled_soon() => {
+                    return Err(Ended::Cancelled);
                 }
                 Err(Stopped::Write(error)) => {
                     return Err(Ended::Failed(format!("{}: {error}", self.shared.files.dir().display())));
@@ -184,7 +184,7 @@ impl<'a> Passes<'a> {
         }
     }
 
-    fn sift_segment(&mut self, at: usize, until: Option<i64>) -> Result<(), Stopped> {
+    fn filter_segment(&mut self, at: usize, until: Option<i64>) -> Result<(), Stopped> {
         let Some(mut batches) = self.open(at)? else {
             self.sources[at].gone = true;
             return Ok(());
@@ -193,13 +193,13 @@ impl<'a> Passes<'a> {
         loop {
             let position = batches.place().position;
             let Some(batch) = self.next(at, &mut batches)? else { break };
-            let left = self.left_of(at, &batch, until);
+            let left = self.filter_batch(at, &batch, until);
             if out.is_none() && left == Sifted::Whole {
                 continue;
             }
             let out = match &mut out {
                 Some(out) => out,
-                none => none.insert(self.begin_anew(at, position)?),
+                none => none.insert(self.begin_draft(at, position)?),
             };
             let left = match &left {
                 Sifted::Whole => &batch,
@@ -233,12 +233,12 @@ impl<'a> Passes<'a> {
         }
     }
 
-    fn is_over_soon(&self) -> bool {
+    fn is_cancelled_soon(&self) -> bool {
         self.shared.compactor.pause(self.work.number, PAUSE)
     }
 
     /// Starts a draft of a segment, and copies the unchanged batches before `position` into it.
-    fn begin_anew(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
+    fn begin_draft(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
         let Segment { base, len, .. } = self.sources[at].segment;
         let files = &self.shared.files;
         let draft = Draft::new(files.folder(&self.work.partition), self.work.pending.index.0, self.drafts);
@@ -258,7 +258,7 @@ impl<'a> Passes<'a> {
 
     /// Returns what remains of a batch, by the rules of Kafka's `Cleaner.shouldRetainRecord`. No batch is kept to
     /// preserve producer state, because that state is replicated separately.
-    fn left_of(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Sifted {
+    fn filter_batch(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Sifted {
         let Compacted { by, horizon_ms, .. } = self.sources[at].segment.compacted;
         let tombstones_go = by > 0 && horizon_ms <= self.work.pending.now_ms && !self.unread;
         let base = batch.base_offset();
@@ -279,7 +279,7 @@ impl<'a> Passes<'a> {
     }
 
     /// Passes a finished segment to the segment writer.
-    fn hand_over(&mut self, at: usize) {
+    fn submit(&mut self, at: usize) {
         let pending = self.work.pending;
         let source = &mut self.sources[at];
         let old = source.segment;
@@ -297,7 +297,7 @@ impl<'a> Passes<'a> {
             Some(Rewritten { segment, draft, .. }) if segment.len == 0 => (None, Some(draft)),
             Some(Rewritten { segment, draft, crc, .. }) => {
                 now.compacted = Compacted { by, written_by: by, crc, horizon_ms };
-                (Some(segment.with_what_no_file_holds_of(&now)), Some(draft))
+                (Some(segment.with_metadata_of(&now)), Some(draft))
             }
         };
         self.left += new.map_or(0, |new| new.len);
@@ -322,7 +322,9 @@ impl<'a> Passes<'a> {
                 drop(list);
                 match is_there {
                     false => Ok(None),
-                    true if error.kind() == io::ErrorKind::NotFound && self.is_over_soon() => Err(Ended::Over),
+                    true if error.kind() == io::ErrorKind::NotFound && self.is_cancelled_soon() => {
+                        Err(Ended::Cancelled)
+                    }
                     true => Err(self.unreadable(at, Fault::of_file(&rules, error))),
                 }
             }
@@ -333,7 +335,7 @@ impl<'a> Passes<'a> {
     fn next(&mut self, at: usize, batches: &mut Walk) -> Result<Option<RecordBatch>, Ended> {
         let batch = batches.next_batch().map_err(|fault| self.unreadable(at, fault))?;
         self.moved += batch.as_ref().map_or(0, |batch| batch.size_bytes() as u64);
-        self.keep_pace()?;
+        self.throttle()?;
         Ok(batch)
     }
 
@@ -351,7 +353,7 @@ impl<'a> Passes<'a> {
     }
 
     /// Waits to stay within the rate limit. Also waits while the segment writer is behind or may not replace segments.
-    fn keep_pace(&mut self) -> Result<(), Ended> {
+    fn throttle(&mut self) -> Result<(), Ended> {
         let due = Duration::from_secs_f64(self.moved as f64 / COMPACTION_BYTES_PER_SECOND as f64);
         let elapsed = self.began.elapsed();
         if elapsed > due + CREDIT_MAX {
@@ -360,15 +362,15 @@ impl<'a> Passes<'a> {
         let mut wait = due.saturating_sub(elapsed);
         while wait >= WAIT_MIN || self.shared.queue.is_behind() || *self.shared.compactor.held.lock() > 0 {
             if self.shared.compactor.pause(self.work.number, wait.max(WAIT_MIN)) {
-                return Err(Ended::Over);
+                return Err(Ended::Cancelled);
             }
             wait = Duration::ZERO;
         }
         if self.shared.compactor.pause(self.work.number, Duration::ZERO) {
-            return Err(Ended::Over);
+            return Err(Ended::Cancelled);
         }
-        if self.told.elapsed() >= TELL_EVERY {
-            self.told = Instant::now();
+        if self.logged_at.elapsed() >= PROGRESS_INTERVAL {
+            self.logged_at = Instant::now();
             let (topic, partition) = (&self.work.partition.topic, self.work.partition.id.partition);
             tracing::info!(%topic, partition, passes = self.passes, bytes = self.moved, "compaction goes on");
         }

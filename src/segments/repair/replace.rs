@@ -85,7 +85,7 @@ impl Repair<'_> {
             while let Some(batch) = walk.next_batch().map_err(|fault| fault.error)? {
                 out.push(&batch)?;
             }
-            let is_same = out.finish()?.segment.with_what_no_file_holds_of(segment) == *segment;
+            let is_same = out.finish()?.segment.with_metadata_of(segment) == *segment;
             if is_same { Ok(()) } else { Err(io::Error::other("its batches are not those that it listed")) }
         };
         write().inspect_err(|_| draft.discard(&**files.disk()))?;

@@ -59,7 +59,7 @@ impl Copies {
         None
     }
 
-    fn next_turn(&mut self) -> Option<TopicPartition> {
+    fn next_partition(&mut self) -> Option<TopicPartition> {
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.backlogs.range((after, Bound::Unbounded)).chain(&self.backlogs).next();
         self.last = next.map(|(id, _)| *id);
@@ -78,7 +78,7 @@ impl Writer {
     pub(super) fn continue_copies(&mut self) -> Result<(), Stop> {
         let mut owed = std::mem::take(&mut self.copies.owed_bytes).max(SLICE_BYTES);
         while owed > 0
-            && let Some(id) = self.copies.next_turn()
+            && let Some(id) = self.copies.next_partition()
             && let Some(copied) = self.copy_slice(id)?
         {
             owed = owed.saturating_sub(copied);
@@ -113,7 +113,7 @@ impl Writer {
 
     /// Copies the next slice of a partition and returns its bytes, or None if the disk has no space for it.
     fn copy_slice(&mut self, id: TopicPartition) -> Result<Option<usize>, Stop> {
-        self.look_at_space()?;
+        self.check_free_space()?;
         let paused = self.free_bytes()? < COPY_FREE_BYTES_MIN;
         if paused && !self.copies.paused {
             tracing::warn!("no space to copy a committed transaction; it stays readable, and the copy waits for space");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Stop, Writer};
-use crate::segments::files::side_by_side;
+use crate::segments::files::in_parallel;
 use crate::segments::segment::Kind;
 
 /// Which indexes to sync together with the log files.
@@ -36,11 +36,11 @@ impl Writer {
         let folders = std::mem::take(&mut self.dirty_folders);
         let folders: Vec<_> = folders.iter().map(|id| self.files().folder(&self.partitions[id])).collect();
         let files = self.files();
-        side_by_side(&dirty, |(partition, name, kind)| {
+        in_parallel(&dirty, |(partition, name, kind)| {
             let synced = files.sync(partition, *name, *kind);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", files.path(partition, *name, *kind).display())))
         })?;
-        side_by_side(&folders, |folder| {
+        in_parallel(&folders, |folder| {
             let synced = files.disk().sync_dir(folder);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", folder.display())))
         })?;

@@ -26,7 +26,7 @@ impl Writer {
     /// Evicts written batches, oldest first, until the tails are within their limit or a reader's pin prevents it.
     pub(super) fn trim(&mut self) {
         let Some(least) = self.shared.pins.least() else { return };
-        self.leave_compacted(least);
+        self.evict_compacted(least);
         if self.resident_bytes <= self.shared.tail_bytes_max {
             return;
         }
@@ -48,7 +48,7 @@ impl Writer {
     }
 
     /// Evicts the ranges in `Compactions::tails`. A tail would otherwise keep serving records that compaction removed.
-    fn leave_compacted(&mut self, least: LogIndex) {
+    fn evict_compacted(&mut self, least: LogIndex) {
         let compacted = &mut self.compactions.tails;
         if compacted.is_empty() {
             return;
