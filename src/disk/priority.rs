@@ -15,7 +15,7 @@ pub fn run_first() {
     static LOGGED: Once = Once::new();
     if let Err(error) = set_realtime() {
         LOGGED.call_once(|| {
-            tracing::info!(%error, "no real-time priority: where all cores are busy, writes wait for their turn of one");
+            tracing::info!(%error, "no real-time priority: writes can be delayed when all cores are busy");
         });
     }
 }

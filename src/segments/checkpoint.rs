@@ -267,7 +267,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
     };
     for addition in additions {
         let added = addition.add_to(&mut tables.manifest);
-        added.ok_or_else(|| damaged(HEADER_BYTES, "a compaction is of a segment that is not named"))?;
+        added.ok_or_else(|| damaged(HEADER_BYTES, "the compaction state refers to an unknown segment"))?;
     }
     let (applied, received) = (tables.applied, tables.received);
     Ok((tables.manifest, Checkpoint { applied, raft, state, received, written: None }))

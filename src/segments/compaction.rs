@@ -165,7 +165,7 @@ pub(super) fn run(shared: &Shared) {
     while let Some(work) = shared.compactor.take() {
         let (number, started) = (work.number, Instant::now());
         let (topic, partition, upto) = (work.partition.topic.clone(), work.partition.id.partition, work.pending.upto);
-        tracing::info!(%topic, partition, upto, segments = work.segments.len(), "compaction begins");
+        tracing::info!(%topic, partition, upto, segments = work.segments.len(), "compaction started");
         let mut passes = Passes::new(shared, work);
         let ended = passes.run();
         passes.discard();
@@ -173,7 +173,7 @@ pub(super) fn run(shared: &Shared) {
             Ok(()) => {
                 let (bytes, left, count) = passes.stats();
                 let seconds = started.elapsed().as_secs_f64();
-                tracing::info!(%topic, partition, upto, bytes, left, passes = count, seconds, "compaction is done");
+                tracing::info!(%topic, partition, upto, bytes, left, passes = count, seconds, "compaction finished");
                 metrics::counter!("katomic_compactions_total", "result" => "done").increment(1);
                 metrics::counter!("katomic_compaction_read_bytes_total").increment(bytes);
                 metrics::counter!("katomic_compaction_removed_bytes_total").increment(bytes.saturating_sub(left));
@@ -186,7 +186,7 @@ pub(super) fn run(shared: &Shared) {
                 Step::Damaged
             }
             Err(Ended::Unreadable(error)) => {
-                tracing::error!(%topic, partition, %error, "a segment cannot be read: the partition is not compacted now");
+                tracing::error!(%topic, partition, %error, "compaction stopped: a segment cannot be read");
                 metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);
                 Step::Unreadable
             }

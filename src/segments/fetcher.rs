@@ -288,7 +288,7 @@ impl Incoming {
         if wrong {
             // The index does not match the manifest. Fetch it once more from the start.
             if plan.repeated {
-                let what = "the other node's index is not what its manifest says".to_owned();
+                let what = "the other node's index does not match its manifest".to_owned();
                 return Err(SegmentError::Damaged { path: plan.path.clone(), position: 0, what });
             }
             self.progress.done -= plan.len;
@@ -460,7 +460,7 @@ impl Plan {
         self.unsynced = 0;
         file.sync_data().map_err(|error| {
             if let Err(error) = disk.remove_file(&self.path) {
-                tracing::error!(path = %self.path.display(), %error, "a file that could not be synced cannot be removed");
+                tracing::error!(path = %self.path.display(), %error, "cannot remove a file after its sync failed");
             }
             io_error(&self.path)(error)
         })

@@ -65,7 +65,7 @@ impl FileRange {
             Ok(sent) => self.advance(*sent),
             // The client only sees its connection close on every attempt, so log the disk error for the operator.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(libc::EIO) => {
-                tracing::error!(file = ?self.file, position = self.position, %error, "a client's answer cannot be read");
+                tracing::error!(file = ?self.file, position = self.position, %error, "cannot read a segment to send it");
             }
             Err(_) => {}
         }

@@ -240,7 +240,7 @@ impl Queue {
     pub(super) fn set_no_space(&self, on: bool) {
         if self.no_space.swap(on, Ordering::Relaxed) != on {
             match on {
-                true => tracing::warn!("no space left for segments: nothing is admitted until there is"),
+                true => tracing::warn!("no space left for segments: writes are refused until space is freed"),
                 false => tracing::info!("segments can be written again"),
             }
             self.wake_if_not_full();
@@ -267,8 +267,8 @@ impl Queue {
         let on = headroom < 0;
         if self.low_space.swap(on, Ordering::Relaxed) != on {
             match on {
-                true => tracing::warn!(free_bytes, "little space left: nothing is admitted until there is more"),
-                false => tracing::info!(free_bytes, "enough space again"),
+                true => tracing::warn!(free_bytes, "little disk space left: records are refused until space is freed"),
+                false => tracing::info!(free_bytes, "enough disk space is free again"),
             }
         }
         // Wake waiters even if `low_space` is unchanged: batches may have used up the headroom since the last check.

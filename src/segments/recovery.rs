@@ -231,7 +231,7 @@ fn rebuild(
     log: &Arc<dyn File>,
 ) -> Result<(), SegmentError> {
     let log_path = folder.join(file_name(segment.name(), Kind::Log));
-    tracing::warn!(path = %log_path.display(), "an index is missing or wrong: making it again");
+    tracing::warn!(path = %log_path.display(), "an index is missing or wrong: rebuilding it");
     // Only headers are needed. Damage elsewhere must not stop the start, because a running node can repair it.
     let rules = Rules::of(segment, i32::MAX);
     let mut walk = Walk::new(log.clone(), rules, rules.start());
@@ -248,7 +248,7 @@ fn rebuild(
         again.seal(&mut out);
     }
     if again.with_metadata_of(segment) != *segment {
-        let what = "its batches are not those that the manifest counted".to_owned();
+        let what = "its batches do not match the manifest".to_owned();
         return Err(SegmentError::Damaged { path: log_path, position: segment.len, what });
     }
     for (kind, content) in [(Kind::Index, &out.index), (Kind::TimeIndex, &out.time_index)] {

@@ -78,7 +78,7 @@ fn run(disk: &dyn Disk, dir: &Path, shared: &Shared, jobs: Receiver<Job>) {
                 let count = if ended == RecvTimeoutError::Timeout { usize::from(due) } else { purged.len() };
                 if let Err(error) = retire(disk, dir, &shared.spares, &mut purged, count) {
                     // The space is not freed, but the log is intact. The next purge or start tries again.
-                    tracing::warn!(dir = %dir.display(), %error, "cannot put purged log files away");
+                    tracing::warn!(dir = %dir.display(), %error, "cannot remove purged log files");
                     stuck = true;
                 }
                 if ended == RecvTimeoutError::Disconnected {

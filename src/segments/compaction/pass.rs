@@ -372,7 +372,7 @@ impl<'a> Passes<'a> {
         if self.logged_at.elapsed() >= PROGRESS_INTERVAL {
             self.logged_at = Instant::now();
             let (topic, partition) = (&self.work.partition.topic, self.work.partition.id.partition);
-            tracing::info!(%topic, partition, passes = self.passes, bytes = self.moved, "compaction goes on");
+            tracing::info!(%topic, partition, passes = self.passes, bytes = self.moved, "compaction in progress");
         }
         Ok(())
     }

@@ -179,7 +179,7 @@ impl Writer {
             && let Err(Stop::Failed(error)) = self.remove_incoming()
         {
             // A new transfer may be starting in the directory. The next checkpoint tries again.
-            tracing::warn!(error, "what came of an old transfer cannot be removed");
+            tracing::warn!(error, "cannot remove the files of an old checkpoint transfer");
         }
         Ok(())
     }
