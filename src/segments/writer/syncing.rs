@@ -1,23 +1,23 @@
-//! Makes durable what a manifest will name, before it does.
+//! Syncs the files and folders that the next manifest will list.
 
 use std::sync::Arc;
 
 use super::{Stop, Writer};
-use crate::segments::files::side_by_side;
+use crate::segments::files::in_parallel;
 use crate::segments::segment::Kind;
 
-/// Whose indexes are synced with the segments.
+/// Which indexes to sync together with the log files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Indexes {
-    /// Not the active segments': a manifest has their checksums, and a restart that finds them wrong makes them again.
+    /// Only those of sealed segments. The manifest has the CRCs of the others, and a restart rebuilds a wrong one.
     Sealed,
-    /// Every dirty segment's.
+    /// Those of all dirty segments.
     All,
 }
 
 impl Writer {
-    /// Syncs what was written since the last time. Of many partitions a few threads do: each sync waits for the disk, and batches wait for
-    /// all of them.
+    /// Syncs everything that was written since the last call. Uses several threads if there are many files, because no
+    /// batches are written until all syncs have finished.
     pub(super) fn sync(&mut self, indexes: Indexes) -> Result<(), Stop> {
         let mut dirty = Vec::new();
         for (id, base) in std::mem::take(&mut self.dirty) {
@@ -36,11 +36,11 @@ impl Writer {
         let folders = std::mem::take(&mut self.dirty_folders);
         let folders: Vec<_> = folders.iter().map(|id| self.files().folder(&self.partitions[id])).collect();
         let files = self.files();
-        side_by_side(&dirty, |(partition, name, kind)| {
+        in_parallel(&dirty, |(partition, name, kind)| {
             let synced = files.sync(partition, *name, *kind);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", files.path(partition, *name, *kind).display())))
         })?;
-        side_by_side(&folders, |folder| {
+        in_parallel(&folders, |folder| {
             let synced = files.disk().sync_dir(folder);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", folder.display())))
         })?;
