@@ -1,29 +1,29 @@
-//! What a node with several listeners tells the others of them, by which any node names it to its own clients.
+//! Encodes a node's additional listeners in its membership record, so that every node can advertise them to clients.
 //!
-//! A [`Node`](super::entry::Node) has room for one host and one port. Those of the first listener are there, and the other listeners
-//! stand behind that host, as their flag has them:
+//! A [`Node`](super::entry::Node) holds one host and one port, those of the first listener. The other listeners are
+//! appended to the host, in the syntax of the command line:
 //!
 //! ```text
 //! host "broker-1,external://localhost:19092"   port 9092
 //! ```
 //!
-//! So entries, checkpoints and what nodes tell each other are in one form, and that of a node with one listener is what it was before
-//! there were several. A build from before tells clients all of it as the host: to be upgraded before listeners are added.
+//! Entries, checkpoints and peer messages therefore have one format for any number of listeners. A build that predates
+//! multiple listeners advertises the whole string as the host, so upgrade all nodes before adding listeners.
 
 use std::collections::BTreeMap;
 
 use crate::config::address::Address;
 
-/// Listeners but the first, by name.
+/// All listeners except the first, by name.
 pub type Listeners = BTreeMap<String, Address>;
 
-/// The host of the first listener with the others behind it.
+/// Returns the first listener's host with the other listeners appended.
 pub fn pack(host: &str, others: &Listeners) -> String {
     let others = others.iter().map(|(name, address)| format!(",{name}://{address}"));
     std::iter::once(host.to_owned()).chain(others).collect()
 }
 
-/// What [`pack`] put together. What cannot be read, as a later build may write it, is left out.
+/// Splits what [`pack`] joined. Skips parts that cannot be parsed, which a later build may have written.
 pub fn unpack(packed: &str) -> (String, Listeners) {
     let mut parts = packed.split(',');
     let host = parts.next().unwrap_or_default().to_owned();

@@ -1,4 +1,5 @@
-//! Collects segment facts for decisions by age, counting batches that were stored without a MaxTimestamp.
+//! Collects the segment facts that retention and compaction need to decide by age. This covers batches that were stored
+//! without a MaxTimestamp.
 
 use super::apply::Replica;
 use super::sequencer::Sequencer;
@@ -7,7 +8,7 @@ use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::{PartitionFacts, TopicPartition};
 
-/// Returns the facts that `retention.ms` goes by.
+/// Returns the facts for applying `retention.ms`.
 pub(super) async fn for_retention(
     replica: &Replica,
     sequencer: &Sequencer,
@@ -18,7 +19,7 @@ pub(super) async fn for_retention(
         .await
 }
 
-/// Returns the facts that `min.compaction.lag.ms` goes by.
+/// Returns the facts for applying `min.compaction.lag.ms`.
 pub(super) async fn for_compaction(
     replica: &Replica,
     sequencer: &Sequencer,
@@ -28,7 +29,8 @@ pub(super) async fn for_compaction(
     of(replica, sequencer, partitions, |_, topic| lag_ms(topic).filter(|ms| *ms > 0)).await
 }
 
-/// Returns the facts of these partitions. `limit_ms` returns the age at which a topic's records may be removed, if it has one.
+/// Returns the facts of these partitions. `limit_ms` returns the age, if any, at which a topic's records may be
+/// removed.
 async fn of(
     replica: &Replica,
     sequencer: &Sequencer,

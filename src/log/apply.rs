@@ -1,9 +1,9 @@
-//! Committed entries become state: the machine, the partition tails and the membership move together, under the
-//! machine's write lock, and every change of an entry becomes visible at once.
+//! Applies committed entries. The state machine, the partition tails and the membership change together under the state
+//! machine's write lock, so all changes of an entry become visible at once.
 //!
-//! One hold of the lock is bounded (64 entries or 1 ms), so readers and decisions never queue behind a long apply.
-//! No file I/O here: openraft's apply queue is bounded, and a full one would stall heartbeats. Inside the lock a
-//! proposal's result is only queued; answers go out after the lock was released ([`Sequencer::applied`]).
+//! The lock is held for at most 64 entries or about 1 ms, so readers and decisions never wait for a long apply. There
+//! is no file I/O here, because openraft's apply queue is bounded and a full queue would stall heartbeats. Under the
+//! lock a proposal's result is only queued. Responses are sent after the lock is released ([`Sequencer::applied`]).
 
 use std::io;
 use std::sync::Arc;
@@ -27,13 +27,13 @@ use crate::state::command::{FeatureLevel, Outcome};
 use crate::traces::Moment;
 use crate::types::{TopicId, TopicPartition};
 
-/// Told which partitions have new batches, once per hold of the lock, without duplicates.
+/// A callback that gets the distinct partitions with new batches, after each release of the write lock.
 pub type Wake = Arc<dyn Fn(&[TopicPartition]) + Send + Sync>;
 
-/// An entry to apply, with the proposal to complete if it is ours.
+/// An entry to apply, with its responder if this node proposed it.
 pub type Item = (RaftEntry, Option<ApplyResponder<TypeConfig>>);
 
-/// What entries are applied to. Readers take the read lock; only [`Replica::apply`] takes the other.
+/// The state that entries are applied to. Only [`Replica::apply`] and [`Replica::install`] take the write lock.
 pub struct Replica {
     machine: RwLock<Machine>,
     segments: Segments,
@@ -44,7 +44,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica that stands at `machine`; `segments` contain the same entries.
+    /// Creates a replica from `machine`. `segments` must contain the same entries.
     pub fn new(machine: Machine, segments: Segments, membership: StoredMembership) -> Self {
         configure(&segments, &machine, machine.topics().iter().map(|topic| &topic.id));
         if let Some((index, _)) = machine.applied() {
@@ -53,17 +53,17 @@ impl Replica {
         Self { machine: RwLock::new(machine), segments, membership: Mutex::new(membership), log_hash: Mutex::default() }
     }
 
-    /// The state, to read. Apply waits meanwhile; never take it twice in one thread.
+    /// Locks the state for reading, which blocks apply. Never take this lock twice in one thread.
     pub fn read(&self) -> RwLockReadGuard<'_, Machine> {
         self.machine.read()
     }
 
-    /// The partition logs.
+    /// Returns the partition logs.
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// The members as of `machine`, the guard of this replica's lock.
+    /// Returns the membership at the applied index. `machine` must be the guard of this replica's lock.
     pub fn membership(&self, machine: &Machine) -> StoredMembership {
         let _ = machine;
         self.membership.lock().clone()
@@ -74,13 +74,13 @@ impl Replica {
         self.log_hash.lock()
     }
 
-    /// The last entry applied and the members as of it.
+    /// Returns the last applied entry and the membership at that entry.
     pub fn applied(&self) -> (Option<LogId>, StoredMembership) {
         let machine = self.machine.read();
         (machine.applied().map(|(index, term)| log_id(index, term)), self.membership(&machine))
     }
 
-    /// Puts another machine in place, as a snapshot demands, with its partitions: all of it visible at once.
+    /// Replaces the state machine, the membership and the partitions with those of a snapshot, atomically for readers.
     pub fn install(&self, machine: Machine, membership: StoredMembership, installed: Option<Installed>) {
         let mut place = self.machine.write();
         match (installed, machine.applied()) {
@@ -91,11 +91,11 @@ impl Replica {
         let old = std::mem::replace(&mut *place, machine);
         *self.membership.lock() = membership;
         drop(place);
-        // It may be large, and nobody waits for its end.
+        // The old state may be large, so it is dropped outside the lock.
         drop(old);
     }
 
-    /// Every partition that exists.
+    /// Returns all partitions.
     pub fn partitions(&self) -> Vec<TopicPartition> {
         let machine = self.machine.read();
         let of = |topic: &Arc<crate::state::topics::Topic>| {
@@ -105,7 +105,8 @@ impl Replica {
         machine.topics().iter().flat_map(of).collect()
     }
 
-    /// Applies entries in order, in bounded holds of the lock; after each `released` gets the partitions it touched.
+    /// Applies entries in order, releasing the lock at intervals. After each release, calls `released` with the
+    /// partitions that got new batches.
     pub fn apply(&self, items: Vec<Item>, mut released: impl FnMut(&[TopicPartition])) {
         let mut items = items.into_iter().peekable();
         let mut touched = Vec::new();
@@ -118,7 +119,7 @@ impl Replica {
         }
     }
 
-    /// One hold of the lock.
+    /// Applies as many entries as one hold of the lock allows.
     fn apply_held(&self, items: &mut impl Iterator<Item = Item>, touched: &mut Vec<TopicPartition>) {
         let mut machine = self.machine.write();
         let started = Instant::now();
@@ -168,24 +169,24 @@ impl Replica {
     }
 }
 
-/// Tells the segments how topics are to be rolled, at the same place in the log on every replica.
+/// Passes these topics' settings to the segments, so that every replica rolls by them from the same log index on.
 fn configure<'a>(segments: &Segments, machine: &Machine, topics: impl IntoIterator<Item = &'a TopicId>) {
     for topic in topics.into_iter().filter_map(|id| machine.topics().get(*id)) {
         segments.configure(topic.id, &topic.settings);
     }
 }
 
-/// openraft's state machine: applies to the replica and lets the sequencer answer.
+/// openraft's state machine. It applies entries to the replica, then lets the sequencer respond.
 pub struct StateMachine {
-    /// What is applied to.
+    /// The state that entries are applied to.
     pub replica: Arc<Replica>,
-    /// Who answers proposals.
+    /// Delivers the results of proposals.
     pub sequencer: Arc<Sequencer>,
     /// Checkpoints, which are openraft's snapshots.
     pub checkpoints: Arc<Checkpoints>,
-    /// Where the end of this node is reported.
+    /// The node's first fatal error. Apply fails once there is one.
     pub fatal: Fatal,
-    /// Who waits for batches.
+    /// Wakes the fetches that wait for new batches.
     pub wake: Wake,
 }
 
@@ -232,7 +233,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<TypeConfig>, cut: Cut) -> Result<(), io::Error> {
         self.checkpoints.install(meta, cut).await?;
         self.sequencer.applied();
-        // Whoever waits for records looks again: there may be many, or the partition may be gone.
+        // Wake all waiting fetches: any partition may have new records, or may be gone.
         (self.wake)(&self.replica.partitions());
         Ok(())
     }

@@ -1,14 +1,15 @@
-//! How a node with an empty directory comes to a cluster through its seeds.
+//! Bootstrap: how a node with an empty data directory forms or joins a cluster through its seeds.
 //!
-//! - All seeds must answer, be empty, have different node ids and the same list of seeds. Then the one with the lowest id
-//!   founds the cluster: it draws the cluster id, notes it durably, invites the others, and forms the cluster once all of
-//!   them have noted it durably. So a node that is alone, or was given a wrong list, founds nothing.
-//! - If a seed has a cluster already, this node takes its id and waits to be added, once a majority of the newest voters
-//!   that any answer lists have answered, those that are no seeds too. If any of them counts this node id among its
-//!   members, the directory that it voted with is lost: it must not vote again, and is refused. A single answer would not
-//!   do: it may be older than this node's membership. No newer list can have been committed without that majority.
+//! - To form a cluster, all seeds must respond, be empty, and have distinct node ids and the same seed list. The seed
+//!   with the lowest id is the founder. It generates the cluster id, stores it, and invites the others. It initializes
+//!   Raft once all of them have stored the id. So an isolated node, or one with a wrong seed list, forms no cluster.
+//! - If a seed already has a cluster, this node stores that cluster's id and waits to be added. First a majority of the
+//!   newest voter set in any response must have responded, including voters that are not seeds. If any of them lists
+//!   this node id as a member, the node has lost the directory that it voted with. It must not vote again and is
+//!   refused. One response is not enough, because it may predate this node's membership. A newer membership cannot have
+//!   been committed without that majority.
 //!
-//! The note (`node.json`) says which of these happened, so that a restart, with whatever seeds, goes on where it was.
+//! `node.json` records the outcome, so a restart continues from there whatever its seeds are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,12 +30,12 @@ use super::peers::message::{self, Answer, Ask, Class, Discovered, Founding, Hell
 use super::peers::{ANSWER_WITHIN, Peers, frame, server};
 use crate::disk::Disk;
 
-/// How often the seeds are asked.
+/// How often the seeds are polled.
 const ASK_EVERY: Duration = Duration::from_millis(200);
-/// How often is told what is waited for.
+/// How often the reason for waiting is logged.
 const TELL_EVERY: Duration = Duration::from_secs(3);
 
-/// Connections answered at a time while there is no cluster.
+/// The number of connections that are served concurrently while the node has no cluster.
 const CONNECTIONS_MAX: usize = 16;
 
 /// A node that looks for its cluster.
@@ -43,34 +44,34 @@ pub struct Seeker<'a> {
     pub node_id: u64,
     /// Its addresses.
     pub me: Node,
-    /// Where the seeds listen for peers.
+    /// The seeds' peer addresses.
     pub seeds: Vec<String>,
     /// The only cluster it may join, if the operator named one.
     pub cluster_id: Option<[u8; 16]>,
-    /// Its directory.
+    /// Its data directory.
     pub data_dir: &'a Path,
-    /// Where that is.
+    /// The disk that holds the directory.
     pub disk: Arc<dyn Disk>,
 }
 
-/// What the seeds' answers mean.
+/// The decision that follows from the seeds' responses.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Ask again; why.
+    /// Poll again, for this reason.
     Wait(String),
-    /// This node founds a cluster of these.
+    /// This node forms a cluster of these members.
     Found(BTreeMap<u64, Node>),
-    /// There is this cluster; it does not know this node.
+    /// Join this cluster, which has no member with this node's id.
     Join([u8; 16]),
-    /// Never: why.
+    /// This node must not join, for this reason.
     Refuse(String),
 }
 
 impl Seeker<'_> {
-    /// Looks until there is a cluster; its note is durable then.
+    /// Polls the seeds until this node has a cluster, and stores the identity durably.
     ///
     /// # Errors
-    /// If this node must not join, or the note cannot be written.
+    /// If this node must not join, or `node.json` cannot be written.
     pub async fn seek(mut self, listener: &TcpListener) -> Result<Identity, IdentityError> {
         self.seeds.sort();
         self.seeds.dedup();
@@ -96,7 +97,7 @@ impl Seeker<'_> {
         }
     }
 
-    /// Asks the seeds until their answers mean something.
+    /// Polls the seeds until their responses allow a decision.
     async fn ask(&self, process: [u8; 16]) -> Result<Identity, IdentityError> {
         let mut told = Instant::now();
         loop {
@@ -203,7 +204,7 @@ impl Seeker<'_> {
         }
     }
 
-    /// What the nodes that have a cluster say; None if none has.
+    /// Decides from the responses of nodes that already have a cluster. Returns None if there are none.
     fn existing(&self, asked: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
         let mut newest: Option<(&str, [u8; 16], &Members)> = None;
         let mut answered = BTreeSet::new();
@@ -243,7 +244,7 @@ impl Seeker<'_> {
     }
 }
 
-/// Those that have a cluster's log: address, id, cluster, and its members.
+/// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.
 fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
     asked.iter().filter_map(|(seed, answer)| match answer {
         Ok(Discovered { node_id, standing: Standing::Formed(cluster, members), .. }) => {
@@ -253,7 +254,7 @@ fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&
     })
 }
 
-/// Answers the other seeds meanwhile.
+/// Serves the other seeds' requests during bootstrap.
 struct Answering<'a> {
     me: Discovered,
     cluster_id: Option<[u8; 16]>,
@@ -264,7 +265,7 @@ struct Answering<'a> {
 }
 
 impl Answering<'_> {
-    /// Answers whoever asks, until an invitation is noted.
+    /// Serves requests until an invitation is accepted and stored.
     async fn invited(&self, listener: &TcpListener) -> Identity {
         let connections = stream::unfold((), |()| async {
             match listener.accept().await {
@@ -278,7 +279,7 @@ impl Answering<'_> {
         });
         let answering = connections.for_each_concurrent(CONNECTIONS_MAX, |stream| async {
             let Some(stream) = stream else { return };
-            // One that says nothing must not keep the others waiting.
+            // A silent connection must not block the others.
             match tokio::time::timeout(ANSWER_WITHIN, self.talk(stream)).await {
                 Ok(Ok(())) | Err(_) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "a seed's connection ended"),
@@ -320,10 +321,10 @@ impl Answering<'_> {
         Ok(())
     }
 
-    /// An invitation: noted durably before it is accepted.
+    /// Handles an invitation. The identity is stored durably before the invitation is accepted.
     fn found(&self, founding: Founding) -> Answer {
         let me = &self.me;
-        // The founder may have met an earlier process of this node, which noted nothing: its directory's id will do.
+        // The founder may have met an earlier process of this node, which stored nothing. Adopt its directory id.
         let believed = founding.members.get(&me.node_id).filter(|believed| {
             let same = Node { directory: believed.directory, ..me.node.clone() };
             **believed == same
@@ -346,7 +347,7 @@ impl Answering<'_> {
     }
 }
 
-/// Invites all members of a new cluster until each has noted it.
+/// Invites each member of a new cluster, and retries until all have stored the cluster id.
 pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
     let founding = Founding { cluster_id: peers.identity().cluster_id, members: members.clone() };
     let me = peers.identity().node_id;

@@ -1,13 +1,15 @@
-//! Catching up through a checkpoint: a node that needs more than the leader's log has pulls the leader's newest one.
+//! Catch-up from a checkpoint: a follower that needs entries which the leader has purged pulls the leader's newest
+//! checkpoint.
 //!
 //! ```text
-//!  leader: openraft ─ full_snapshot ─▶ Offer ───────────────▶ follower: a thread pulls pieces (Incoming), at a bounded
-//!          asks again and again until it is installed              rate, then raft.install_full_snapshot: milliseconds
+//!  leader:    openraft ─▶ full_snapshot ─▶ repeats its Offer until the checkpoint is installed
+//!  follower:  a thread pulls pieces at a bounded rate (Incoming) ─▶ raft.install_full_snapshot
 //! ```
 //!
-//! The leader only asks how it goes, so every call is short; the follower pulls at its own pace, over a connection of its
-//! own. What was pulled stays in `incoming/`: a broken connection, another leader or a restart goes on with it. One
-//! checkpoint is pulled at a time, and only the one that was offered is reported as installed, since openraft counts on it.
+//! The leader only polls for progress, so each call is short. The follower pulls over a separate connection. Pulled
+//! data stays in `incoming/`, so a transfer resumes after a broken connection, a leader change or a restart. One
+//! checkpoint is pulled at a time. An offer is never reported as installed because an older checkpoint was, since
+//! openraft relies on the offered index.
 
 use std::io;
 use std::sync::Arc;
@@ -34,31 +36,31 @@ use crate::segments::{
     Asked, Incoming, Offer, Piece, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
 };
 
-/// How often the leader asks how it goes.
+/// How often the leader polls for progress.
 pub const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How long a peer may take to read a piece: its disk may be busy.
 const PIECE_WITHIN: Duration = Duration::from_secs(10);
-/// How long a transfer may stand still before it is given up; the leader offers again.
+/// How long a transfer may stall before it is abandoned. The leader then offers again.
 const STILL_MAX: Duration = Duration::from_secs(15);
-/// While a transfer has moved within this, an offer of another checkpoint waits for its end.
+/// If a transfer has made progress within this time, an offer of another checkpoint waits for it to finish.
 const MOVING_WITHIN: Duration = Duration::from_secs(3);
 /// Pause after a failed call.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How often progress is logged.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// What a follower says to an offer.
+/// A follower's response to the offer of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offered {
-    /// It is being pulled: so many bytes are there, of so many (0 while that is not known).
+    /// The transfer is running: bytes done, and total bytes (0 while unknown).
     Pulling(u64, u64),
-    /// It is installed, or not needed; the follower's vote, as the log stores votes.
+    /// The checkpoint is installed or not needed. Carries the follower's encoded vote.
     Installed(Vec<u8>),
-    /// It could not be pulled: offer again.
+    /// The transfer failed. The leader should offer again.
     Failed(String),
 }
 
-/// One checkpoint on its way here.
+/// The transfer of one checkpoint to this node.
 struct Transfer {
     offer: Offer,
     /// The node that offers it, and its address.
@@ -74,7 +76,7 @@ impl Transfer {
     }
 }
 
-/// Ends a transfer whose thread panics: without an end no other would begin.
+/// Marks a transfer as failed if its thread panics. Otherwise no further transfer would start.
 struct Ending(Arc<Transfer>);
 
 impl Drop for Ending {
@@ -92,10 +94,10 @@ struct State {
     ended: Option<Result<(), String>>,
 }
 
-/// The receiving side of a node, and the pace at which it gives.
+/// This node's incoming checkpoint transfer, and the throttle for the catch-up traffic that it sends.
 pub struct CatchUp {
     segments: Segments,
-    /// Bytes a second; a transfer that runs follows it.
+    /// The limit for pulling, in bytes per second. A change also affects a running transfer.
     rate: Arc<AtomicU64>,
     giver: Arc<Giver>,
     transfer: Mutex<Option<Arc<Transfer>>>,
@@ -103,41 +105,41 @@ pub struct CatchUp {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// How far a transfer is, for operators.
+/// The progress of a transfer, for operators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CatchUpProgress {
     /// A checkpoint is being pulled.
     pub pulling: bool,
-    /// Bytes of files that differ; 0 while that is not known.
+    /// The size of the files that differ from the local ones, or 0 while unknown.
     pub total_bytes: u64,
-    /// Of these, in place.
+    /// How many of those bytes are in place.
     pub done_bytes: u64,
 }
 
 impl CatchUp {
-    /// Pulls at most `rate` bytes a second, and gives as much.
+    /// Creates the catch-up state. Pulling and sending are each limited to `rate` bytes per second.
     pub fn new(segments: Segments, rate: u64) -> Arc<Self> {
         let (giver, rate) = (Giver::new(rate), Arc::new(rate.into()));
         Arc::new(Self { segments, rate, giver, transfer: Mutex::default(), thread: Mutex::default() })
     }
 
-    /// Pulls and gives at most so many bytes a second from now on.
+    /// Changes the limit for pulling and for sending, in bytes per second.
     pub fn change_rate(&self, rate: u64) {
         self.rate.store(rate, Ordering::Relaxed);
         self.giver.change_most(rate);
     }
 
-    /// The pace at which this node gives to others.
+    /// Returns the throttle for the catch-up traffic that this node sends.
     pub fn giver(&self) -> &Arc<Giver> {
         &self.giver
     }
 
-    /// The partition logs.
+    /// Returns the partition logs.
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// How far the transfer is, if there is one.
+    /// Returns the progress of the current transfer, if any.
     pub fn progress(&self) -> CatchUpProgress {
         let transfer = self.transfer.lock();
         transfer.as_ref().map_or_else(CatchUpProgress::default, |transfer| {
@@ -150,7 +152,7 @@ impl CatchUp {
         })
     }
 
-    /// Publishes how far it is.
+    /// Publishes the catch-up metrics.
     pub fn publish_metrics(&self) {
         let progress = self.progress();
         metrics::gauge!("katomic_raft_catch_up_active").set(f64::from(u8::from(progress.pulling)));
@@ -160,7 +162,7 @@ impl CatchUp {
         metrics::counter!("katomic_raft_catch_up_given_bytes_total").absolute(self.giver.given());
     }
 
-    /// The leader with this vote offers a checkpoint, or asks how it goes. To be called on Raft's runtime.
+    /// Handles a new or repeated offer from the leader with `vote`. Must be called on Raft's runtime.
     pub fn offered(
         self: &Arc<Self>,
         peers: &Arc<Peers>,
@@ -178,7 +180,8 @@ impl CatchUp {
             if deposed || is_there(metrics.last_applied) {
                 return installed(&metrics.vote);
             }
-            // openraft calls a checkpoint committed before its files are in place, and a leader would count on it from then on.
+            // openraft marks a checkpoint as committed before its files are in place. The leader must not rely on it
+            // yet.
             if is_there(metrics.local_committed) {
                 let done = self.progress();
                 return Offered::Pulling(done.done_bytes, done.total_bytes);
@@ -194,7 +197,7 @@ impl CatchUp {
                     return Offered::Pulling(state.progress.done, state.progress.total);
                 }
                 None => transfer.cancelled.store(true, Ordering::Relaxed),
-                // Raft's metrics, which say that it is installed, may be a moment late.
+                // Raft's metrics may show the installation slightly late.
                 Some(Ok(())) if same && state.moved.elapsed() < MOVING_WITHIN => {
                     return Offered::Pulling(state.progress.done, state.progress.total);
                 }
@@ -228,7 +231,7 @@ impl CatchUp {
         let runtime = Handle::current();
         let transfer = puller.transfer.clone();
         let started = std::thread::Builder::new().name("catch-up".to_owned()).spawn(move || {
-            // Two must not write the same files.
+            // Two threads must not write the same files.
             if let Some(previous) = previous {
                 let _ = previous.join();
             }
@@ -256,7 +259,7 @@ impl CatchUp {
     }
 }
 
-/// Reads a piece for a peer. Blocks.
+/// Reads a piece of a checkpoint for a peer. Blocks.
 pub fn piece(segments: &Segments, want: &Want) -> (Answer, Option<bytes::Bytes>) {
     match segments.piece(want) {
         Ok(Piece { crc, bytes }) => (Answer::Piece { crc }, Some(bytes)),
@@ -265,7 +268,7 @@ pub fn piece(segments: &Segments, want: &Want) -> (Answer, Option<bytes::Bytes>)
     }
 }
 
-/// The thread's work.
+/// Pulls and installs one checkpoint, on its own thread.
 struct Puller {
     transfer: Arc<Transfer>,
     segments: Segments,
@@ -289,7 +292,7 @@ impl Puller {
         let response = runtime.block_on(self.raft.install_full_snapshot(vote, snapshot));
         let response = response.map_err(|error| error.to_string())?;
         if response.vote != vote {
-            // Openraft answers a refused snapshot with the vote that it follows, and no error.
+            // openraft refuses a snapshot by returning its own vote, not an error.
             return Err(format!("the offer's vote {vote} is not the one followed, {}", response.vote));
         }
         let (install_ms, pull_ms) = ((started.elapsed() - pulled).as_millis() as u64, pulled.as_millis() as u64);
@@ -346,7 +349,7 @@ impl Puller {
         Ok((incoming.finish().map_err(failed)?, progress))
     }
 
-    /// A piece; None if the checkpoint is not held any more.
+    /// Requests one piece. Returns None if the source has released the checkpoint.
     async fn ask(&self, link: &mut Option<Link>, asked: &Asked) -> io::Result<Option<Piece>> {
         let (source, address) = &self.transfer.source;
         let link = match link {
@@ -365,9 +368,9 @@ impl Puller {
     }
 }
 
-/// Keeps to a rate, without making up for what was slower.
+/// Limits the rate of pulling. Idle time earns no credit.
 struct Pace {
-    /// Bytes a second.
+    /// Bytes per second.
     rate: Arc<AtomicU64>,
     next: Instant,
 }
@@ -380,17 +383,17 @@ impl Pace {
     }
 }
 
-/// The leader's side: offers the newest checkpoint over `link` until it is installed; the follower's vote then.
+/// Offers the leader's newest checkpoint over `link` until it is installed. Returns the follower's vote.
 ///
 /// # Errors
-/// If the follower cannot be reached, or could not pull it.
+/// If there is no checkpoint at index `least` or later, the follower cannot be reached, or its transfer fails.
 pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, least: u64) -> io::Result<Vote> {
     let segments = peers.catch_up().segments();
     let Some(offer) = segments.offer() else {
         return Err(io::Error::other("this node has no checkpoint to offer, or too many are being pulled"));
     };
     if offer.index.0 < least {
-        // The manifest becomes durable before openraft hears of it, never the other way round.
+        // This should not happen: the manifest becomes durable before openraft learns of it.
         return Err(io::Error::other("the newest checkpoint is older than what openraft counts on"));
     }
     let ask = Ask::Offer {
@@ -405,7 +408,7 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
                 let vote = super::raft_types::decode_vote(&vote);
                 return vote.ok_or_else(|| io::Error::other("a vote that cannot be decoded"));
             }
-            // Held as long as somebody asks for pieces; this asks too, while a newer one waits for an older one's end.
+            // Keep the checkpoint even if no piece is requested: the follower may still be pulling an older one.
             Answer::Offered(Offered::Pulling(done, total)) => {
                 peers.note_pulling(target, Some((done, total)));
                 segments.keep(offer.index);

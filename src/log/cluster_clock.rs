@@ -1,8 +1,8 @@
-//! The wall clock that a leader decides by: its own, unless the other voters' clocks contradict it.
+//! The wall clock that the leader uses for decisions: its own, unless the other voters' clocks contradict it.
 //!
-//! Retention, compaction, expiry and deduplication follow the leader's time and cannot be undone, so one wrong clock must
-//! not set it. Clocks are kept as offsets from this node's boot clock. A leap of the system clock therefore shows at once,
-//! and a peer's reading stays usable after the peer has stopped.
+//! Retention, compaction, expiry and deduplication follow the leader's time and cannot be undone, so one wrong clock
+//! must not set that time. Clocks are kept as offsets from this node's boot clock. A jump of the system clock therefore
+//! shows at once, and a peer's reading stays usable after the peer has stopped.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -14,7 +14,7 @@ pub(crate) const SKEW_MAX_MS: u64 = 10_000;
 /// The reference of a node that knows no other voter's clock.
 const NO_REFERENCE: i64 = i64::MIN;
 
-/// See the module.
+/// The system clock, corrected by the other voters' clocks if it disagrees with them.
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     /// The wall time minus the boot time of the clock that the voters agree on.
@@ -43,13 +43,13 @@ impl ClusterClock {
         now
     }
 
-    /// Returns the time to decide by.
+    /// Returns the time to use for decisions.
     pub fn now(&self) -> Now {
         let now = self.system();
         Now { wall_ms: now.wall_ms.saturating_sub(self.skew_at(now)), ..now }
     }
 
-    /// Returns how far the system clock is ahead of the time in use, or 0 while it is the one in use.
+    /// Returns how far the system clock is ahead of the time in use, or 0 if the system clock is in use.
     pub fn skew_ms(&self) -> i64 {
         self.skew_at(self.system())
     }
@@ -60,7 +60,7 @@ impl ClusterClock {
         if reference == NO_REFERENCE || skew.unsigned_abs() <= SKEW_MAX_MS { 0 } else { skew }
     }
 
-    /// Chooses the reference from the offsets of the other voters. `log_time_ms` is the time of the last applied command.
+    /// Chooses the reference from the other voters' offsets. `log_time_ms` is the time of the last applied command.
     pub fn update(&self, others: &[i64], voters: usize, log_time_ms: i64) {
         let now = self.system();
         let floor = offset(Now { wall_ms: log_time_ms, ..now });
@@ -74,8 +74,8 @@ pub(crate) fn offset(now: Now) -> i64 {
     now.wall_ms.saturating_sub_unsigned(now.mono_ms)
 }
 
-/// Picks a clock that a majority of `voters` agrees with, preferably `own`. Without one it picks the earliest clock that
-/// is not behind the log (`floor`), because an early clock deletes nothing too soon.
+/// Picks a clock that a majority of `voters` agrees with, preferably `own`. Without a majority, picks the earliest
+/// clock that is not behind the log (`floor`), because an early clock deletes nothing too soon.
 fn choose(own: i64, others: &[i64], voters: usize, floor: i64) -> i64 {
     let clocks = || std::iter::once(own).chain(others.iter().copied());
     let has_majority =

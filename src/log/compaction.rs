@@ -1,6 +1,6 @@
-//! Looks at the segments of compacted topics from time to time, so that the leader can say which are worth it.
+//! Periodically scans the segments of compacted topics, so that the leader can choose the partitions to compact.
 //!
-//! Every node runs it; only the one that serves does anything. In pages, as [`retention`](super::retention).
+//! The task runs on every node but acts only on the leader. It works in pages, like [`retention`](super::retention).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::retention::partitions_where;
 use super::sequencer::Sequencer;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 
-/// Looks every `every`, for as long as the node runs.
+/// Runs a scan at the interval `every` until the node stops.
 pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Duration) {
     loop {
         tokio::time::sleep(every).await;

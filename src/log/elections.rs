@@ -1,4 +1,4 @@
-//! Raft's timings, and what keeps elections going on slow disks and in partial partitions.
+//! Raft's timings, and the measures that keep elections working on slow disks and in partial network partitions.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,11 +12,11 @@ use super::membership::TEND_EVERY;
 use super::peers::Peers;
 use super::sequencer::{Raft, Sequencer};
 
-/// How long a peer may take over something that it must sync first.
+/// How long a peer may take to respond to a request that needs an fsync.
 pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(10);
 /// Without a leader for this long, a node logs a warning, and repeats it at this interval.
 const LEADERLESS_WARNING_EVERY: Duration = Duration::from_secs(10);
-/// An election takes this many more syncs after a node has synced its vote: the voter's, the winner's, and one queued ahead.
+/// The syncs that an election needs after a node has synced its vote: the voter's, the winner's, and one queued ahead.
 const SYNCS_AFTER_VOTE: u32 = 3;
 
 /// The timings of Raft.
@@ -24,8 +24,8 @@ const SYNCS_AFTER_VOTE: u32 = 3;
 pub struct RaftTiming {
     /// Time between the leader's heartbeats. Must be less than half the election timeout.
     pub heartbeat_interval: Duration,
-    /// How long a follower votes for no other node after it heard the leader. Values below
-    /// [`PROMISE_MS`] count as that, because the leader's lease relies on it whatever the leader's own setting is.
+    /// How long a follower refuses to vote after it heard from the leader. Values below [`PROMISE_MS`] are raised to
+    /// that, because the leader's lease relies on it whatever the leader's own setting is.
     pub election_timeout: Duration,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Elections {
     ballots: Arc<AtomicUsize>,
 }
 
-/// Counts a vote request while it lives.
+/// Counts a vote request as open until it is dropped.
 pub(crate) struct OpenBallot(Arc<AtomicUsize>);
 
 impl Drop for OpenBallot {
@@ -70,8 +70,8 @@ impl Elections {
         OpenBallot(self.ballots.clone())
     }
 
-    /// Returns whether an election may still be waiting for a disk. A pre-vote would then start the next one too early, and
-    /// with syncs slower than the election timeout none would ever end.
+    /// Returns whether an election may still be waiting for a disk. A pre-vote would then start the next election too
+    /// early. With syncs slower than the election timeout, no election would ever finish.
     pub fn is_waiting_for_syncs(&self, store: &LogStore) -> bool {
         let is_recent = |(at, took): (Instant, Duration)| at.elapsed() < (took * SYNCS_AFTER_VOTE).min(SYNC_WITHIN);
         self.ballots.load(Ordering::Relaxed) > 0 || store.last_vote_sync().is_some_and(is_recent)
@@ -111,10 +111,10 @@ pub(super) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequence
 
 /// Returns whether a leader that has been without a quorum for `alone` sends no heartbeats now.
 ///
-/// Followers that hear it vote for no other node, which can keep a connected majority from electing one. So it is silent
-/// for three election timeouts out of four. With up to three voters, any follower that it reaches makes a quorum.
-/// openraft's `quorum_loss_probe_interval` would also silence those, already after one timeout, and so turn short stalls
-/// into elections.
+/// Followers that hear the leader vote for no other node, which can keep a connected majority from electing one. So the
+/// leader is silent for three election timeouts out of four. This is not needed with up to three voters, where any
+/// reachable follower makes a quorum. openraft's `quorum_loss_probe_interval` would also silence those clusters, after
+/// only one timeout, and so turn short stalls into elections.
 fn is_silent(voters: usize, alone: Duration, timeout: Duration) -> bool {
     voters > 3 && !(alone.as_millis() / timeout.as_millis()).is_multiple_of(4)
 }

@@ -1,16 +1,17 @@
-//! The bytes of one log entry, as the log stores them and peers receive them.
+//! The encoding of one log entry, as the log stores it and peers receive it.
 //!
 //! ```text
 //! 0  version   u8   1, or 2 for a command that builds without feature levels cannot read; the layout is the same
-//! 1  kind      u8   0 blank, 1 command, 3 membership (2: the same without directories, read only), 4 command with keys
+//! 1  kind      u8   0 blank, 1 command, 2 membership without directory ids (read only), 3 membership,
+//!                   4 command with deduplication keys
 //! 2  meta len  u32  little endian
-//! 6  meta           postcard (its own specification, v1): nothing, an `Entry`, or the members; with keys, behind the `Entry`
-//!                   a list of (number of a batch, `BatchKeys`)
+//! 6  meta           postcard (wire format v1): nothing, an `Entry`, or the members; for kind 4, an `Entry` followed
+//!                   by a list of (batch number, `BatchKeys`)
 //! …  records        commands only: the bytes of every batch, in the order of `Command::batches`
 //! ```
 //!
-//! Record bytes are never copied: encoding yields pieces that are written vectored, decoding yields slices.
-//! The log puts a checksum around the whole; here damage is an error all the same, never a panic.
+//! Record bytes are never copied: encoding yields buffers for a vectored write, and decoding yields slices. The WAL
+//! checksums each entry. Even so, damaged bytes never cause a panic here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,8 +26,8 @@ use crate::types::record_batch::HEADER_BYTES;
 
 /// The version of entries that every release reads.
 pub const VERSION: u8 = 1;
-/// The version of a raise of the feature level, and of the commands that need one. An earlier build then reports a
-/// version that it does not read, and not a damaged entry.
+/// The version of an entry that raises the feature level, and of commands that need a raised level. An earlier build
+/// then reports an unknown version instead of a damaged entry.
 const VERSION_WITH_FEATURES: u8 = 2;
 
 const PREFIX_BYTES: usize = 6;
@@ -43,19 +44,19 @@ pub enum EntryError {
     /// The bytes end before the entry does.
     #[error("the entry is cut short")]
     Truncated,
-    /// Written by a build that knows more.
+    /// The entry was written by a newer build.
     #[error("the entry has version {0}, this build reads up to {VERSION_WITH_FEATURES}")]
     Version(u8),
     /// No such kind of entry.
     #[error("unknown kind {0} of entry")]
     Kind(u8),
-    /// The metadata is not what its kind says.
+    /// The metadata does not match the entry's kind.
     #[error("the entry's metadata cannot be decoded: {0}")]
     Meta(#[from] postcard::Error),
-    /// The members contradict each other.
+    /// The membership is inconsistent.
     #[error("the entry's members are invalid: {0}")]
     Members(String),
-    /// Metadata and bytes disagree about lengths.
+    /// The lengths in the metadata do not match the bytes.
     #[error("the entry's lengths contradict each other")]
     Lengths,
     /// The log or checkpoint has a feature level above this build's.
@@ -69,31 +70,31 @@ pub enum EntryError {
 /// One member of the cluster, as membership entries carry it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Where peers reach it.
+    /// The address of its peer listener.
     pub rpc: String,
-    /// Advertised Kafka host; what the node's other listeners advertise stands behind it ([`advertised`](super::advertised)).
+    /// Advertised Kafka host, followed by the node's other listeners ([`advertised`](super::advertised)).
     pub host: String,
     /// Advertised Kafka port.
     pub port: u16,
     /// Its rack.
     pub rack: Option<String>,
-    /// The id of its data directory ([`Identity::directory`](super::identity::Identity::directory)); zero where that is not
-    /// known. Tells a member from one that had its id before.
+    /// The id of its data directory ([`Identity::directory`](super::identity::Identity::directory)), or zero if
+    /// unknown. Distinguishes the member from an earlier node with the same node id.
     #[serde(default)]
     pub directory: [u8; 16],
 }
 
 impl Node {
-    /// Whether `other` can be the same node at another address: not if it has another directory.
+    /// Returns whether `other` can be this node at another address. A node with another directory id cannot.
     pub fn may_be(&self, other: &Self) -> bool {
         self.directory == [0; 16] || self.directory == other.directory
     }
 }
 
-/// The members of the cluster: voters (two sets while they change), and every node's addresses.
+/// The cluster's voters (two sets during joint consensus) and the addresses of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// Sets of voters, each of which must have a majority.
+    /// The voter sets. A quorum needs a majority of each.
     pub voters: Vec<BTreeSet<u64>>,
     /// All nodes, learners included.
     pub nodes: BTreeMap<u64, Node>,
@@ -114,10 +115,10 @@ impl From<Addresses> for Members {
     }
 }
 
-/// Members that an earlier build wrote into a checkpoint, with what stands before them.
+/// Decodes a `T` followed by the members, as earlier builds wrote them into checkpoints.
 ///
 /// # Errors
-/// If the bytes are anything else.
+/// If the bytes have another format.
 pub fn old_members<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<(T, Members), EntryError> {
     let (before, members): (T, Addresses) = postcard::from_bytes(bytes)?;
     Ok((before, members.into()))
@@ -128,21 +129,21 @@ pub fn old_members<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<(T, Membe
 pub enum Stored {
     /// A new leader's first entry.
     Blank,
-    /// A command with its time.
+    /// A command with its timestamp.
     Command(Entry),
-    /// New members.
+    /// A new membership.
     Members(Members),
 }
 
-/// The pieces of a command's entry; their concatenation is what [`decode`] takes.
+/// Encodes a command's entry as buffers. [`decode`] takes their concatenation.
 ///
 /// # Panics
-/// If a batch's length is not that of its bytes: whoever built it broke [`Batch`](crate::state::command::Batch).
+/// If the `records_len` of a [`Batch`](crate::state::command::Batch) differs from the length of its records.
 pub fn encode(entry: &Entry) -> Vec<Bytes> {
     let batches = entry.command.batches();
     let mut pieces = Vec::with_capacity(1 + batches.len());
     let keys: Vec<_> = (0u32..).zip(batches).filter_map(|(at, batch)| Some((at, batch.keys.as_deref()?))).collect();
-    // Without keys an entry is what it was before there were any.
+    // An entry without keys keeps the format that predates deduplication.
     let version = version_of(&entry.command);
     pieces.push(if keys.is_empty() {
         head(version, KIND_COMMAND, entry)
@@ -161,12 +162,12 @@ fn version_of(command: &Command) -> u8 {
     if is_raise || command.feature_level() > FeatureLevel::INITIAL { VERSION_WITH_FEATURES } else { VERSION }
 }
 
-/// The bytes of a blank entry.
+/// Encodes a blank entry.
 pub fn encode_blank() -> Bytes {
     head(VERSION, KIND_BLANK, &())
 }
 
-/// The bytes of a membership entry.
+/// Encodes a membership entry.
 pub fn encode_members(members: &Members) -> Bytes {
     head(VERSION, KIND_MEMBERSHIP, members)
 }
@@ -179,10 +180,10 @@ fn head(version: u8, kind: u8, meta: &impl Serialize) -> Bytes {
     Bytes::from(out)
 }
 
-/// The command that [`encode`] wrote; its records are slices of `bytes`.
+/// Decodes what [`encode`] wrote. The records are slices of `bytes`.
 ///
 /// # Errors
-/// If the bytes are anything else.
+/// If the bytes are not a command's entry.
 pub fn decode(bytes: Bytes) -> Result<Entry, EntryError> {
     match decode_stored(bytes)? {
         Stored::Command(entry) => Ok(entry),
@@ -191,10 +192,10 @@ pub fn decode(bytes: Bytes) -> Result<Entry, EntryError> {
     }
 }
 
-/// An entry of any kind.
+/// Decodes an entry of any kind.
 ///
 /// # Errors
-/// If the bytes are not one entry, whole and with nothing behind it.
+/// If the bytes are not exactly one complete entry.
 pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
     let Some(prefix) = bytes.get(..PREFIX_BYTES) else { return Err(EntryError::Truncated) };
     if !(VERSION..=VERSION_WITH_FEATURES).contains(&prefix[0]) {
@@ -218,7 +219,7 @@ pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
             let mut at = meta_end;
             for batch in entry.command.batches_mut() {
                 let end = at.checked_add(batch.records_len as usize).ok_or(EntryError::Lengths)?;
-                // Whoever reads the batch relies on a whole header.
+                // Readers of the batch rely on a complete header.
                 if end > bytes.len() || (batch.records_len as usize) < HEADER_BYTES {
                     return Err(EntryError::Lengths);
                 }
@@ -251,7 +252,7 @@ fn nothing_behind(bytes: &Bytes, end: usize) -> Result<(), EntryError> {
     if bytes.len() == end { Ok(()) } else { Err(EntryError::Lengths) }
 }
 
-/// All pieces as one: for tests and tools; the log writes the pieces themselves.
+/// Concatenates the buffers, for tests and tools. The log writes them without copying.
 pub fn concat(pieces: &[Bytes]) -> Bytes {
     let mut out = BytesMut::with_capacity(pieces.iter().map(Bytes::len).sum());
     pieces.iter().for_each(|piece| out.put_slice(piece));
@@ -409,7 +410,7 @@ mod tests {
         let entry = Entry { now_ms: -1, command: Command::DropStages(vec![LogIndex(300)]) };
         // zigzag(−1) = 1, variant 11, one element, 300 as a varint.
         assert_eq!(&concat(&encode(&entry))[..], &[1, 1, 5, 0, 0, 0, 1, 11, 1, 0xac, 0x02]);
-        // Variants have their numbers for good: logs are full of them.
+        // Variant numbers must never change, because existing logs contain them.
         let entry = Entry { now_ms: 0, command: Command::TxnStaging { replicated: true } };
         assert_eq!(&concat(&encode(&entry))[..], &[1, 1, 3, 0, 0, 0, 0, 23, 1]);
         let entry = Entry { now_ms: 0, command: Command::RaiseFeatureLevel(FeatureLevel::RESTARTS) };

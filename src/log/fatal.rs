@@ -1,9 +1,9 @@
-//! The first error after which the node must not go on: a failed fsync, a lost log, a failed segment writer.
-//! Whoever meets it reports it here; the server awaits it and exits.
+//! Fatal errors, such as a failed fsync, a lost log or a failed segment writer. Any component can report one. The
+//! server waits for the first and exits.
 
 use tokio::sync::watch;
 
-/// Where fatal errors are reported; clones share it.
+/// Holds the first fatal error. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Fatal {
     first: watch::Sender<Option<String>>,
@@ -16,7 +16,7 @@ impl Default for Fatal {
 }
 
 impl Fatal {
-    /// Reports an error; only the first is kept, it is the cause of those that follow.
+    /// Reports an error. Only the first is kept, because it is the cause of any later ones.
     pub fn report(&self, error: String) {
         self.first.send_if_modified(|first| {
             if first.is_some() {
@@ -28,24 +28,24 @@ impl Fatal {
         });
     }
 
-    /// The first error reported, if any.
+    /// Returns the first reported error, if any.
     pub fn error(&self) -> Option<String> {
         self.first.borrow().clone()
     }
 
-    /// Waits for one.
+    /// Waits until an error is reported, and returns it.
     pub async fn reported(&self) -> String {
         let mut first = self.first.subscribe();
         match first.wait_for(Option::is_some).await.map(|error| error.clone()) {
             Ok(Some(error)) => error,
-            // We hold a sender ourselves, and the condition asked for Some.
+            // Unreachable: `self` holds a sender, and the condition requires Some.
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }
 }
 
-/// Held while shared state is between two consistent states: a panic meanwhile ends the process at once, because nobody
-/// may decide on what is left (the lock does not poison). A restart recovers; a torn leader would acknowledge nonsense.
+/// A guard that aborts the process on a panic. Hold it while shared state is inconsistent. The leader's lock does not
+/// poison, so other threads could otherwise acknowledge requests from a half-updated state. A restart recovers.
 pub struct WholeOrDead;
 
 impl Drop for WholeOrDead {

@@ -1,11 +1,11 @@
 //! Raises the cluster's feature level once every member, learners included, can read the new kinds of entries.
 //!
 //! - Nothing is remembered about a member's build. Each check opens a new connection to every member and reads its
-//!   capabilities, so a member that is down or was rolled back holds the level.
+//!   capabilities, so a member that is down or was rolled back holds the level back.
 //! - A raise and a join exclude each other through [`Membership::one`]. The raise checks that the members are still
-//!   those that answered. The join counts a raise that is only proposed.
-//! - A member can still be rolled back between its answer and the entry's arrival. The handshake then refuses it, like
-//!   any other build below the cluster's level, until it is upgraded again.
+//!   those that responded. The join also takes a proposed raise into account.
+//! - A member can still be rolled back between its response and the entry's arrival. The handshake then refuses it,
+//!   like any other build below the cluster's level, until it is upgraded again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -24,7 +24,7 @@ use crate::types::Term;
 
 /// How often the leader logs which members hold the level back, while they stay the same.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
-/// The least time between two such lines.
+/// The minimum time between two such lines.
 const REPORT_CHANGE_AFTER: Duration = Duration::from_secs(5);
 /// How long a join waits for a newly elected leader to start its term.
 const TERM_STARTS_WITHIN: Duration = Duration::from_secs(2);
@@ -90,7 +90,7 @@ pub(super) fn check_supported(level: FeatureLevel) -> Result<(), EntryError> {
     if level > FeatureLevel::LATEST { Err(EntryError::FeatureLevel(level)) } else { Ok(()) }
 }
 
-/// What one member, or all of them, let the cluster reach.
+/// The highest level that the members allow.
 #[derive(Debug, PartialEq, Eq)]
 struct Limit {
     level: FeatureLevel,
@@ -137,7 +137,7 @@ impl HeldBackLog {
 }
 
 impl Membership {
-    /// Follows the feature level, and raises it while this node leads. Ends at the latest level.
+    /// Tracks the feature level, and raises it while this node is the leader. Returns at the latest level.
     pub(super) async fn raise_feature_level(self: Arc<Self>) {
         let sequencer = &self.transfer.sequencer;
         let mut held_back = HeldBackLog::default();

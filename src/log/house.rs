@@ -1,4 +1,4 @@
-//! Housekeeping of a node: watches the segment writer and the log, takes checkpoints when they are due, purges the log.
+//! Schedules checkpoints, purges the Raft log, and reports failures of the WAL and the segment writer.
 
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -18,27 +18,27 @@ use crate::config::limits::FREE_BYTES_MIN;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 
-/// How often the clock of checkpoints and the segment writer's health are looked at.
+/// How often the task checks for failures and for a due checkpoint.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_millis(200);
-/// How often a disk that is nearly full makes a node take a checkpoint, and look for log that it need not keep.
+/// The interval of checkpoints and purges on a nearly full disk.
 const PURGE_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// How long openraft may take to note a checkpoint before the log is purged by the next one instead.
+/// How long openraft may take to register a checkpoint. After that, the purge is left to the next checkpoint.
 const NOTED_WITHIN: Duration = Duration::from_secs(10);
-/// How long a checkpoint waits for the log to be purged. A node that reads it for longer gets a checkpoint instead.
+/// How long a purge may be blocked. A follower that still reads the entries then gets a checkpoint instead.
 const PURGED_WITHIN: Duration = Duration::from_secs(1);
 
-/// When checkpoints are taken, and how much log is kept behind them.
+/// When checkpoints are taken, and how much checkpointed log is kept.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointTimes {
-    /// Bytes of log after which the next is taken.
+    /// A checkpoint is taken after this many bytes of log.
     pub log_bytes: u64,
-    /// Time after which the next is taken, if anything was appended.
+    /// A checkpoint is taken after this time, if anything was appended.
     pub every: Duration,
-    /// Log files kept for members that are behind.
+    /// The number of log files kept for lagging members.
     pub retained_files: usize,
 }
 
-/// Who keeps a node's house; clones keep the same one.
+/// Takes checkpoints and purges the Raft log. Clones share their state.
 #[derive(Clone)]
 pub struct Keeper {
     /// Raft.
@@ -49,14 +49,14 @@ pub struct Keeper {
     pub checkpoints: Arc<Checkpoints>,
     /// The partition logs.
     pub segments: Segments,
-    /// The other nodes, some of which may read the log.
+    /// The other nodes, which may still need entries.
     pub peers: Arc<Peers>,
-    /// When.
+    /// The checkpoint schedule.
     pub times: CheckpointTimes,
 }
 
 impl Keeper {
-    /// Until something fails after which the node must stop.
+    /// Runs until a fatal error is reported.
     pub async fn run(self, fatal: Fatal) {
         let (mut bytes_then, mut then) = (0, Instant::now());
         let (mut purged, mut wrote_nothing) = (Instant::now(), Instant::now());
@@ -71,26 +71,27 @@ impl Keeper {
             if fatal.error().is_some() {
                 return;
             }
-            // Where nothing has grown since the last checkpoint, what is kept for others goes.
+            // On a full disk, purge the entries kept for other members, even if no checkpoint is due.
             if purged.elapsed() >= PURGE_AGAIN_AFTER {
                 purged = Instant::now();
                 self.make_room().await;
             }
             let bytes_now = self.store.appended_bytes();
             let grown = bytes_now - bytes_then;
-            // The log behind a checkpoint is space, and segments that were deleted go with the next one.
+            // A checkpoint frees space: it allows a purge of the log, and releases deleted segments.
             let scarce = self.segments.room_bytes() < FREE_BYTES_MIN;
             let every = if scarce { self.times.every.min(PURGE_AGAIN_AFTER) } else { self.times.every };
             let due = then.elapsed() >= every && wrote_nothing.elapsed() >= every;
             if grown == 0 && due && self.segments.is_next_checkpoint_smaller() {
-                // Nothing was written since, so there is no next one, and a full disk would stay full. An entry makes one on every node.
+                // Without a new entry there is no new checkpoint, and a full disk would stay full. An empty entry
+                // causes a checkpoint on every node.
                 wrote_nothing = Instant::now();
                 self.write_nothing();
             }
             if grown < self.times.log_bytes && (grown == 0 || then.elapsed() < every) {
                 continue;
             }
-            // A checkpoint holds up the segment writer until its copies have ended, so it is postponed by up to one interval.
+            // A checkpoint blocks the segment writer until its copies finish, so postpone it by up to one interval.
             let overdue = scarce || grown / 2 >= self.times.log_bytes || then.elapsed() / 2 >= every;
             if self.segments.is_in_long_copy() && !overdue {
                 continue;
@@ -100,7 +101,7 @@ impl Keeper {
             let done = loop {
                 tokio::select! {
                     done = &mut checkpoint => break done,
-                    // It may wait for the space that the log takes.
+                    // The checkpoint may be waiting for space that a purge can free.
                     () = tokio::time::sleep(PURGE_AGAIN_AFTER) => self.make_room().await,
                 }
             };
@@ -110,7 +111,7 @@ impl Keeper {
         }
     }
 
-    /// Purges what is kept for others behind the last checkpoint, if the disk is full.
+    /// Purges the log up to the last checkpoint if the disk is full, even if other members need the entries.
     async fn make_room(&self) {
         if self.segments.is_out_of_space()
             && let Some(id) = self.checkpoints.current().and_then(|(meta, _)| meta.last_log_id)
@@ -120,20 +121,20 @@ impl Keeper {
         }
     }
 
-    /// Appends an entry that changes nothing, if this node leads.
+    /// Appends an entry that changes nothing, if this node is the leader.
     fn write_nothing(&self) {
         let nothing = Entry { now_ms: self.peers.cross_check().now().wall_ms, command: Command::Produce(Vec::new()) };
         let write = self.raft.write(Proposal::new(nothing, None)).responder(Completer::new(Box::new(|_| ())));
         drop(tokio::task::unconstrained(write.into_future()).now_or_never());
     }
 
-    /// Takes a checkpoint, and purges the log behind it as far as nobody needs it ([`retain`]).
+    /// Takes a checkpoint, and purges the entries in it that no other member needs ([`retain`]).
     ///
     /// # Errors
-    /// If it could not be written: nothing is purged.
+    /// If the checkpoint cannot be written. Nothing is purged then.
     pub async fn checkpoint(&self) -> Result<(), CheckpointError> {
         let Some(id) = self.checkpoints.take().await? else { return Ok(()) };
-        // openraft purges what it knows a snapshot of: it asks the builder, which reports the checkpoint just taken.
+        // openraft purges only what one of its snapshots covers. The snapshot builder reports the new checkpoint.
         let noted = async {
             let raft = &self.raft;
             raft.trigger().snapshot().await?;
@@ -148,17 +149,18 @@ impl Keeper {
         noted.await.map_err(|_: openraft::errors::Fatal<TypeConfig>| CheckpointError::Stopped)
     }
 
-    /// Purges the log behind a checkpoint that openraft knows, as far as nobody needs it.
+    /// Purges the unneeded entries up to `checkpoint`, which openraft must have registered.
     async fn purge(&self, checkpoint: u64) -> Result<(), openraft::errors::Fatal<TypeConfig>> {
         let Some(upto) = retain::purge_upto(checkpoint, &self.needs()) else { return Ok(()) };
         self.raft.trigger().purge_log(upto).await?;
         let is_purged =
             |metrics: &super::raft_types::RaftMetrics| metrics.purged.is_some_and(|purged| purged.index() >= upto);
         let held = self.raft.wait(Some(PURGED_WITHIN)).metrics(is_purged, "purged").await.is_err();
-        // openraft offers no checkpoint that it has not noted.
+        // openraft can only offer a checkpoint that it has registered.
         let noted = self.raft.metrics().borrow_watched().snapshot.is_some_and(|id| id.index() >= upto);
         let held = held && noted;
-        // openraft purges nothing at all while a stream has not passed that index, and a node that is slower than writes never does.
+        // openraft delays the purge until every replication stream has passed that index. A follower that is slower
+        // than the writes never passes it, so its stream is ended.
         self.peers.end_streams_before(if held { upto } else { 0 });
         if held {
             tracing::info!(index = upto, "a node needs more log than is kept; it will get a checkpoint instead");

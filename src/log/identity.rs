@@ -1,9 +1,9 @@
-//! Who this data directory belongs to: `node.json` with the cluster's id, the node's, the directory's own, and how the node
-//! came to the cluster. It also records that the node has had a log.
+//! The identity of a data directory, stored in `node.json`: the ids of the cluster, the node and the directory, how the
+//! node entered the cluster, and whether it has had a log.
 //!
-//! A directory of another cluster or node is refused: two nodes with one id, or a node with another's log, break Raft. The
-//! directory's id is part of the membership, as Kafka's is (KIP-853): a node whose id was given to another one since must not
-//! come back as that member.
+//! A directory of another cluster or node is refused, because two nodes with one id, or a node with another's log,
+//! break Raft. As in Kafka (KIP-853), the directory id is part of the membership. So a node whose id was reassigned
+//! cannot return as that member.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use crate::disk::Disk;
 
 const FILE: &str = "node.json";
 pub(super) const VERSION: u32 = 2;
-/// The version without [`Role`]: every node was alone.
+/// The version without [`Role`], from builds that only ran single nodes.
 const VERSION_ALONE: u32 = 1;
-/// Far more than the file ever has; a longer one is not ours.
+/// The limit for reading the file. A valid file is far smaller.
 const FILE_BYTES_MAX: usize = 64 << 10;
 
 /// The ids of a node and its cluster.
@@ -28,65 +28,65 @@ pub struct Identity {
     pub cluster_id: [u8; 16],
     /// The node.
     pub node_id: u64,
-    /// The directory: drawn when it is made.
+    /// The directory's id, generated when the directory is first used.
     pub directory: [u8; 16],
-    /// How it came to the cluster.
+    /// How the node entered the cluster.
     pub role: Role,
 }
 
-/// How a node came to its cluster: who may form one from an empty log.
+/// How a node entered its cluster. This decides whether it may initialize Raft on an empty log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It forms a cluster of itself.
+    /// It forms a single-node cluster.
     #[default]
     Alone,
-    /// It forms a cluster of these, once all of them know.
+    /// It forms a cluster of these members, once all of them have accepted the invitation.
     Founder(BTreeMap<u64, Node>),
-    /// It forms none: another node does, or did.
+    /// It never forms a cluster, and waits for a leader.
     Invited,
 }
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What it said.
+        /// The error.
         source: std::io::Error,
     },
-    /// The file is not one of ours.
+    /// The file is invalid, or the log that it records is missing.
     #[error("{path} cannot be read: {what}")]
     Damaged {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
         /// What is wrong.
         what: String,
     },
-    /// The directory is another node's.
+    /// The directory belongs to another node.
     #[error("{path} belongs to node {found}, this is node {asked}")]
     OtherNode {
-        /// Which file.
+        /// The path of `node.json`.
         path: PathBuf,
-        /// The id in it.
+        /// The id in the file.
         found: u64,
-        /// The id asked for.
+        /// The configured id.
         asked: u64,
     },
-    /// The directory is another cluster's.
+    /// The directory belongs to another cluster.
     #[error("{path} belongs to cluster {found}, not to {asked}")]
     OtherCluster {
-        /// Which file.
+        /// The path of `node.json`.
         path: PathBuf,
-        /// The id in it.
+        /// The id in the file.
         found: String,
-        /// The id asked for.
+        /// The configured id.
         asked: String,
     },
-    /// The cluster that the seeds have does not take this node, or the seeds contradict each other.
+    /// The seeds' responses show that this node must not join.
     #[error("this node cannot join through its seeds: {0}")]
     Refused(String),
 }
@@ -97,7 +97,7 @@ struct Stored {
     /// A UUID, in its usual text form.
     cluster_id: String,
     node_id: u64,
-    /// A UUID too; earlier builds wrote none.
+    /// A UUID. Earlier builds wrote none.
     #[serde(default)]
     directory_id: Option<String>,
     #[serde(default)]
@@ -108,10 +108,10 @@ struct Stored {
 }
 
 impl Identity {
-    /// Reads who `data_dir` belongs to; None if it is nobody's yet.
+    /// Reads the identity of `data_dir`. Returns None if it has none yet.
     ///
     /// # Errors
-    /// If it is another node's or cluster's, or cannot be read.
+    /// If the directory belongs to another node or cluster, or cannot be read.
     pub fn read(
         disk: &Arc<dyn Disk>,
         data_dir: &Path,
@@ -149,7 +149,7 @@ impl Identity {
         }
     }
 
-    /// Makes `data_dir` this node's, durably.
+    /// Stores `identity` durably in `data_dir`.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -179,7 +179,7 @@ impl Identity {
         disk.sync_dir(data_dir)
     }
 
-    /// The cluster's id as Kafka's clients see it: base 64 in the URL alphabet, without padding (`Uuid.toString`).
+    /// Returns the cluster id as Kafka clients see it: URL-safe Base64 without padding, like `Uuid.toString`.
     pub fn kafka_cluster_id(&self) -> String {
         const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         let mut out = String::with_capacity(22);
@@ -214,7 +214,7 @@ pub(super) fn check_log(disk: &Arc<dyn Disk>, data_dir: &Path, log_dir: &Path) -
     Ok(stored.log_started)
 }
 
-/// An id for a new cluster or directory.
+/// Generates an id for a new cluster or directory.
 pub fn draw() -> [u8; 16] {
     uuid::Uuid::new_v4().into_bytes()
 }

@@ -1,4 +1,4 @@
-//! Bounds on what is proposed and not applied yet, and the results on their way back to the sequencer.
+//! Limits the proposals in flight, and queues their results for the sequencer.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::leader::Ticket;
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Term};
 
-/// How often a segment writer that is behind is asked again: it tells nobody when it has room.
+/// How often a lagging segment writer is polled. It sends no notification when it catches up.
 const BEHIND_POLL: Duration = Duration::from_millis(2);
 
-/// Counts proposals from being sent to being applied, dropped or refused.
+/// Counts the proposals that were sent to Raft and are not yet applied, dropped or refused.
 #[derive(Debug, Default)]
 pub struct InFlight {
     proposals: AtomicUsize,
     bytes: AtomicUsize,
     room: Notify,
     ended: AtomicU64,
-    /// How long those that ended took together.
+    /// The total latency of the finished proposals.
     ended_micros: AtomicU64,
 }
 
-/// One proposal's share of the counts; given back when dropped.
+/// One proposal's share of the counts. Dropping it releases the share.
 #[derive(Debug)]
 pub struct Share {
     of: Arc<InFlight>,
@@ -45,7 +45,7 @@ impl Drop for Share {
         self.of.ended.fetch_add(1, Ordering::Relaxed);
         let proposals = self.of.proposals.fetch_sub(1, Ordering::AcqRel);
         let bytes = self.of.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
-        // Only the one that makes room wakes those who wait for it, or each end would wake all of them.
+        // Notify only when capacity returns or the last proposal ends. Otherwise every result would wake all waiters.
         let had_room = proposals < PROPOSALS_ADMITTED_MAX && bytes < PROPOSED_BYTES_MAX;
         if proposals == 1 || (!had_room && self.of.has_room()) {
             self.of.room.notify_waiters();
@@ -54,9 +54,9 @@ impl Drop for Share {
 }
 
 impl InFlight {
-    /// Counts one more proposal; None above the hard bound.
+    /// Counts a new proposal. Returns None at the hard limit.
     pub fn enter(self: &Arc<Self>, bytes: usize) -> Option<Share> {
-        // The sequencer's lock serialises entering, so check and add need not be one step.
+        // The sequencer's lock serializes the calls, so the check and the increment need not be atomic.
         if self.proposals() >= PROPOSALS_MAX {
             return None;
         }
@@ -65,17 +65,17 @@ impl InFlight {
         Some(Share { of: self.clone(), bytes, began: Instant::now() })
     }
 
-    /// Proposals in flight.
+    /// Returns the number of proposals in flight.
     pub fn proposals(&self) -> usize {
         self.proposals.load(Ordering::Relaxed)
     }
 
-    /// Bytes in flight.
+    /// Returns the bytes in flight.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// How those felt that ended.
+    /// Returns the count and total latency of the finished proposals.
     pub fn felt(&self) -> Felt {
         Felt { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
     }
@@ -84,12 +84,12 @@ impl InFlight {
         self.proposals() < PROPOSALS_ADMITTED_MAX && self.bytes() < PROPOSED_BYTES_MAX
     }
 
-    /// Has those who wait look again whether they still must.
+    /// Wakes all waiters, so that they check their conditions again.
     pub fn look_again(&self) {
         self.room.notify_waiters();
     }
 
-    /// Waits until there is room and `segments_behind` says no, or `over` says that nobody must wait.
+    /// Waits until there is capacity and `segments_behind` returns false, or until `over` returns true.
     pub async fn admitted(&self, segments_behind: impl Fn() -> bool, over: impl Fn() -> bool) {
         loop {
             let mut room = pin!(self.room.notified());
@@ -118,53 +118,53 @@ impl InFlight {
     }
 }
 
-/// How a proposal ended.
+/// The result of a proposal.
 #[derive(Debug)]
 pub enum Fate {
     /// Applied at this index.
     Applied(LogIndex, Outcome),
-    /// Refused before it was appended: it will never be applied.
+    /// Refused before it was appended. It will never be applied.
     Discarded,
-    /// Another leader's log replaced it here, or openraft stopped: it may still be applied.
+    /// Another leader's entries replaced it here, or openraft stopped. It may still be applied.
     Unknown,
 }
 
 impl Fate {
-    /// The fate that a write's result tells.
+    /// Classifies the result of an openraft write.
     pub fn of(result: Option<WriteResult>) -> Self {
         match result {
             Some(Ok(written)) => Self::Applied(LogIndex(written.log_id.index()), written.data),
             Some(Err(ClientWriteError::ForwardToLeader(_) | ClientWriteError::PreconditionFailed(_)))
             | Some(Err(ClientWriteError::ChangeMembershipError(_))) => Self::Discarded,
-            // openraft's own words: the commit status is unknown. A node that still holds the entry may win a later
-            // election over the leader that replaced it here, and commit it then.
+            // openraft documents the commit status as unknown. Another node that still holds the entry may win a later
+            // election and commit it.
             Some(Err(ClientWriteError::LogEntryDiscarded(_))) | None => Self::Unknown,
         }
     }
 }
 
-/// A proposal's end, to be told to the leader of the term it was made in.
+/// A proposal's result, for the leader of the term in which it was proposed.
 #[derive(Debug)]
 pub struct Completion {
-    /// That term.
+    /// The term in which it was proposed.
     pub term: Term,
-    /// Which proposal.
+    /// The proposal.
     pub ticket: Ticket,
-    /// How it ended.
+    /// Its result.
     pub fate: Fate,
 }
 
-/// Ends of proposals that the leader was not told yet. Filled from any thread, also under the machine's write lock:
-/// the lock in here is a leaf. Bounded by the proposals in flight.
+/// Proposal results that the leader has not received yet, bounded by the proposals in flight. Any thread may add one,
+/// even under the state machine's write lock, because the queue's lock is a leaf.
 #[derive(Debug, Default)]
 pub struct Completions {
     queue: Mutex<Vec<Completion>>,
-    /// Rings when something ended that no apply will ask for.
+    /// Wakes the sequencer's timer, for example for a result that no apply will deliver.
     pub stirred: Notify,
 }
 
 impl Completions {
-    /// Adds one.
+    /// Queues a result.
     pub fn push(&self, completion: Completion) {
         let alone = !matches!(completion.fate, Fate::Applied(..));
         self.queue.lock().push(completion);
@@ -173,7 +173,7 @@ impl Completions {
         }
     }
 
-    /// Takes all, in the order in which they ended.
+    /// Takes all results, in the order of their arrival.
     pub fn take(&self) -> Vec<Completion> {
         std::mem::take(&mut *self.queue.lock())
     }

@@ -1,12 +1,13 @@
-//! Lets the thread that gives one of openraft's tasks something to do run that task itself.
+//! An inline executor: the thread that wakes one of openraft's tasks also runs that task.
 //!
-//! A write passes from its connection to Raft's core, to the log's writer, and back through three tasks. Each step takes some microseconds,
-//! and waking another thread for it takes longer: milliseconds where the cores are busy. Within [`run_woken`] nobody is woken.
+//! A write passes from its connection to Raft's core, to the WAL writer, and back through three tasks. Each step takes
+//! microseconds. Waking another thread takes longer, up to milliseconds on busy cores. Inside [`run_woken`], woken
+//! tasks run on the current thread instead.
 //!
-//! - Every task has a home, a task of Raft's runtime, which polls it whenever nobody else does: for timers, and for all that is woken
-//!   outside [`run_woken`]. So nothing depends on anybody's calling that.
-//! - Every wake is followed by a poll that begins after it, here or at home.
-//! - One thread polls a task at a time. Only its home waits for that; others leave the task to its home.
+//! - Every task has a *home*: a task on Raft's runtime that polls it for timers and for all wakeups outside
+//!   [`run_woken`]. So progress never depends on a call of that function.
+//! - Every wakeup is followed by a poll that starts after it, either inline or by the home.
+//! - One thread polls a task at a time. Only the home waits for its lock. Other threads leave the task to the home.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -27,32 +28,33 @@ use tokio::task::{JoinError, JoinHandle, coop};
 use super::fatal::WholeOrDead;
 use crate::wal::Around;
 
-/// Polls that one call of [`run_woken`] makes at most; the rest is done at home. From a sync to its answers it takes four.
+/// The most polls in one call of [`run_woken`]. The homes do the rest. It takes four from an fsync to the responses.
 const POLLS_MAX: usize = 8;
 
 thread_local! {
-    /// The tasks that this thread woke and has not polled since, each once; None outside [`run_woken`].
+    /// The distinct tasks that this thread has woken and not yet polled. None outside [`run_woken`].
     static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
 }
 
-/// Whether this node is the only member of its cluster; clones share it. Beside others Raft's work stays on Raft's threads, where no client holds
-/// a heartbeat up. Only speed depends on it, so it may lag behind a change of members.
+/// Whether this node is the only member of its cluster. Clones share the flag. With other members, Raft's work stays on
+/// Raft's threads, where no client can delay a heartbeat. The flag only affects speed, so it may lag behind a
+/// membership change.
 #[derive(Clone, Debug, Default)]
 pub struct SoleMember(Arc<AtomicBool>);
 
 impl SoleMember {
-    /// As it was last set; false before.
+    /// Returns the flag, which is false until it is first set.
     pub fn get(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Follows the number of members, learners included.
+    /// Sets the flag from the number of members, including learners.
     pub fn set(&self, members: usize) {
         self.0.store(members == 1, Ordering::Relaxed);
     }
 
-    /// Does `work`, and as the sole member what follows from it. Entries may be applied meanwhile: the caller holds neither the machine's lock nor
-    /// the leader's.
+    /// Runs `work`. On a sole member, also runs the tasks that it wakes. Those may apply entries, so the caller must
+    /// hold neither the state machine's lock nor the leader's.
     pub fn carry_on<T>(&self, work: impl FnOnce() -> T) -> T {
         if self.get() { run_woken(work) } else { work() }
     }
@@ -64,7 +66,7 @@ impl Around for SoleMember {
     }
 }
 
-/// Does `work`, then runs the tasks that it woke, and those that they wake.
+/// Runs `work`, then the tasks that it woke, and the tasks that those wake.
 fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     if WOKEN.with_borrow(Option::is_some) {
         return work();
@@ -72,14 +74,14 @@ fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     WOKEN.set(Some(VecDeque::new()));
     let _rest = SendHome;
     let done = work();
-    // A connection's thread outlives a panic, which Raft must not.
+    // A connection's thread survives a panic, but the process must not survive one inside Raft.
     let _whole = WholeOrDead;
     let next = || WOKEN.with_borrow_mut(|woken| woken.as_mut()?.pop_front());
     std::iter::from_fn(next).take(POLLS_MAX).for_each(|task| task.poll_here());
     done
 }
 
-/// Leaves to their homes the tasks that this thread did not get to, after a panic too.
+/// Passes the tasks that this thread has not polled to their homes, even after a panic.
 struct SendHome;
 
 impl Drop for SendHome {
@@ -89,10 +91,10 @@ impl Drop for SendHome {
 }
 
 struct Task {
-    /// Locked while it is polled; None once it has ended.
+    /// Locked during a poll. None once the task has finished.
     future: Mutex<Option<BoxFuture<'static, ()>>>,
     home: AtomicWaker,
-    /// Its home's, which has its timers and what it spawns wherever it is polled.
+    /// The home's runtime. The task's timers and spawned tasks use it, whichever thread polls.
     runtime: Handle,
 }
 
@@ -100,7 +102,7 @@ impl Task {
     fn poll_here(self: &Arc<Self>) {
         let _inside = self.runtime.enter();
         let waits = self.future.try_lock().is_some_and(|mut future| self.poll(&mut future).is_pending());
-        // Where the caller's turn is used up, tokio wakes the task only once this thread has served its other connections.
+        // If the caller's tokio budget is spent, the task would be woken only after this thread's other connections.
         if !waits || !coop::has_budget_remaining() {
             self.home.wake();
         }
@@ -122,14 +124,14 @@ impl Wake for Task {
                 woken.push_back(self.clone());
             }
         };
-        // A thread that ends has no list any more, and may still wake by what it drops.
+        // An exiting thread has lost its thread-local list, but its destructors may still wake tasks.
         if WOKEN.try_with(|woken| woken.borrow_mut().as_mut().map(note)) != Ok(Some(())) {
             self.home.wake();
         }
     }
 }
 
-/// Ends with its task, and its task with it.
+/// The future of a task's home. It finishes when the task does, and dropping it drops the task.
 struct Home(Arc<Task>);
 
 impl Future for Home {
@@ -142,13 +144,14 @@ impl Future for Home {
 }
 
 impl Drop for Home {
-    /// Waits for a poll elsewhere: a runtime that shuts down drops its tasks before its timers, which nobody may poll after.
+    /// Waits for a poll on another thread. A runtime that shuts down drops its tasks and then its timers, which must
+    /// not be polled afterwards.
     fn drop(&mut self) {
         *self.0.future.lock() = None;
     }
 }
 
-/// Tokio as openraft uses it, with tasks that [`run_woken`] can run.
+/// openraft's tokio runtime, with tasks that [`run_woken`] can run.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -183,8 +186,9 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    /// openraft calls this for heartbeats, votes and transfers, and allows them one heartbeat interval or election timeout.
-    /// A distant peer or a slow disk then never counts. The peer client has its own deadlines, so these are lengthened.
+    /// openraft calls this for heartbeats, votes and transfers, with one heartbeat interval or election timeout. A
+    /// distant peer or a slow disk would always miss that. The peer client has its own deadlines, so these are
+    /// extended.
     fn timeout<R, F: Future<Output = R> + Send>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration.max(super::elections::SYNC_WITHIN), future)
     }
@@ -221,7 +225,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(20);
 
-    /// A task that does what it is sent, and tells on which thread.
+    /// A task that runs the jobs that it is sent, and reports the thread that ran each.
     struct Rig {
         runtime: tokio::runtime::Runtime,
         jobs: UnboundedSender<BoxFuture<'static, ()>>,
@@ -243,7 +247,7 @@ mod tests {
                     7
                 })
             };
-            // Behind it on the one thread: the task waits for a job then.
+            // This runs after the task on the only thread, so the task is then waiting for a job.
             runtime.block_on(runtime.spawn(async {})).unwrap();
             Self { runtime, jobs, done, ended }
         }

@@ -1,17 +1,16 @@
-//! The leader's lease: until when no other node can have been elected, on a clock that counts suspension.
+//! The leader's lease: the time during which no other node can have been elected.
 //!
-//! A follower that accepts an append or a heartbeat promises to elect nobody for [`PROMISE_MS`] (openraft's vote handling;
-//! what it does not keep over a restart is kept by [`Lease::may_vote`]). So from the moment at which requests were *sent*
-//! that a quorum has accepted, nobody else can lead for that long. We rely on three quarters of it, for clocks that run
-//! at different rates.
+//! A follower that accepts an append or a heartbeat promises not to vote for [`PROMISE_MS`]. openraft enforces this,
+//! and [`Lease::may_vote`] covers restarts. So once a quorum has accepted a request, no other node can be elected
+//! within that time of its *sending*. The lease lasts three quarters of that time, to allow for clock drift.
 //!
-//! Kept by ourselves and not taken from openraft's metrics, for two reasons. Their clock stands still while a machine is
-//! suspended. And a stream's requests that add no entries are booked as accepted with the entries before them, at their
-//! own, later time, though the follower may never have got them (`InflightAppendQueue`). Here an answer counts for the
-//! one request it answers ([`witness`]).
+//! openraft's metrics are not used for this, for two reasons. Their clock stops while the machine is suspended. And
+//! openraft's `InflightAppendQueue` counts a request without entries as accepted together with the entries before it,
+//! at its own later time, although the follower may never have received it. Here a response counts only for its own
+//! request ([`witness`]).
 //!
-//! Readers take no lock: two atomics, term and time. The time is never of an earlier term than the term that is read
-//! after it.
+//! Readers take no lock. They read two atomics, the time and then the term. The time is reset before the term changes,
+//! so a time from an earlier term is never paired with a later term.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,61 +23,61 @@ use crate::types::Term;
 
 pub mod witness;
 
-/// How long a follower elects nobody after it heard from a leader: openraft's `election_timeout_max`.
+/// How long a follower refuses to vote after it heard from a leader: the minimum for openraft's `election_timeout_max`.
 pub const PROMISE_MS: u64 = 800;
-/// How long the leader relies on that, from the sending of what a quorum has accepted.
+/// How long the lease lasts, from the sending of a request that a quorum has accepted.
 pub const LEASE_MS: u64 = PROMISE_MS * 3 / 4;
-/// Without a quorum for that long, a leader serves nobody any more: clients are told to look for another.
+/// After this long without a quorum, a leader refuses requests, so that clients look for another leader.
 pub const LOST_MS: u64 = 2 * PROMISE_MS;
 
-/// No quorum is needed but this node.
+/// The send time that stands for this node's own acceptance, which never expires.
 const ALWAYS: u64 = u64::MAX;
 
-/// When a request was sent, microseconds of the clock that counts suspension.
+/// When a request was sent, in microseconds of a clock that keeps running during suspension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sent(u64);
 
 impl Sent {
-    /// Now, before it is sent.
+    /// Returns the current time. Call it before sending.
     pub fn now() -> Self {
         Self(clock::boot_us())
     }
 
-    /// More than that long ago.
+    /// Returns whether at least `ms` milliseconds have passed.
     pub fn is_over(self, ms: u64) -> bool {
         !within(self.0, ms)
     }
 }
 
-/// See the module.
+/// Tracks the leader's lease, and a restarted node's promise not to vote.
 #[derive(Debug)]
 pub struct Lease {
     me: u64,
     book: Mutex<Book>,
-    /// The term that `sent_us` is about.
+    /// The term that `sent_us` belongs to.
     term: AtomicU64,
-    /// When that was sent which a quorum has accepted; 0 for never.
+    /// The send time of the newest request that a quorum has accepted, or 0 if there is none.
     sent_us: AtomicU64,
-    /// Somebody waits for the next renewal.
+    /// The sequencer waits for the next renewal.
     awaited: AtomicBool,
     renewed: Notify,
-    /// Before this time no vote is given: the promise of the process before this one may still hold.
+    /// This node does not vote before this time, because its previous process may have promised not to.
     votes_from_us: u64,
 }
 
 #[derive(Debug, Default)]
 struct Book {
     term: u64,
-    /// Given up in this term: leadership is being transferred.
+    /// The last term whose lease was revoked for a leadership transfer.
     revoked: u64,
-    /// The voters in force; two sets while they change.
+    /// The effective voters. There are two sets during joint consensus.
     voters: Vec<BTreeSet<u64>>,
-    /// When that was sent which a peer has accepted last, in `term`.
+    /// For each peer, the send time of the newest request that it accepted in `term`.
     accepted: BTreeMap<u64, Sent>,
 }
 
 impl Lease {
-    /// None yet. `restarted`: an earlier process of this node may have promised not to vote.
+    /// Creates an invalid lease. `restarted` says that an earlier process of this node may have promised not to vote.
     pub fn new(me: u64, restarted: bool) -> Self {
         Self {
             me,
@@ -91,9 +90,9 @@ impl Lease {
         }
     }
 
-    // === What happens ===
+    // === Updates ===
 
-    /// The voters in force: a majority of each set is a quorum.
+    /// Sets the effective voters. A quorum needs a majority of each set.
     pub fn set_voters(&self, voters: Vec<BTreeSet<u64>>) {
         let mut book = self.book.lock();
         if book.voters != voters {
@@ -102,12 +101,12 @@ impl Lease {
         }
     }
 
-    /// This node leads that term.
+    /// Records that this node is the leader of `term`.
     pub fn lead(&self, term: Term) {
         self.enter(&mut self.book.lock(), term.0);
     }
 
-    /// `peer` accepted what was sent to it then, in that term.
+    /// Records that `peer` accepted a request of `term` that was sent at `sent`.
     pub fn accepted(&self, term: Term, peer: u64, sent: Sent) {
         let mut book = self.book.lock();
         self.enter(&mut book, term.0);
@@ -123,7 +122,7 @@ impl Lease {
         }
     }
 
-    /// Gives the lease of this term up, for good: the followers are about to be released from their promise.
+    /// Revokes the lease for the rest of `term`, because the followers are about to be released from their promise.
     pub fn revoke(&self, term: Term) {
         let mut book = self.book.lock();
         self.enter(&mut book, term.0);
@@ -135,7 +134,7 @@ impl Lease {
         if term > book.term {
             book.term = term;
             book.accepted.clear();
-            // Not valid, until the term is another one.
+            // Reset the time first, so that no reader pairs the old time with the new term.
             self.sent_us.store(0, Ordering::Release);
             self.term.store(term, Ordering::Release);
             self.publish(book);
@@ -147,7 +146,7 @@ impl Lease {
         self.sent_us.store(sent_us, Ordering::Release);
     }
 
-    /// The latest time such that a majority of every set accepted what was sent then or later.
+    /// Returns the latest time such that a majority of each voter set accepted a request sent then or later.
     fn quorum_sent_us(&self, book: &Book) -> u64 {
         let of_peer = |id: &u64| book.accepted.get(id).map_or(0, |sent| sent.0);
         let of_set = |set: &BTreeSet<u64>| {
@@ -158,54 +157,54 @@ impl Lease {
         book.voters.iter().map(of_set).min().unwrap_or(0)
     }
 
-    // === What is asked ===
+    // === Queries ===
 
-    /// Nobody else led at `now`, and this node leads `term`.
+    /// Returns whether this node holds a valid lease for `term`, so that no other node can be the leader.
     pub fn is_valid(&self, term: Term) -> bool {
         self.sent_us(term).is_some_and(|sent_us| within(sent_us, LEASE_MS))
     }
 
-    /// A quorum has accepted, in that term, what was sent after `since`.
+    /// Returns whether a quorum has accepted a request of `term` that was sent after `since`.
     pub fn is_confirmed(&self, term: Term, since: Sent) -> bool {
         self.sent_us(term).is_some_and(|sent_us| sent_us > since.0)
     }
 
-    /// Without a quorum for so long that clients should look for another leader. `began`: when the term did here.
+    /// Returns whether no quorum has responded for [`LOST_MS`], counted from `began` at the earliest.
     pub fn is_lost(&self, term: Term, began: Sent) -> bool {
         let last_us = self.sent_us(term).unwrap_or(0).max(began.0);
         !within(last_us, LOST_MS)
     }
 
-    /// When that was sent which a quorum has accepted in that term.
+    /// Returns the send time of the newest request of `term` that a quorum has accepted.
     fn sent_us(&self, term: Term) -> Option<u64> {
         let sent_us = self.sent_us.load(Ordering::Acquire);
         (sent_us > 0 && self.term.load(Ordering::Acquire) == term.0).then_some(sent_us)
     }
 
-    /// Asks to be told of the next renewal by [`Lease::renewed`].
+    /// Requests that the next renewal wakes [`Lease::renewed`].
     pub fn await_renewal(&self) {
         self.awaited.store(true, Ordering::Release);
     }
 
-    /// Waits for a renewal that was asked for.
+    /// Waits for the renewal requested by [`Lease::await_renewal`].
     pub async fn renewed(&self) {
         self.renewed.notified().await;
     }
 
-    /// Whether this node may vote, or ask for votes. openraft forgets at a restart that it has promised not to.
+    /// Returns whether this node may vote or request votes. openraft forgets its promise not to on a restart.
     pub fn may_vote(&self) -> bool {
         clock::boot_us() >= self.votes_from_us
     }
 
-    /// How long it still may not.
+    /// Returns the milliseconds until this node may vote.
     pub fn votes_in_ms(&self) -> u64 {
         self.votes_from_us.saturating_sub(clock::boot_us()).div_ceil(1000)
     }
 }
 
 impl Log {
-    /// [`Log::serving`], and only while no other node can have been elected: whatever was read before this call, under
-    /// that term, was the newest there was. For answers that name the newest state, as ListOffsets.
+    /// Returns [`Log::serving`], but only while the lease is valid. Reads in that term before this call then saw the
+    /// newest state. Used for responses that must be current, such as ListOffsets.
     pub fn leased(&self) -> Option<Term> {
         self.node.sequencer.leased()
     }

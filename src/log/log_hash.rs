@@ -1,9 +1,9 @@
 //! A running hash of the applied log, which replicas compare ([`cross_check`](super::cross_check)).
 //!
-//! Each entry's hash covers the previous hash, the entry's id and its stored bytes. Checkpoints carry the hash behind the
-//! membership, where earlier releases ignore it. A node that starts from a checkpoint without one begins a new chain, and
-//! two hashes are comparable only if their chains begin at the same index. All replicas begin a new chain when the feature
-//! level first rises, so an upgraded cluster is comparable from then on.
+//! Each entry's hash covers the previous hash, the entry's id and its stored bytes. Checkpoints store the hash after
+//! the membership, where earlier releases ignore it. A node that starts from a checkpoint without a hash begins a new
+//! chain. Two hashes are comparable only if their chains begin at the same index. All replicas begin a new chain when
+//! the feature level first rises, so an upgraded cluster is comparable from then on.
 
 use std::collections::VecDeque;
 

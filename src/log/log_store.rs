@@ -1,12 +1,14 @@
-//! openraft's log storage over [`Wal`]: the wal keeps bytes, this keeps the newest entries (see [`Tail`]) and the ids.
+//! openraft's log storage on top of [`Wal`]. The WAL stores the bytes, and [`Tail`] caches the newest entries and ids.
 //!
-//! - `append` makes entries readable, queues them and returns; the wal's writer thread completes them, one fdatasync per group.
-//! - A vote is durable before `save_vote` returns, in the same queue. The committed id goes with the next group.
-//! - `truncate_after` waits until the cut is durable. Cuts are counted, so that no completion of a removed entry is taken for one
-//!   of its successor.
-//! - Any error of the writer is final: it is reported once through [`Fatal`] and every later operation fails.
+//! - `append` makes entries readable, queues them and returns. The WAL's writer thread completes them, with one
+//!   fdatasync per group.
+//! - A vote uses the same queue, and is durable before `save_vote` returns. The committed id is written with the next
+//!   group.
+//! - `truncate_after` waits until the truncation is durable. Truncations are counted, so that the completion of a
+//!   removed entry is not mistaken for that of its replacement.
+//! - A write error is final. It is reported through [`Fatal`], and every later operation fails.
 //!
-//! Reads take from memory what is there and the rest from the wal, in pieces of about 4 MiB.
+//! Reads use the cache where possible, and otherwise the WAL, in chunks of about 4 MiB.
 
 use std::fmt::Debug;
 use std::io;
@@ -35,7 +37,7 @@ use crate::traces::Moment;
 use crate::types::LogIndex;
 use crate::wal::{Frame, Recovered, Wal, WalError};
 
-/// The log store; clones share everything, and each is a reader too.
+/// The log store. Clones share their state, and each is also a log reader.
 #[derive(Clone)]
 pub struct LogStore {
     shared: Arc<Shared>,
@@ -44,9 +46,9 @@ pub struct LogStore {
 struct Shared {
     wal: Wal,
     tail: Mutex<Tail>,
-    /// Index behind the last entry known to be durable here. The writer thread raises it, checkpoints wait for it.
+    /// The index after the last entry that is durable here. The writer thread raises it, and checkpoints wait for it.
     durable: watch::Sender<u64>,
-    /// Bytes appended since the log was opened: what the checkpoint interval counts.
+    /// Bytes appended since the log was opened, for scheduling checkpoints.
     appended_bytes: AtomicU64,
     /// When the last vote was synced, and how long that took.
     vote_sync: Mutex<Option<(Instant, Duration)>>,
@@ -55,22 +57,22 @@ struct Shared {
     meters: Arc<Meters>,
 }
 
-/// What the log contained when it was opened, beyond what openraft asks for.
+/// The log's committed, purged and last ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
     /// The last committed id that was saved.
     pub committed: Option<LogId>,
     /// The last purged id.
     pub purged: Option<LogId>,
-    /// The last id, of an entry or purged.
+    /// The id of the last entry, or the purged id if the log is empty.
     pub last: Option<LogId>,
 }
 
 impl LogStore {
-    /// The store over an open wal.
+    /// Creates the store on an open WAL.
     ///
     /// # Errors
-    /// If what the wal recovered is not ours: a vote or id of another length.
+    /// If the recovered vote or one of the recovered ids cannot be decoded.
     pub fn new(
         wal: Wal,
         recovered: &Recovered,
@@ -106,18 +108,18 @@ impl LogStore {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Whether nobody else reads this log.
+    /// Returns the flag that says whether this node is the only member.
     pub fn sole_member(&self) -> &SoleMember {
         &self.shared.sole_member
     }
 
-    /// The ids that recovery starts from.
+    /// Returns the current committed, purged and last ids.
     pub fn stored(&self) -> Stored {
         let tail = self.shared.tail.lock();
         Stored { committed: tail.committed, purged: tail.purged, last: tail.last }
     }
 
-    /// Whether this node has taken another one for its leader, and so promised to elect nobody for a while.
+    /// Returns whether the stored vote names another node as the leader. This node may then have promised not to vote.
     pub fn has_followed(&self, me: u64) -> bool {
         let vote = self.shared.tail.lock().vote;
         vote.is_some_and(|vote| vote.committed && vote.leader_id.voted_for != me)
@@ -133,23 +135,23 @@ impl LogStore {
         *self.shared.vote_sync.lock()
     }
 
-    /// Follows the index behind the last durable entry.
+    /// Returns a receiver for the index after the last durable entry.
     pub fn durable(&self) -> watch::Receiver<u64> {
         self.shared.durable.subscribe()
     }
 
-    /// Bytes appended since the log was opened.
+    /// Returns the bytes appended since the log was opened.
     pub fn appended_bytes(&self) -> u64 {
         self.shared.appended_bytes.load(Ordering::Relaxed)
     }
 
-    /// The wal below.
+    /// Returns the underlying WAL.
     pub fn wal(&self) -> &Wal {
         &self.shared.wal
     }
 
-    /// Entries from `from` to before `to`, as far as the log holds them: about `bytes_max`, but at least one if there
-    /// is one. Reads files where memory does not reach: call it where blocking is fine, or through `read`.
+    /// Reads the entries in `from..to` that the log holds, up to about `bytes_max` but at least one if there is one.
+    /// Blocks on file I/O for entries that are not cached. Async callers use `read`.
     ///
     /// # Errors
     /// If an entry is missing or damaged.
@@ -160,7 +162,7 @@ impl LogStore {
         }
     }
 
-    /// The same for async callers: files are read on the blocking pool, and the cache answers at once.
+    /// Reads like `read_blocking`, but moves file I/O to the blocking pool.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
         match self.read_cached(from, to, bytes_max) {
             Ok(entries) => Ok(entries),
@@ -172,7 +174,7 @@ impl LogStore {
         }
     }
 
-    /// What memory has; Err names the part in front of it, which is on disk.
+    /// Reads from the cache. If the range starts before the cache, returns the part to read from disk as the error.
     fn read_cached(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<RaftEntry>, (u64, u64)> {
         let tail = self.shared.tail.lock();
         let (start, end) = tail.stored();
@@ -187,7 +189,7 @@ impl LogStore {
     fn read_stored(&self, (from, to): (u64, u64), bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
         let frames = match self.shared.wal.read(LogIndex(from), LogIndex(to), bytes_max) {
             Ok(frames) => frames,
-            // Purged or truncated since the range was taken: ask again with the bounds of now.
+            // The entries were purged after the range was computed. Retry with the current bounds.
             Err(WalError::Missing(_)) if self.shared.tail.lock().stored().0 > from => {
                 return self.read_blocking(from, to, bytes_max);
             }
@@ -200,7 +202,7 @@ impl LogStore {
         frames.into_iter().map(decode).collect()
     }
 
-    /// Runs an operation of the wal and waits until it is durable.
+    /// Queues a WAL operation and waits until it is durable.
     async fn durably(&self, queue: impl FnOnce(&Wal, crate::wal::Done)) -> io::Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let fatal = self.shared.fatal.clone();
@@ -212,7 +214,7 @@ impl LogStore {
     }
 }
 
-/// An error of the writer, reported and made openraft's.
+/// Reports a write error as fatal, and returns a copy for openraft.
 fn lost(fatal: &Fatal, error: &io::Error) -> io::Error {
     fatal.report(format!("the log cannot be written: {error}"));
     io::Error::new(error.kind(), error.to_string())
@@ -236,7 +238,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (from, to)
 }
 
-/// Entries of a range, piece by piece: never more than a piece is in memory beyond the cache.
+/// Streams a range of entries. Besides the cache, at most one chunk is in memory.
 fn pieces(store: LogStore, from: u64, to: u64) -> impl Stream<Item = io::Result<RaftEntry>> + Send {
     use futures_util::{StreamExt, TryStreamExt, stream};
     let piece = move |from: u64| {
@@ -271,7 +273,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (from, to) = bounds(&range);
-        // Apply asks so, and without other members nobody wants what is applied: the next entries get memory that is still in the processor's cache.
+        // Apply reads through this call. Without other members, applied entries are not needed again. Evicting them
+        // lets new entries reuse memory that is still in the CPU cache.
         if self.sole_member().get() {
             self.shared.tail.lock().evict_before(from);
         }
@@ -289,7 +292,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         use futures_util::{StreamExt, stream};
         let (from, to) = bounds(&range);
         let store = self.clone();
-        // The vote is looked at again after every entry was taken: entries of another leader must not be sent as this one's.
+        // Check the vote again after reading each entry: another leader's entries must not be sent as this leader's.
         let entries = pieces(self.clone(), from, to).map(Some).chain(stream::iter([None]));
         let checked = entries.scan(false, move |ended, entry| {
             let vote = store.shared.tail.lock().vote;
@@ -378,7 +381,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let shared = self.shared.clone();
         let done = Box::new(move |result: Result<(), Arc<io::Error>>| match result {
             Ok(()) => {
-                // In a group that ends with a cut, this comes after it: the writer completes the newest first.
+                // If a group ends with a truncation, this runs after it, because the writer completes the newest first.
                 if shared.tail.lock().written(last, cuts) {
                     let end = last.0 + 1;
                     shared.durable.send_if_modified(|durable| end > std::mem::replace(durable, end.max(*durable)));
@@ -402,7 +405,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         };
         let last = last_log_id.map(|id| LogIndex(id.index()));
         self.durably(|wal, done| wal.truncate_after(last, done)).await?;
-        // What was under way when the cut was asked for was synced before it, and its completions count no more.
+        // Earlier appends were synced before the truncation, and their completions are ignored.
         self.shared.durable.send_if_modified(|durable| std::mem::replace(durable, end) != end);
         Ok(())
     }
@@ -413,7 +416,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let shared = self.shared.clone();
         let done = Box::new(move |result: Result<(), Arc<io::Error>>| match result {
             Ok(()) => {
-                // Beyond the last entry: a checkpoint was received, which holds what the log never had.
+                // A purge can pass the last entry: a received checkpoint covers entries that this log never had.
                 let end = log_id.index() + 1;
                 shared.durable.send_if_modified(|durable| end > std::mem::replace(durable, end.max(*durable)));
             }

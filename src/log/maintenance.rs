@@ -1,11 +1,11 @@
-//! Maintenance mode, in Redpanda's manner: a node that is about to be restarted gives leadership away and does not take it again. It
-//! follows, votes and serves readers as before.
+//! Maintenance mode, as in Redpanda: a node that is about to be restarted gives up leadership and does not take it
+//! again. It still replicates, votes and serves reads.
 //!
-//! - Which node it is stands in the replicated state ([`Configs::maintenance`](crate::state::configs::Configs::maintenance)), so that
-//!   every node knows it and a restart does not end it. One node at a time: the others must be able to lead.
-//! - A leader in maintenance gives leadership away as soon as another voter follows closely (`Membership::relieve`).
-//! - Writes go before maintenance. Where nobody has led for `STANDS_AFTER`, the others lack something that was acknowledged or are
-//!   gone, so the node stands for election as any other; what it wins it gives away again.
+//! - The node's id is in the replicated state ([`Configs::maintenance`](crate::state::configs::Configs::maintenance)),
+//!   so every node knows it and a restart does not end the mode. Only one node can be in maintenance at a time.
+//! - A leader in maintenance transfers leadership as soon as another voter is in sync (`Membership::relieve`).
+//! - Availability takes priority. After `STANDS_AFTER` without a leader, the other nodes are down or lack acknowledged
+//!   entries. The node then stands for election like any other, and transfers leadership again when it can.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,24 +18,25 @@ use crate::leader::request::{Caller, Request, Response};
 use crate::state::configs::Configs;
 use crate::types::Refusal;
 
-/// Without a leader for that long, a node in maintenance stands for election: some rounds of the others, who begin within 0.8 s.
+/// A node in maintenance stands for election after this long without a leader. That leaves the others several rounds:
+/// by default they start within 0.8 s.
 const STANDS_AFTER: Duration = Duration::from_secs(3);
-/// After leadership could not be given away, or a node not be forgotten, the next try waits for that long.
+/// The delay before retrying a failed leadership transfer, or a failed attempt to clear a removed node's maintenance.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// A node in maintenance, as one node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Maintenance {
-    /// Which node it is.
+    /// The node's id.
     pub node_id: u64,
-    /// Another node leads: it can be restarted.
+    /// Another node is the leader, so this one can be restarted.
     pub finished: bool,
-    /// It leads, and no other voter follows closely.
+    /// It is the leader, and no other voter is in sync.
     pub stuck: bool,
 }
 
 impl Log {
-    /// The node in maintenance, if there is one.
+    /// Returns the node in maintenance, if any.
     pub fn maintenance(&self) -> Option<Maintenance> {
         let node_id = self.node.sequencer.maintenance()?;
         let status = self.status();
@@ -47,10 +48,10 @@ impl Log {
 }
 
 impl Membership {
-    /// Begins or ends the maintenance of a node, as the leader. Idempotent.
+    /// Starts or ends a node's maintenance. Runs on the leader, and is idempotent.
     ///
     /// # Errors
-    /// If it is no member, another one is in maintenance, or nobody else could lead.
+    /// If the node is not a member, another node is in maintenance, or there is no other voter.
     pub(super) async fn maintain(&self, id: u64, begins: bool) -> Result<Changed, MembershipError> {
         let _one = self.alone().await?;
         let now = self.transfer.sequencer.maintenance();
@@ -84,8 +85,8 @@ impl Membership {
         }
     }
 
-    /// What a leader does about maintenance: gives leadership away if it is the one, and forgets a node that was removed.
-    /// `failed`: when that last went wrong.
+    /// Enforces maintenance on the leader: transfers leadership if this node is in maintenance, and ends the
+    /// maintenance of a removed node. `failed` is the time of the last failed attempt.
     pub(super) async fn relieve(&self, failed: &mut Option<Instant>) {
         let Some(node) = self.transfer.sequencer.maintenance() else { return };
         if self.transfer.sequencer.leased().is_none() || failed.is_some_and(|at| at.elapsed() < AGAIN_AFTER) {
@@ -109,7 +110,8 @@ impl Membership {
     }
 }
 
-/// Lets this node stand for election, in maintenance only once nobody has led for long. Ends with the runtime.
+/// Enables elections on this node. In maintenance, does so only after a long time without a leader. Runs until the
+/// runtime stops.
 pub async fn stand(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
     let me = peers.identity().node_id;
     let mut led = Instant::now();

@@ -1,14 +1,14 @@
-//! Who belongs to the cluster: adding, removing and replacing nodes.
+//! Cluster membership: adding, removing and replacing nodes.
 //!
 //! ```text
-//!  add:     ask the node who it is ─▶ learner ─▶ (checkpoint, log) ─▶ close to the end ─▶ voter
-//!  remove:  the leader itself first gives leadership away; then joint consensus without the node, which is told
+//!  add:     query the node's identity ─▶ learner ─▶ (checkpoint, log) ─▶ caught up ─▶ voter
+//!  remove:  transfer leadership if the node is the leader ─▶ joint consensus without it ─▶ notify it
 //!  replace: add, then remove
 //! ```
 //!
-//! Decided at the leader; any other node passes the question on. One change at a time, and each is idempotent. Whoever leads
-//! makes voters of learners that have caught up and ends a change that its predecessor left half done
-//! ([`Membership::tend`]), so an operator needs to ask only once. Members that change their addresses: [`moving`](super::moving).
+//! The leader makes each change, and other nodes forward requests to it. Changes run one at a time and are idempotent.
+//! Every leader promotes learners that have caught up and finishes a change that its predecessor left incomplete
+//! ([`Membership::tend`]), so an operator needs only one request. For address changes, see [`moving`](super::moving).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,82 +33,82 @@ pub(super) use failure::ended;
 mod discovery;
 mod failure;
 
-/// A learner this close to the end of the log becomes a voter: what is in flight under load.
+/// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
 /// How long a change waits for another one to end.
 const BUSY_WITHIN: Duration = Duration::from_secs(5);
-/// How long a change may take to be committed before its fate is called unknown.
+/// How long a change may take to commit before its result counts as unknown.
 pub(super) const CHANGED_WITHIN: Duration = Duration::from_secs(20);
-/// How long a node that passes a change on waits for the leader: a transfer of leadership may come first.
+/// How long a node waits for the leader's response to a forwarded change, which may include a leadership transfer.
 const PASSED_ON_WITHIN: Duration = Duration::from_secs(30);
 
-/// How often the members are looked after.
+/// The interval of the periodic membership checks.
 pub(super) const TEND_EVERY: Duration = Duration::from_millis(200);
-/// A node that has heard from no leader for that long asks whether it still is a member, and as often again.
+/// A node that hears from no leader asks at this interval whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// After that long a node tells that it waits to be added: one that is just being founded knows soon.
+/// The delay before a node first logs that it waits to be added. A founding member normally joins sooner.
 const TELL_AFTER: Duration = Duration::from_secs(2);
-/// How often it tells so.
+/// How often that line is repeated.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
-/// What an operator asks for.
+/// A requested change of the membership or the leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Take in the node that listens for peers there; it must have this id, if one is given.
+    /// Add the node at a peer address.
     Add {
-        /// The id it must have.
+        /// The id that it must have, if given.
         id: Option<u64>,
-        /// Where it listens for peers.
+        /// Its peer address.
         address: String,
     },
-    /// Let a node go.
+    /// Remove a node.
     Remove(u64),
-    /// Make that node the leader, or any other.
+    /// Transfer leadership to this node, or to any other if None.
     Transfer(Option<u64>),
-    /// A member has other addresses now; it says so itself.
+    /// Update a member's addresses. The member sends this itself.
     Move {
-        /// Which.
+        /// The member's id.
         id: u64,
-        /// Its addresses.
+        /// Its new addresses.
         node: Node,
     },
-    /// A node shall not lead, or may again ([`maintenance`](super::maintenance)).
+    /// Start or end a node's [`maintenance`](super::maintenance).
     Maintain {
-        /// Which.
+        /// The node's id.
         id: u64,
-        /// Whether its maintenance begins.
+        /// True to start maintenance, false to end it.
         begins: bool,
     },
 }
 
-/// What became of it.
+/// The result of a [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Changed {
-    /// The node with this id follows, and votes as soon as it has caught up.
+    /// The node is a learner, and becomes a voter once it has caught up.
     Learns(u64),
-    /// The node with this id votes.
+    /// The node is a voter.
     Votes(u64),
-    /// It is not a member (any more).
+    /// The node is not a member.
     Gone,
-    /// This node leads.
+    /// The node is the leader.
     Leads(u64),
-    /// This node gives leadership away, and does not take it again.
+    /// The node is in maintenance.
     InMaintenance(u64),
-    /// This node may lead.
+    /// The node is not in maintenance.
     Available(u64),
 }
 
-/// Changes members, where this node leads.
+/// Runs membership changes on the leader, and forwards them on other nodes.
 pub struct Membership {
-    /// Over this.
+    /// The Raft node.
     pub raft: Raft,
-    /// The way to the others.
+    /// The connections to other nodes.
     pub peers: Arc<Peers>,
-    /// Gives leadership away.
+    /// Transfers leadership.
     pub transfer: Transfer,
-    /// One change at a time.
+    /// Held during a change, so that only one runs at a time.
     pub one: Mutex<()>,
-    /// Whether this node knows what was committed when it came up.
+    /// Whether this node has applied everything that was committed when it started.
     pub caught_up: watch::Sender<bool>,
 }
 
@@ -117,13 +117,13 @@ impl Membership {
         self.peers.identity().node_id
     }
 
-    /// The addresses of all members, and of the leader if another node leads.
+    /// Reads Raft's current metrics.
     pub(super) fn look<T>(&self, look: impl FnOnce(&RaftMetrics) -> T) -> T {
         let metrics = self.raft.metrics();
         look(&metrics.borrow_watched())
     }
 
-    /// Changes what is asked, here or at the leader.
+    /// Makes a change, or forwards it to the leader.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -154,7 +154,7 @@ impl Membership {
         }
     }
 
-    /// Changes what is asked, as the leader.
+    /// Makes a change on the leader. Fails on any other node.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -172,7 +172,7 @@ impl Membership {
         }
     }
 
-    /// Waits for the end of another change: often it is a learner that becomes a voter.
+    /// Waits for any running change to finish, often the promotion of a learner, and takes the lock.
     pub(super) async fn alone(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
         tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)
     }
@@ -193,7 +193,7 @@ impl Membership {
         })
     }
 
-    /// An earlier leader may have left a change half done: another one in between would take some of it back.
+    /// Returns whether joint consensus is in effect. A new change could then undo part of the unfinished one.
     pub(super) fn is_half_done(&self) -> bool {
         self.look(|metrics| metrics.membership_config.membership().get_joint_config().len() > 1)
     }
@@ -236,7 +236,7 @@ impl Membership {
         Ok(Changed::Learns(found_id))
     }
 
-    /// How a node is removed; None if it is no member.
+    /// Returns the change that removes a node, or None if it is not a member.
     fn removal(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
         let (node, voters, close) = self.look(|metrics| {
             let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
@@ -258,7 +258,7 @@ impl Membership {
         Ok(Some((node, ChangeMembers::RemoveVoters(BTreeSet::from([id])))))
     }
 
-    /// The same; a leader that was just elected has yet to hear from the others.
+    /// Retries `removal` briefly if there is no majority: a new leader has not heard from its followers yet.
     async fn removal_soon(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
         let began = Instant::now();
         loop {
@@ -284,7 +284,7 @@ impl Membership {
         Ok(Changed::Gone)
     }
 
-    /// Leadership goes first; whoever takes it removes this node.
+    /// Transfers leadership, then asks the new leader to remove this node.
     async fn remove_myself(&self) -> Result<Changed, MembershipError> {
         self.removal_soon(self.me()).await?;
         let leader = self.give_away(None).await?;
@@ -293,7 +293,8 @@ impl Membership {
         self.pass_on(leader, &node, &Change::Remove(self.me())).await
     }
 
-    /// Nobody sends it the entry that removed it. If it cannot be reached it finds out when it asks.
+    /// Notifies a removed node, which does not receive the entry that removed it. An unreachable node finds out later
+    /// through `is_removed`.
     async fn tell_removed(&self, id: u64, node: &Node) {
         let told = async {
             let mut link = Link::to(self.peers.clone(), id, node, Class::Control).await?;
@@ -304,7 +305,7 @@ impl Membership {
         }
     }
 
-    /// Looks after the members while this node leads, and after its own membership while it does not.
+    /// Runs the periodic checks. The leader maintains the membership, and other nodes check that they are members.
     pub async fn run(self: Arc<Self>) {
         let (mut asked, mut told) = (Instant::now(), Instant::now());
         let (mut tell_after, mut unrelieved) = (TELL_AFTER, None);
@@ -333,15 +334,15 @@ impl Membership {
         }
     }
 
-    /// What a leader looks after: learners that have caught up become voters, and a change that was left half done is
-    /// ended. Does one thing at a time; errors are tried again by the next call.
+    /// Promotes learners that have caught up, or finishes an incomplete change. Runs on the leader and makes at most
+    /// one change. The next call retries after an error.
     pub async fn tend(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
         let Some(change) = self.look(due) else { return };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
             && !voters.contains(&self.me())
         {
-            // The other leader ends the change. openraft would let this one go without giving up its lease.
+            // Let the next leader finish the change. openraft would remove this leader without revoking its lease.
             let given = self.give_away(None).await;
             return tracing::info!(?given, "this node is being removed, and gives leadership away first");
         }
@@ -353,7 +354,7 @@ impl Membership {
         }
     }
 
-    /// Whether another member says that this node is none (any more). Asked by a node that hears from no leader.
+    /// Returns whether another member's newer membership omits this node. Called when no leader is heard.
     pub async fn is_removed(&self) -> bool {
         let me = self.me();
         let (others, known): (BTreeMap<u64, Node>, _) = self.look(|metrics| {
@@ -367,7 +368,7 @@ impl Membership {
                 self.discover(Some(id), &node.rpc).await
                 && cluster == self.peers.identity().cluster_id
                 && !members.nodes.contains_key(&me)
-                // One that was away may know the members of before this node was added.
+                // A lagging member may still have the membership from before this node was added.
                 && Some(members.at) > known
             {
                 return true;
@@ -377,7 +378,7 @@ impl Membership {
     }
 }
 
-/// What a leader should do about its members.
+/// Returns the change that the leader should make next, if any.
 fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
     metrics.replication.as_ref()?;
     let effective = &metrics.membership_config;
@@ -390,7 +391,7 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
     }
     let last = metrics.last_log_index.unwrap_or(0);
     let progress = seen_by_leader(metrics);
-    // How far a learner was is known of a dead one too; as a voter it would only raise the majority.
+    // A dead learner still has a matched index. Promoting it would only enlarge the quorum, so it must respond too.
     let ready = |id: &u64| {
         let close = progress.matched.get(id).is_some_and(|at| at.0.saturating_add(CAUGHT_UP_ENTRIES) >= last);
         let heard = progress.heard_ms.get(id).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
@@ -406,8 +407,8 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
 type Removal = (Node, ChangeMembers<u64, Node>);
 
 impl Log {
-    /// Adds the node that listens for peers at `address`, with that id if one is given; at any node. It follows then, and
-    /// votes as soon as it has caught up. Idempotent.
+    /// Adds the node at the peer address `address`, which must have the id `id` if one is given. It joins as a learner
+    /// and becomes a voter once it has caught up. Can be called on any node, and is idempotent.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -415,7 +416,7 @@ impl Log {
         self.change_members(Change::Add { id, address: address.to_owned() }).await
     }
 
-    /// Removes a node; at any node, which may be the one to go. Idempotent.
+    /// Removes a node. Can be called on any node, including that one, and is idempotent.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -423,14 +424,14 @@ impl Log {
         self.change_members(Change::Remove(id)).await
     }
 
-    /// Changes members or who leads; at any node.
+    /// Changes the membership or the leadership. Can be called on any node.
     ///
     /// # Errors
     /// See [`MembershipError`].
     pub async fn change_members(&self, change: Change) -> Result<Changed, MembershipError> {
         let membership = self.node.membership.clone();
         let Some(runtime) = &self.node.runtime.0 else { return Err(MembershipError::NoLeader) };
-        // A task of its own: a caller that goes away must not leave a change half done.
+        // Use a separate task, so that a cancelled caller does not leave the change incomplete.
         let running = runtime.spawn(async move { membership.change(&change).await });
         running.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
     }
@@ -444,7 +445,7 @@ mod tests {
     use crate::log::peers::message::of_id;
     use crate::log::raft_types::TypeConfig;
 
-    /// What leader 1 of these voters and of learner 4 sees: all have the whole log, and these are heard.
+    /// Returns the metrics of leader 1 with these voters and learner 4. All have the whole log, and `heard` respond.
     fn seen(voters: &[u64], heard: &[u64]) -> RaftMetrics {
         let voters: BTreeSet<u64> = voters.iter().copied().collect();
         let node = |id: u64| (id, Node { rpc: format!("n{id}:1"), host: format!("n{id}"), port: 1, ..Node::default() });

@@ -1,6 +1,6 @@
-//! The room's metrics (surface.md §4 B): histograms are fed as things happen, gauges and counters at each scrape.
+//! The log's metrics. Histograms are recorded as events happen, and gauges and counters are set at each scrape.
 //!
-//! The handles are made once: the recorder must be installed before the log is opened, else they lead nowhere.
+//! The histogram handles are created once. If the recorder is installed after the log is opened, they record nothing.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,9 +16,9 @@ use crate::leader::{LeaderStats, OutboxStats};
 use crate::traces::{Moment, Trail};
 use crate::wal::WalStats;
 
-/// Handles of what is measured on the way of a request.
+/// The histograms on the request path.
 pub struct Meters {
-    /// From queueing entries to their being durable, `katomic_raft_append_latency_seconds`.
+    /// The time from queueing entries until they are durable, `katomic_raft_append_latency_seconds`.
     pub append_latency: Histogram,
     /// One fdatasync, `katomic_raft_fsync_latency_seconds`.
     fsync_latency: Histogram,
@@ -26,7 +26,7 @@ pub struct Meters {
     pub append_entries: Histogram,
     /// From proposing to appending, `katomic_aggregator_queue_wait_seconds`.
     queue_wait: Histogram,
-    /// EndTxn received to answered, `katomic_txn_commit_latency_seconds`: commit, abort.
+    /// The time from an EndTxn request to its response, `katomic_txn_commit_latency_seconds`: for commits, then aborts.
     pub end_txn: [Histogram; 2],
 }
 
@@ -44,7 +44,7 @@ impl Default for Meters {
 }
 
 impl Meters {
-    /// An entry is appended: how long its proposal waited, if it is ours. Returns its trail, if its request is followed.
+    /// Records the queue wait of an appended entry that this node proposed. Returns its request's trace, if any.
     pub fn appending(&self, entry: &RaftEntry, now: Instant) -> Option<Arc<Trail>> {
         let EntryPayload::Normal(proposal) = &entry.payload else { return None };
         self.queue_wait.record(now.saturating_duration_since(proposal.proposed()?));
@@ -53,7 +53,7 @@ impl Meters {
         Some(Arc::clone(trail))
     }
 
-    /// Publishes everything that is not a histogram, and the fsyncs between the `before` and `now` counts of the wal.
+    /// Publishes the gauges and counters. Also records the fsyncs between `wal`'s previous and current counters.
     pub fn publish(&self, status: &LogStatus, stats: &LeaderStats, wal: (&WalStats, &WalStats), now_mono_ms: u64) {
         self.publish_fsyncs(wal.0, wal.1);
         let index = |index: Option<crate::types::LogIndex>| index.map_or(0.0, |index| index.0 as f64);
@@ -84,7 +84,7 @@ impl Meters {
         gauge!("katomic_feature_level_supported").set(levels.supported.0);
     }
 
-    /// Publishes the counts of outbox workers.
+    /// Publishes the counters of outbox workers.
     pub fn publish_outbox(stats: &OutboxStats) {
         counter!("katomic_outbox_fused_commits_total").absolute(stats.committed);
         counter!("katomic_outbox_flushes_total").absolute(stats.flushes);
@@ -97,8 +97,8 @@ impl Meters {
         gauge!("katomic_outbox_staged_bytes").set(stats.staged_bytes as f64);
     }
 
-    /// The wal counts and sums its fsyncs and keeps the slowest: the slowest is recorded as itself and the rest at
-    /// their mean, so that sum, count and maximum are exact and the quantiles in between an estimate.
+    /// Records the fsyncs since the last scrape. The WAL keeps only their count, sum and maximum, so all but the
+    /// slowest are recorded at their mean. Count, sum and maximum are exact, and the quantiles are estimates.
     fn publish_fsyncs(&self, before: &WalStats, now: &WalStats) {
         let count = now.syncs.saturating_sub(before.syncs);
         if count == 0 {

@@ -1,15 +1,10 @@
-//! The one log: decide → propose → commit → apply. The only room that knows openraft.
+//! The replicated log: decides requests, then proposes, commits and applies entries. Only this module uses openraft.
 //!
 //! ```text
 //!  submit ─▶ sequencer (Leader) ─▶ raft.write ─▶ log_store ─▶ wal: one fdatasync per group
-//!               ▲        │ answers                                 │ durable, committed
+//!               ▲        │ replies                                 │ durable, committed
 //!               └────────┴────────── apply (Machine, Segments) ◀───┘
 //! ```
-//!
-//! Files: [`entry`] and [`raft_types`] (bytes), [`tail`] and [`log_store`] (entries), [`apply`] (state), [`sequencer`]
-//! and [`in_flight`] (order, answers, bounds), [`snapshot`] (checkpoints), [`recovery`] and [`start`] (start-up),
-//! [`bootstrap`] and [`identity`] (which cluster), [`peers`] (the way to other nodes), [`membership`] and [`moving`] (who
-//! belongs to it, and where they are), [`maintenance`] (who shall not lead).
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -84,21 +79,21 @@ pub use sequencer::Handling;
 use sequencer::{Raft, Sequencer};
 use snapshot::Checkpoints;
 
-/// How long a clean stop waits for proposals to end.
+/// How long a clean shutdown waits for proposals in flight.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 
-/// How the replicated log stands, for health, metrics and Metadata.
+/// The status of the replicated log, for health checks, metrics and Metadata responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogStatus {
     /// This node's id.
     pub node_id: u64,
     /// The current term.
     pub term: Term,
-    /// Who leads, if known.
+    /// The leader's id, if known.
     pub leader: Option<u64>,
-    /// It leads by what is known, but its connections to this node have ended: most likely its process has.
+    /// The last known leader has disconnected or gone silent. Its process has probably stopped.
     pub leader_gone: bool,
-    /// This node leads and its first entry of the term has been applied: it serves.
+    /// This node is the leader, has applied the first entry of its term, and serves requests.
     pub serving: bool,
     /// Last committed index.
     pub committed: Option<LogIndex>,
@@ -106,12 +101,12 @@ pub struct LogStatus {
     pub applied: Option<LogIndex>,
     /// [`Log::is_caught_up`]
     pub caught_up: bool,
-    /// All members, this node among them.
+    /// All members, including this node.
     pub members: Vec<Member>,
 }
 
 impl LogStatus {
-    /// Who leads, unless it is gone: without a majority nobody takes its place, and it stays the last that is known.
+    /// Returns the leader, unless it is gone. Without a majority, Raft keeps naming the last leader.
     pub fn leader_there(&self) -> Option<u64> {
         self.leader.filter(|_| !self.leader_gone)
     }
@@ -126,24 +121,24 @@ pub struct Member {
     pub host: String,
     /// Advertised Kafka port.
     pub port: u16,
-    /// What it advertises on its other listeners, by their names.
+    /// The addresses that it advertises on its other listeners, by listener name.
     pub listeners: Listeners,
     /// Its rack.
     pub rack: Option<String>,
-    /// Where peers reach it, `host:port`; empty if it talks to none.
+    /// The `host:port` of its peer listener. Empty if it has none.
     pub rpc: String,
-    /// It votes; a learner only follows.
+    /// True for a voter, false for a learner.
     pub voter: bool,
-    /// It follows closely, as the leader last said (the leader itself always does): Kafka's in-sync replica.
+    /// It is an in-sync replica, as last reported by the leader. The leader is always in sync.
     pub in_sync: bool,
-    /// The last index known to be durable on it; the leader alone knows.
+    /// The last index known to be durable on it. Set only on the leader.
     pub matched: Option<LogIndex>,
-    /// How long ago it last acknowledged that the leader leads; the leader alone knows.
+    /// The time since it last acknowledged the leader. Set only on the leader.
     pub heard_ms: Option<u64>,
 }
 
 impl Member {
-    /// As membership entries name it.
+    /// Returns the addresses in the form that membership entries store.
     fn addresses(&self) -> entry::Node {
         let (rpc, rack) = (self.rpc.clone(), self.rack.clone());
         entry::Node {
@@ -155,7 +150,7 @@ impl Member {
         }
     }
 
-    /// The same node as clients of the listener `name` reach it; one that has no such listener, by its first.
+    /// Returns this member with the address of its listener `name`, or of its first listener if it has no such one.
     pub fn on_listener(mut self, name: &str) -> Self {
         if let Some(address) = self.listeners.get(name) {
             (self.host, self.port) = (address.host.clone(), address.port);
@@ -167,30 +162,30 @@ impl Member {
 /// Why the log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The directory is not this node's, or cannot be used.
+    /// The directory belongs to another node or cluster, or cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log's files.
+    /// The write-ahead log cannot be opened.
     #[error(transparent)]
     Wal(#[from] WalError),
-    /// The checkpoint's state.
+    /// The checkpoint's state cannot be decoded.
     #[error(transparent)]
     State(#[from] SnapshotError),
-    /// The checkpoint's members, or an entry.
+    /// The checkpoint's membership, or an entry, cannot be decoded.
     #[error(transparent)]
     Entry(#[from] entry::EntryError),
-    /// Partition logs.
+    /// The partition logs cannot be opened.
     #[error(transparent)]
     Segments(#[from] SegmentError),
-    /// Something could not be read.
+    /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The manifest and the state in it disagree.
+    /// The checkpoint's manifest and its state name different last entries.
     #[error("the checkpoint's state stands at {state:?}, its manifest at {manifest:?}; refusing to start")]
     CheckpointContradicts {
-        /// What the state says.
+        /// The last entry according to the state.
         state: Option<(LogIndex, Term)>,
-        /// What the manifest says.
+        /// The last entry according to the manifest.
         manifest: Option<(LogIndex, Term)>,
     },
     /// Entries that were durable are gone.
@@ -201,7 +196,7 @@ pub enum LogError {
         /// First index that the log does not contain.
         log: u64,
     },
-    /// The entries behind the checkpoint are gone.
+    /// Entries that follow the checkpoint have been purged.
     #[error(
         "the log begins at {log}, the checkpoint ends before {checkpoint}: a checkpoint is missing; refusing to start"
     )]
@@ -237,13 +232,12 @@ struct Node {
     fatal: Fatal,
     meters: Arc<Meters>,
     transfer_drain: Duration,
-    /// How often retention is looked at.
     retention_check_every: Duration,
-    /// The wal's counts at the last scrape.
+    /// The WAL's counters at the last scrape.
     scraped: Mutex<WalStats>,
 }
 
-/// Raft's runtime. It may not be dropped where tasks run, and the last handle of a log may be held by one.
+/// Raft's runtime. Shuts down in the background, because an async task may drop the last handle of a log.
 struct RaftRuntime(Option<tokio::runtime::Runtime>);
 
 impl Drop for RaftRuntime {
@@ -255,12 +249,11 @@ impl Drop for RaftRuntime {
 }
 
 impl Log {
-    /// Opens the node's log: finds its cluster, replays the log onto the checkpoint, then starts Raft. On an empty directory
-    /// without seeds it forms a cluster of this node alone. Blocks meanwhile: call it off the async threads. A metrics
-    /// recorder must be installed before.
+    /// Finds the node's cluster, replays the log onto the checkpoint and starts Raft. With an empty directory and no
+    /// seeds, forms a single-node cluster. Blocks, so do not call it in a task. Install the metrics recorder first.
     ///
     /// # Errors
-    /// If the directory is another node's, or log and checkpoint are damaged or do not fit each other.
+    /// If the directory belongs to another node, or the log and the checkpoint are damaged or do not match.
     pub fn open(
         mut options: LogOptions,
         disk: Arc<dyn Disk>,
@@ -340,13 +333,13 @@ impl Log {
         })
     }
 
-    /// Hands a request to the leader, in the order of the calls. The answer arrives through the receiver;
-    /// a dropped sender means that the node is stopping: close the connection.
+    /// Submits a request to the leader. Requests are decided in call order, and the receiver gets the response. If the
+    /// sender is dropped, the node is stopping or the term has ended, and the caller must close the connection.
     pub fn submit(&self, caller: Arc<Caller>, request: Request) -> tokio::sync::oneshot::Receiver<Response> {
         self.submit_as(caller, request, Handling::default())
     }
 
-    /// The same; what it proposes is handled like this.
+    /// Submits a request like [`Log::submit`], with a timeout and a trace for its proposals.
     pub fn submit_as(
         &self,
         caller: Arc<Caller>,
@@ -356,27 +349,27 @@ impl Log {
         self.node.store.sole_member().carry_on(|| self.node.sequencer.submit(&caller, request, handling))
     }
 
-    /// A client's connection was accepted. What comes on it once a later term has begun may have been sent before.
+    /// Records a new client connection, so that a later term can recognise connections that are older than itself.
     pub fn accepted(&self, connection: ConnectionId) {
         self.node.sequencer.accepted(connection);
     }
 
-    /// Waits until the sequencer admits more (in-flight bytes and unwritten segments are within their bounds).
+    /// Waits until the proposals in flight and the segment writer's backlog are within their limits.
     pub async fn admitted(&self) {
         self.node.sequencer.admitted().await;
     }
 
-    /// Looks at the replicated state. Short: apply waits meanwhile. Not to be nested, and not to submit from within.
+    /// Reads the replicated state and blocks apply meanwhile. `look` must be short, and must not read again or submit.
     pub fn read<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
         look(&self.node.replica.read())
     }
 
-    /// The term that this node serves, None while it does not: the part of [`Log::status`] that every read asks for.
+    /// Returns the term in which this node serves requests, if any. Cheaper than [`Log::status`].
     pub fn serving(&self) -> Option<Term> {
         self.node.sequencer.serving()
     }
 
-    /// How the log stands.
+    /// Returns the status of the log.
     pub fn status(&self) -> LogStatus {
         let applied = self.node.replica.read().applied().map(|(index, _)| index);
         let metrics = self.node.raft.metrics();
@@ -386,7 +379,7 @@ impl Log {
         LogStatus {
             node_id: self.node.me.node_id,
             term: Term(metrics.current_term),
-            // One without a quorum leads nobody; those who have one may have elected another.
+            // A leader without a quorum is not reported, because the other nodes may have elected a new one.
             leader: metrics
                 .current_leader
                 .filter(|id| *id != self.node.me.node_id || !self.node.sequencer.is_alone())
@@ -400,32 +393,32 @@ impl Log {
         }
     }
 
-    /// Open connections between nodes.
+    /// Returns the number of open peer connections.
     pub fn peer_connections(&self) -> i64 {
         self.node.peers.connections()
     }
 
-    /// The leader's counts.
+    /// Returns the leader's counters.
     pub fn leader_stats(&self) -> LeaderStats {
         self.node.sequencer.stats()
     }
 
-    /// Whose member that is, if this node leads and it is one.
+    /// Returns the client behind a group member, if this node is the leader and the member exists.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.node.sequencer.client_of(member)
     }
 
-    /// The groups that the leader knows.
+    /// Returns the counts of each group that the leader knows.
     pub fn group_counts(&self) -> Vec<GroupCounts> {
         self.node.sequencer.group_counts()
     }
 
-    /// The cluster's id as Kafka's clients see it.
+    /// Returns the cluster id as Kafka clients see it.
     pub fn cluster_id(&self) -> String {
         self.node.identity.kafka_cluster_id()
     }
 
-    /// Publishes the room's gauges and counters; `admin` calls it at each scrape.
+    /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
     pub fn publish_metrics(&self) {
         let now = self.node.store.wal().stats();
         let mut scraped = self.node.scraped.lock();
@@ -445,15 +438,15 @@ impl Log {
         self.publish_damage_metrics();
     }
 
-    /// Waits for the error after which this node must stop: a failed fsync, a failed segment writer, a failed Raft.
+    /// Waits for a fatal error, such as a failure of an fsync, of the segment writer or of Raft.
     pub async fn failed(&self) -> String {
         self.node.fatal.reported().await
     }
 
-    /// Takes a checkpoint now, and purges the log up to it.
+    /// Takes a checkpoint, and purges the entries in it that no other member needs.
     ///
     /// # Errors
-    /// If it could not be written: the last one stays, and the log with it.
+    /// If the checkpoint cannot be written. The previous checkpoint and the log are kept.
     pub async fn checkpoint(&self) -> Result<(), snapshot::CheckpointError> {
         let node = &self.node;
         let keeper = house::Keeper {
@@ -467,8 +460,8 @@ impl Log {
         keeper.checkpoint().await
     }
 
-    /// Stops cleanly: admits nothing more, waits for what is proposed, takes a checkpoint, stops Raft, closes the log.
-    /// The segments stay open: they are the caller's.
+    /// Shuts down cleanly: stops admitting requests, waits for proposals in flight, takes a checkpoint, stops Raft and
+    /// closes the WAL. The segments belong to the caller and stay open.
     pub async fn shutdown(&self) {
         let node = &self.node;
         node.sequencer.stop_admitting();

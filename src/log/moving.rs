@@ -1,16 +1,17 @@
-//! Members whose addresses change: a node that is started with other ports, on another host, in another rack.
+//! Address changes: a member restarts with other ports, on another host or in another rack.
 //!
 //! ```text
-//!  lost or moved ─▶ asks seeds and members who they are ─▶ book
-//!        └───────▶ tells them where it is ─▶ they ask back ─▶ book ─▶ the leader writes it into the membership
+//!  moved, or no leader ─▶ queries seeds and members ─▶ stores their addresses as overrides (`Book`)
+//!        └─▶ announces its own address ─▶ they verify and store it ─▶ the leader writes it into the membership
 //! ```
 //!
-//! - Nobody is believed. An address counts once the node there, asked, has the member's id, cluster and directory, and once
-//!   no other process answers as that node where it was.
-//! - What is in the book is used at once, before the membership names it: when all nodes move at the same time there is no
-//!   leader to write anything before they have found each other.
-//! - Of two processes with copies of one directory, one exits with the reason, and never both. The leader refuses a move
-//!   to a directory that lacks entries which the member has acknowledged, so an outdated copy cannot take its place.
+//! - Every claim is verified. An address is accepted only if the node there has the member's node id, cluster id and
+//!   directory id, and no other process responds as that node at the old address.
+//! - An override is used at once, before the membership has the address. If all nodes move at the same time, there is
+//!   no leader to write anything until they have found each other.
+//! - If two processes run with copies of one directory, exactly one exits and logs the reason. The leader refuses a
+//!   move to a directory that lacks entries which the member has acknowledged, so an outdated copy cannot take its
+//!   place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,25 +27,25 @@ use super::peers::link::Link;
 use super::peers::message::{Answer, Ask, Class, Discovered, Standing};
 use super::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, seen_by_leader};
 
-/// Without a word from a leader for that long a node looks for the others: longer than an election.
+/// A node searches for its peers after this long without hearing a leader. This is longer than an election.
 const LOST_AFTER: Duration = Duration::from_secs(1);
-/// How often it does, and how often one that has moved says so.
+/// How often such a node searches, and how often a moved node announces its address.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How often a leader looks for members that it does not hear: they may be down for days.
+/// How often the leader searches for silent members, which may be down for days.
 const MISSED_EVERY: Duration = Duration::from_secs(5);
-/// How long a node that tells where it is waits to hear what became of it: it is asked back meanwhile.
+/// How long a node waits for the response to its announcement. The peer calls back to verify it meanwhile.
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a node has to do about addresses.
+/// The action that a node must take about addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Touch {
-    /// It hears no leader, or the membership names it otherwise than it is: look around, and tell.
+    /// It hears no leader, or the membership has other addresses for it: search for peers and announce its own.
     Tell,
-    /// It leads and is named otherwise than it is.
+    /// It is the leader, and the membership has other addresses for it: update the membership.
     Rename,
-    /// It leads and does not hear a member.
+    /// It is the leader, and a member is silent: search for that member.
     Look,
-    /// Nothing.
+    /// No action is needed.
     Settled,
 }
 
@@ -68,7 +69,7 @@ enum Duplicate {
 }
 
 impl Membership {
-    /// Keeps this node and the others known to each other, until this process turns out to be the second one of its node.
+    /// Keeps the addresses of this node and its peers current. Reports a fatal error if this process is a duplicate.
     pub async fn keep_in_touch(self: Arc<Self>, fatal: Fatal) {
         let mut last: Option<(Touch, Instant)> = None;
         loop {
@@ -117,13 +118,13 @@ impl Membership {
         Ok(())
     }
 
-    /// Asks seeds and members, and those that they name, who they are; tells them where this node is, if it should.
+    /// Queries the seeds, the members, and the nodes that those list. Optionally announces this node's addresses.
     async fn look_around(&self, tell: bool) -> Result<(), Duplicate> {
         let members = self.peers.named();
         let members = members.iter().map(|(id, node)| self.peers.whereabouts(*id, node).rpc);
         let mut called = BTreeSet::from([self.peers.me().rpc.clone(), String::new()]);
         let mut next: BTreeSet<String> = self.peers.seeds().iter().cloned().chain(members).collect();
-        // Those that are named by whom this node knows, and no further.
+        // Two rounds: the addresses that this node knows, then those that the responses list.
         for _ in 0..2 {
             next.retain(|address| called.insert(address.clone()));
             let answers = futures_util::future::join_all(next.iter().map(|address| self.call(address, tell))).await;
@@ -132,7 +133,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Asks who is there; the addresses that it knows of others.
+    /// Queries one address. Returns the member addresses that the node there knows.
     async fn call(&self, address: &str, tell: bool) -> Result<Vec<String>, Duplicate> {
         match self.talk(address, tell).await {
             Ok(told) => told,
@@ -156,7 +157,7 @@ impl Membership {
         let named = self.peers.named();
         let Some(named) = named.get(&id) else { return Ok(Ok(Vec::new())) };
         if id == me {
-            // Of two that have both moved, the leader will name one.
+            // If both processes have moved, the leader decides between them.
             let second = !self.peers.is_me(&found) && *named == found.node && found.node != *self.peers.me();
             return Ok(if second { Err(Duplicate::Running { id, address: found.node.rpc }) } else { Ok(Vec::new()) });
         }
@@ -183,13 +184,13 @@ impl Membership {
         Ok(Ok(others))
     }
 
-    /// Returns whether this node's own log names it at another peer address than it has.
+    /// Returns whether the membership in this node's own log has another peer address for it.
     fn has_moved(&self) -> bool {
         self.peers.named().get(&self.me()).is_some_and(|named| named.rpc != self.peers.me().rpc)
     }
 
-    /// Returns whether this process must exit for the one that a peer knows at `address`. It stays if both logs still
-    /// name this one as the member, because the other one then exits as soon as the two meet.
+    /// Returns whether this process must exit in favour of the one that a peer knows at `address`. It stays if both
+    /// logs still list this process's address, because the other process then exits as soon as the two meet.
     async fn yields_to(&self, address: &str) -> bool {
         let me = self.me();
         match self.discover(Some(me), address).await {
@@ -200,11 +201,12 @@ impl Membership {
         }
     }
 
-    /// Node `id` has these addresses now, as somebody says. If that is true it counts here from now on, and the leader
-    /// writes it into the membership. Idempotent.
+    /// Handles the claim that node `id` has new addresses. If the claim is verified, this node uses them, and the
+    /// leader also writes them into the membership. Idempotent.
     ///
     /// # Errors
-    /// NoLeader from whoever does not lead; Taken if another process answers as that node; NotMoved if it is not so.
+    /// `NoLeader` if this node is not the leader, `Taken` if another process responds as that node, and `NotMoved` if
+    /// the claim is false.
     pub async fn moved(&self, id: u64, node: &Node) -> Result<Changed, MembershipError> {
         let members = self.peers.named();
         let Some(named) = members.get(&id) else { return Err(not_moved(id, node, "it is no member")) };
@@ -225,7 +227,7 @@ impl Membership {
         Ok(if voter { Changed::Votes(id) } else { Changed::Learns(id) })
     }
 
-    /// Asks the node itself, and whoever is where it was.
+    /// Verifies a claim by querying both the new and the old address.
     async fn verify(&self, id: u64, known: &Node, claimed: &Node) -> Result<(), MembershipError> {
         let not = |why: &str| not_moved(id, claimed, why);
         let found = if id == self.me() {
@@ -241,14 +243,14 @@ impl Membership {
             Ok(other) if other.process != found.process => {
                 Err(MembershipError::Taken { id, address: known.rpc.clone() })
             }
-            // No answer is no proof while it is heard there.
+            // A timeout does not prove that the old process is gone while it still acknowledges heartbeats.
             Err(error) if error.kind() == io::ErrorKind::TimedOut && self.hears(id) => Err(MembershipError::Busy),
             Ok(_) | Err(_) => self.check_log(id, claimed).await,
         }
     }
 
-    /// Checks that a moved node has every entry that the member acknowledged to this leader. A node at the address
-    /// that its own log names passes anyway: it is the original, back after a copy had taken its place.
+    /// Checks that a moved node has every entry that the member acknowledged to this leader. A node at the address that
+    /// its own log lists passes anyway: it is the original, back after a copy had taken its place.
     async fn check_log(&self, id: u64, claimed: &Node) -> Result<(), MembershipError> {
         let matched = self.look(|metrics| seen_by_leader(metrics).matched.get(&id).copied());
         let Some(matched) = matched.filter(|_| id != self.me()) else { return Ok(()) };
@@ -266,13 +268,13 @@ impl Membership {
         }
     }
 
-    /// Whether this node leads and has heard from that one lately.
+    /// Returns whether this node is the leader and has recently heard from node `id`.
     fn hears(&self, id: u64) -> bool {
         let ago = self.look(|metrics| seen_by_leader(metrics).heard_ms.get(&id).copied());
         ago.is_some_and(|ago| u128::from(ago) < IN_SYNC_WITHIN.as_millis())
     }
 
-    /// Writes the addresses of a member into the membership, as the leader.
+    /// Writes a member's addresses into the membership. Fails unless this node is the leader.
     pub(super) async fn rename(&self, id: u64, named: &Node, node: &Node) -> Result<(), MembershipError> {
         if self.look(|metrics| metrics.current_leader) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
@@ -281,7 +283,7 @@ impl Membership {
         if self.is_half_done() {
             return Err(MembershipError::Busy);
         }
-        // It may have been removed meanwhile, and must not come back by this.
+        // The node may have been removed meanwhile, and this change must not add it again.
         match self.peers.named().get(&id) {
             Some(now) if now == node => return Ok(()),
             Some(now) if now == named => {}
@@ -294,7 +296,7 @@ impl Membership {
     }
 }
 
-/// Whether the node that was `found` is the member that was `known`, and as `claimed`.
+/// Checks that the node that responded (`found`) is the `known` member and has the `claimed` addresses.
 fn judge(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'static str> {
     if !known.may_be(claimed) {
         return Err("its data directory is not the member's: that id was given to another node since");
@@ -302,7 +304,7 @@ fn judge(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'stati
     if found.node != *claimed {
         return Err("it says otherwise itself");
     }
-    // One without a log does not know whom it has voted for, if it ever had one.
+    // Without a known directory id, a node that has no log may have lost its disk, and with it its vote.
     if known.directory == [0; 16] && !matches!(found.standing, Standing::Formed(..)) {
         return Err("it has nothing of the cluster's log, and its data directory may be another one");
     }

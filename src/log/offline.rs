@@ -84,7 +84,7 @@ impl NodeFile {
     }
 }
 
-/// A data directory whose checkpoint and log continue each other.
+/// A data directory whose log continues its checkpoint without a gap.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,

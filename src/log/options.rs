@@ -1,4 +1,4 @@
-//! What a node's log is opened with.
+//! The options for opening a node's log.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,21 +15,21 @@ use crate::wal::WalOptions;
 /// Where the log lives, and how it behaves.
 #[derive(Debug)]
 pub struct LogOptions {
-    /// The node's directory: `node.json`, and the log's files in `log/`.
+    /// The data directory. It holds `node.json`, and the WAL files in `log/`.
     pub data_dir: PathBuf,
-    /// The cluster this node must belong to; None takes the directory's, or makes a new one.
+    /// The cluster that this node must belong to. None accepts any cluster, or generates an id for a new one.
     pub cluster_id: Option<[u8; 16]>,
     /// This node, as clients see it.
     pub me: Member,
-    /// Where this node listens for its peers; None for a node that has none.
+    /// The listener for peer connections. None for a node without peers.
     pub listener: Option<std::net::TcpListener>,
-    /// Where the nodes of the cluster listen for peers, to find or found it from an empty directory; empty for a node alone.
+    /// Peer addresses through which a node with an empty directory joins or forms a cluster. Empty for a single node.
     pub seeds: Vec<String>,
     /// Settings of the leader.
     pub leader: LeaderSettings,
     /// Where the leader keeps open transactions.
     pub staging: StagingSettings,
-    /// How long a proposal may take before its fate is called unknown (at most a client's request timeout, 30 s).
+    /// How long a proposal may take before its result counts as unknown. At most a client's request timeout (30 s).
     pub proposal_timeout: Duration,
     /// How long the leader may take to log its open transactions before a planned stop or transfer.
     pub transfer_drain: Duration,
@@ -37,32 +37,32 @@ pub struct LogOptions {
     pub tail_cache_bytes_max: usize,
     /// Size of a log file.
     pub log_file_bytes_max: u64,
-    /// Zero-filled ahead of the writer.
+    /// Bytes of a log file that are zero-filled ahead of the writer.
     pub log_prefill_bytes: u64,
     /// Bytes of log between checkpoints.
     pub checkpoint_log_bytes: u64,
     /// Time between checkpoints.
     pub checkpoint_every: Duration,
-    /// How often retention is looked at (`log.retention.check.interval.ms`).
+    /// The interval of retention checks (`log.retention.check.interval.ms`).
     pub retention_check_every: Duration,
-    /// How often compaction is looked at (`log.cleaner.backoff.ms`).
+    /// The interval of compaction checks (`log.cleaner.backoff.ms`).
     pub compaction_check_every: Duration,
-    /// Bytes of log kept behind the checkpoint for members that are behind.
+    /// Bytes of checkpointed log that are kept for lagging members.
     pub log_retained_bytes: u64,
-    /// Bytes a second that this node pulls to catch up at most, and gives to all others together.
+    /// The limit of catch-up traffic. It applies to what this node pulls, and separately to all that it sends.
     pub catch_up_bytes_per_second: u64,
-    /// Whether Raft's threads and the log's writer go before what computes, where the system permits it.
+    /// Whether Raft's threads and the WAL writer get real-time priority, if the system permits it.
     pub runs_first: bool,
     /// The highest feature level that this node lets its cluster reach.
     pub feature_level_max: FeatureLevel,
     /// The heartbeat interval and the election timeout.
     pub raft_timing: RaftTiming,
-    /// Shows how far the replay is, while [`Log::open`](super::Log::open) has not returned yet.
+    /// The progress of the replay, which can be read while [`Log::open`](super::Log::open) is still running.
     pub progress: Arc<ReplayProgress>,
 }
 
 impl LogOptions {
-    /// The defaults for a node in `data_dir`.
+    /// Returns the defaults for a node in `data_dir`.
     pub fn new(data_dir: PathBuf, me: Member, leader: LeaderSettings) -> Self {
         Self {
             data_dir,
@@ -90,13 +90,14 @@ impl LogOptions {
         }
     }
 
-    /// Threads of Raft's runtime. With peers three, so that nothing holds a heartbeat up (storage.md, «Choices»). A node that listens
-    /// for none sends none, and its tasks only hand a write on to each other: every further thread is woken for that in vain.
+    /// Returns the number of threads for Raft's runtime. A node with a peer listener has three, so that other work does
+    /// not delay heartbeats. Without one, the tasks only pass each write along, and more threads would only add
+    /// wakeups.
     pub(super) fn raft_threads(&self) -> usize {
         if self.listener.is_some() { 3 } else { 1 }
     }
 
-    /// How the log's files are opened.
+    /// Returns the options for opening the WAL.
     pub(super) fn of_wal(&self, cluster_id: [u8; 16], sole_member: SoleMember) -> WalOptions {
         WalOptions {
             dir: self.data_dir.join("log"),
@@ -108,7 +109,7 @@ impl LogOptions {
         }
     }
 
-    /// When checkpoints are taken, and how much log is kept behind them.
+    /// Returns when checkpoints are taken, and how much checkpointed log is kept.
     pub fn checkpoint_times(&self) -> CheckpointTimes {
         let retained = self.log_retained_bytes / self.log_file_bytes_max.max(1);
         let retained_files = usize::try_from(retained).unwrap_or(usize::MAX);
@@ -117,7 +118,7 @@ impl LogOptions {
 }
 
 impl Log {
-    /// Goes by other settings from now on: the leader's, and how many bytes a second are pulled to catch up and given to others.
+    /// Applies new leader settings and a new limit for catch-up traffic.
     pub fn change_settings(&self, leader: LeaderSettings, catch_up_bytes_per_second: u64) {
         self.node.sequencer.change_settings(leader);
         self.node.peers.catch_up().change_rate(catch_up_bytes_per_second);

@@ -1,4 +1,4 @@
-//! How the cluster stands, for operators: what the leader sees of every member. Another node asks the leader.
+//! The cluster's status for operators: the leader's view of every member. Other nodes request it from the leader.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +18,11 @@ use super::{Log, Member};
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
-    /// Who sees it: the leader, unless there is none or it cannot be asked.
+    /// The node whose view this is: the leader, unless there is none or it is unreachable.
     pub seen_by: u64,
     /// The cluster's id, as clients see it.
     pub cluster_id: String,
-    /// Who leads.
+    /// The leader's id.
     pub leader: Option<u64>,
     /// Its term.
     pub term: u64,
@@ -32,9 +32,9 @@ pub struct Overview {
     pub committed: Option<u64>,
     /// Last index of the newest checkpoint.
     pub checkpoint: Option<u64>,
-    /// Voters and addresses change at this moment: two sets of voters are in force.
+    /// Joint consensus is in effect: there are two voter sets.
     pub changing: bool,
-    /// The members, ascending.
+    /// The members, by ascending id.
     pub members: Vec<MemberView>,
 }
 
@@ -43,26 +43,26 @@ pub struct Overview {
 pub struct MemberView {
     /// Its id.
     pub node_id: u64,
-    /// Where it listens for peers.
+    /// Its peer address.
     pub rpc: String,
-    /// Where it listens for clients.
+    /// Its advertised Kafka address.
     pub kafka: String,
     /// Its rack.
     pub rack: Option<String>,
-    /// It votes.
+    /// True for a voter, false for a learner.
     pub voter: bool,
-    /// It follows closely; the leader does.
+    /// It is an in-sync replica. The leader always is.
     pub in_sync: bool,
     /// The last index known to be durable on it.
     pub matched: Option<u64>,
-    /// Entries that it is behind the end of the log; None if that is not known.
+    /// The number of entries that it lags behind, if known.
     pub lag: Option<u64>,
-    /// A checkpoint that it pulls: bytes that are there, and bytes it needs (0 while that is not known).
+    /// The progress of its checkpoint transfer: bytes done, and total bytes (0 while unknown).
     pub pulling: Option<(u64, u64)>,
 }
 
 impl Membership {
-    /// What this node sees itself.
+    /// Returns this node's own view.
     pub fn overview_here(&self) -> Overview {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -95,7 +95,7 @@ impl Membership {
         Overview {
             seen_by: me,
             cluster_id: self.peers.identity().kafka_cluster_id(),
-            // As [`Log::status`] tells it: one without a quorum leads nobody.
+            // As in `Log::status`, a leader without a quorum is not reported.
             leader: metrics
                 .current_leader
                 .filter(|id| if *id == me { !alone } else { !self.peers.is_leader_gone() })
@@ -109,7 +109,7 @@ impl Membership {
         }
     }
 
-    /// What the leader sees, if another node leads and can be asked.
+    /// Requests the leader's view. Returns None unless another node is the leader and responds.
     pub(super) async fn overview_there(&self) -> Option<Overview> {
         let (leader, node) = {
             let metrics = self.raft.metrics();
@@ -128,7 +128,7 @@ impl Membership {
     }
 }
 
-/// The members as clients and operators see them, ascending. A node that no entry names is alone in its own eyes.
+/// Returns the members for clients and operators, by ascending id. A node without a membership lists only itself.
 pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &Book, me: &Member) -> Vec<Member> {
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let mut members: Vec<Member> = metrics
@@ -151,7 +151,7 @@ pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &Book, me: &Mem
             }
         })
         .collect();
-    // This node knows its own addresses better than the entry that once added it.
+    // This node's configured addresses may be newer than those in the membership.
     for mine in members.iter_mut().filter(|member| member.node_id == me.node_id) {
         *mine = Member { voter: mine.voter, in_sync: mine.in_sync, matched: mine.matched, ..me.clone() };
     }
@@ -163,7 +163,7 @@ pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &Book, me: &Mem
 }
 
 impl Log {
-    /// How the cluster stands: as the leader sees it, if it can be asked.
+    /// Returns the leader's view of the cluster, or this node's own if the leader is unreachable.
     pub async fn overview(&self) -> Overview {
         let membership = self.node.membership.clone();
         let there = match &self.node.runtime.0 {
@@ -176,7 +176,7 @@ impl Log {
         there.unwrap_or_else(|| membership.overview_here())
     }
 
-    /// The entries that each other member lacks, by its id; empty where this node does not lead.
+    /// Returns the id and the lag in entries of each other member. Empty unless this node is the leader.
     pub fn lags(&self) -> Vec<(u64, u64)> {
         let Overview { members, seen_by, .. } = self.node.membership.overview_here();
         let others = members.into_iter().filter(|member| member.node_id != seen_by);

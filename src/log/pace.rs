@@ -1,14 +1,17 @@
-//! How fast this node gives to those that catch up: as fast as its own writes bear.
+//! Throttles the catch-up traffic that this node sends, and lowers the rate when local write latency rises.
 //!
 //! ```text
-//!  how long writes took, every WINDOW ─▶ Pace::after ─▶ bytes a second ─▶ Giver::turn: when the next piece may go
+//!  write latency in each WINDOW ─▶ Pace::after ─▶ bytes per second ─▶ Giver::give delays each piece
 //! ```
 //!
-//! - Writes that take more than twice as long as usual: three quarters of the rate. Else a quarter more. Usual is what
-//!   they take while nothing is given, and at the least rate, where it is not the giving that slows them.
-//! - At most `katomic.recovery.bytes.per.second`, over all who catch up together. At least 8 MiB, and twice what the log
-//!   grows by: whoever gets less than is written pulls one checkpoint after another and never arrives.
-//! - Given are pieces of checkpoints, and the log to learners. A voter's log is never held back: writes may wait for it.
+//! - If writes take more than twice their baseline latency, the rate drops by a quarter. Otherwise it rises by a
+//!   quarter. The baseline is measured while nothing is sent or the rate is at its minimum, when catch-up is not the
+//!   cause.
+//! - The maximum is `katomic.recovery.bytes.per.second`, for all receivers together. Within that, the minimum is 8
+//!   MiB/s or twice the log's growth rate, whichever is higher. A receiver that gets less than is written never catches
+//!   up.
+//! - The throttle covers checkpoint pieces, segment repairs, and entries sent to learners. Entries sent to voters are
+//!   never delayed, because commits may wait for them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,67 +21,67 @@ use parking_lot::Mutex;
 use super::log_store::LogStore;
 use super::sequencer::Sequencer;
 
-/// How often the rate is thought over: some hundred writes under load.
+/// How often the rate is adjusted. Under load, a window holds a few hundred writes.
 const WINDOW: Duration = Duration::from_millis(250);
-/// Bytes a second that are given in any case, unless the setting is less: 1 TiB takes a day and a half then.
+/// The minimum rate in bytes per second, unless the setting is lower. At this rate, 1 TiB takes a day and a half.
 const LEAST: u64 = 8 << 20;
-/// From how many times the usual on writes count as slow.
+/// Writes count as slow above this multiple of the baseline latency.
 const SLOW: f64 = 2.0;
-/// Nothing below counts as slow: nobody feels it.
+/// The floor for the baseline latency. Changes below it are too small to matter.
 const USUAL_MICROS_MIN: f64 = 1_000.0;
-/// What the rate becomes when writes are slow, and when they are not.
+/// The factors for the rate after a slow window (`DOWN`) and after a normal one (`UP`).
 const DOWN: f64 = 0.75;
 const UP: f64 = 1.25;
-/// Share of the newest window in what is usual, and in how fast the log grows: some four seconds count.
+/// The newest window's weight in the moving averages of latency and log growth. They span about four seconds.
 const NEWEST: f64 = 1.0 / 16.0;
-/// How long a piece may wait for its turn, where many pull at a low rate: less than its asker waits for it.
+/// The longest delay of a piece, when many nodes pull at a low rate. It is below the requester's timeout.
 const TURN_WITHIN: Duration = Duration::from_secs(4);
 
-/// How writes ended, since the node started.
+/// The count and total latency of finished writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Felt {
-    /// How many.
+    /// The number of writes.
     pub writes: u64,
-    /// How long they took together.
+    /// The sum of their latencies.
     pub micros: u64,
 }
 
-/// What happened in a quarter of a second.
+/// The measurements of one 250 ms window.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Window {
-    /// Something was given.
+    /// Catch-up data was sent.
     pub given: bool,
-    /// Writes that ended.
+    /// The writes that finished.
     pub felt: Felt,
-    /// Writes are under way.
+    /// Writes are in flight.
     pub waiting: bool,
-    /// Bytes a second by which the log grew.
+    /// The log's growth in bytes per second.
     pub log_rate: u64,
 }
 
-/// Decides on the rate. Knows no clock: windows come one after another.
+/// Computes the rate from a sequence of windows. It reads no clock.
 #[derive(Clone, Debug)]
 pub struct Pace {
     most: f64,
     rate: f64,
-    /// Of a write; None before the first.
+    /// The baseline latency of a write. None before the first write.
     usual_micros: Option<f64>,
     log_rate: f64,
 }
 
 impl Pace {
-    /// Never above `most` bytes a second; begins with the least.
+    /// Starts at the minimum rate, with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Self {
         let most = most.max(1) as f64;
         Self { most, rate: most.min(LEAST as f64), usual_micros: None, log_rate: 0.0 }
     }
 
-    /// Bytes a second.
+    /// Returns the rate in bytes per second.
     pub fn rate(&self) -> f64 {
         self.rate
     }
 
-    /// Never above that many bytes a second from now on.
+    /// Changes the maximum rate.
     fn change_most(&mut self, most: u64) {
         self.most = most.max(1) as f64;
         self.rate = self.rate.clamp(self.least(), self.most);
@@ -88,7 +91,7 @@ impl Pace {
         self.most.min((2.0 * self.log_rate).max(LEAST as f64))
     }
 
-    /// A window is over.
+    /// Adjusts the rate at the end of a window.
     pub fn after(&mut self, window: &Window) {
         self.log_rate += NEWEST * (window.log_rate as f64 - self.log_rate);
         let least = self.least();
@@ -96,7 +99,7 @@ impl Pace {
         let slow = match (took, self.usual_micros) {
             (Some(took), Some(usual)) => took > SLOW * usual.max(USUAL_MICROS_MIN),
             (Some(_), None) => false,
-            // Not one has ended: they stand still.
+            // No write has finished. If any are in flight, they are stalled.
             (None, _) => window.waiting,
         };
         if let Some(took) = took.filter(|_| !window.given || self.rate <= least) {
@@ -112,31 +115,31 @@ impl Pace {
     }
 }
 
-/// Gives turns at the pace.
+/// Delays outgoing catch-up data to the rate that [`Pace`] computes.
 pub struct Giver(Mutex<Turns>);
 
 struct Turns {
     pace: Pace,
-    /// When the next may go.
+    /// When the next piece may be sent.
     next: Instant,
-    /// Somebody asked since the last window.
+    /// A piece was requested in the current window.
     asked: bool,
-    /// Bytes that turns were taken for.
+    /// The total bytes scheduled for sending.
     given: u64,
 }
 
 impl Giver {
-    /// Gives at most `most` bytes a second.
+    /// Creates a throttle with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Turns { pace: Pace::new(most), next: Instant::now(), asked: false, given: 0 })))
     }
 
-    /// Gives at most `most` bytes a second from now on.
+    /// Changes the maximum to `most` bytes per second.
     pub fn change_most(&self, most: u64) {
         self.0.lock().pace.change_most(most);
     }
 
-    /// Waits until so many bytes may be given.
+    /// Waits until `bytes` may be sent.
     pub async fn give(&self, bytes: usize) {
         let wait = self.turn(bytes);
         if !wait.is_zero() {
@@ -144,24 +147,24 @@ impl Giver {
         }
     }
 
-    /// Takes a turn for so many bytes; how long it must be waited for.
+    /// Reserves a send slot for `bytes`, and returns the delay until it starts.
     fn turn(&self, bytes: usize) -> Duration {
         let now = Instant::now();
         let mut turns = self.0.lock();
         turns.asked = true;
         turns.given += bytes as u64;
-        // Idle time is not made up for.
+        // Idle time earns no credit.
         let mine = turns.next.max(now).min(now + TURN_WITHIN);
         turns.next = mine + Duration::from_secs_f64(bytes as f64 / turns.pace.rate());
         mine - now
     }
 
-    /// Bytes given since the node started.
+    /// Returns the bytes sent since the node started.
     pub fn given(&self) -> u64 {
         self.0.lock().given
     }
 
-    /// Bytes a second at the moment.
+    /// Returns the current rate in bytes per second.
     pub fn rate(&self) -> f64 {
         self.0.lock().pace.rate()
     }
@@ -173,7 +176,7 @@ impl Giver {
         turns.pace.after(&window);
     }
 
-    /// Follows this node's writes, until the runtime ends.
+    /// Measures this node's writes and adjusts the rate, until the runtime stops.
     pub async fn run(self: Arc<Self>, sequencer: Arc<Sequencer>, store: LogStore) {
         let (mut felt, mut log_bytes, mut at) = (sequencer.felt(), store.appended_bytes(), Instant::now());
         loop {
@@ -207,7 +210,7 @@ mod tests {
         pace.rate()
     }
 
-    /// One whose writes take 4 ms as a rule.
+    /// Returns a throttle with a baseline latency of 4 ms.
     fn used_to_it() -> Pace {
         let mut pace = Pace::new(MOST);
         after(&mut pace, 100, writes(false, 4));
@@ -229,7 +232,7 @@ mod tests {
         after(&mut pace, 20, writes(true, 4));
         assert_eq!(after(&mut pace, 1, writes(true, 9)), 75.0 * MIB);
         assert_eq!(after(&mut pace, 9, writes(true, 9)), LEAST as f64);
-        // Once that has become usual it goes up again: it was not the giving that made them slow.
+        // Once that latency is the baseline, the rate rises again: catch-up was not the cause.
         assert!(after(&mut pace, 60, writes(true, 9)) > LEAST as f64);
     }
 
@@ -266,7 +269,7 @@ mod tests {
         let log_rate = 30 << 20;
         let mut pace = used_to_it();
         after(&mut pace, 100, Window { log_rate, ..writes(false, 4) });
-        // 100 GiB, then what was written meanwhile, and so on; writes are slow throughout and never become usual.
+        // Send 100 GiB and all that is written meanwhile. Latency keeps rising, so writes always count as slow.
         let (mut left, mut windows) = (100.0 * 1024.0 * MIB, 0);
         while left > 100.0 * MIB {
             after(&mut pace, 1, Window { log_rate, ..writes(true, 1 << (windows / 8).min(30)) });

@@ -1,7 +1,7 @@
-//! What openraft is instantiated with, and how its ids are written as bytes.
+//! The types that openraft is instantiated with, and the encodings of its ids, votes and memberships.
 //!
-//! One leader per term (`leader_id_std`), so that the term is the leader epoch clients see. The application data is an
-//! entry behind an `Arc`, with its encoded pieces: the tail cache, replication and apply share one copy.
+//! A term has at most one leader (`leader_id_std`), so the term can serve as Kafka's leader epoch. The application data
+//! is an entry and its encoded buffers in an `Arc`: the entry cache, replication and apply share one copy.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +14,7 @@ use crate::state::command::{Entry, Outcome};
 use crate::traces::{Moment, Trail};
 use crate::types::{LogIndex, Term};
 
-/// The types of our Raft. (`declare_raft_types` takes no generic responder.)
+/// openraft's type configuration. It is written out because `declare_raft_types` takes no generic responder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -52,12 +52,12 @@ pub type RaftEntry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// The members.
 pub type Membership = openraft::Membership<u64, Node>;
-/// How openraft stands.
+/// openraft's metrics.
 pub type RaftMetrics = openraft::metrics::RaftMetrics<TypeConfig>;
-/// What a write ends with.
+/// The result of a write.
 pub type WriteResult = openraft::raft::ClientWriteResult<TypeConfig>;
 
-/// An entry to replicate, with the bytes it is stored as.
+/// An entry to replicate, together with its encoding.
 #[derive(Clone)]
 pub struct Proposal(Arc<Inner>);
 
@@ -70,7 +70,7 @@ struct Inner {
 }
 
 impl Proposal {
-    /// Encodes an entry that this node proposes, for the request with that trail.
+    /// Encodes an entry that this node proposes. `trail` is the trace of the request that caused it.
     pub fn new(entry: Entry, trail: Option<Arc<Trail>>) -> Self {
         let pieces = entry::encode(&entry);
         let bytes = pieces.iter().map(Bytes::len).sum();
@@ -81,27 +81,27 @@ impl Proposal {
         Self(Arc::new(Inner { entry, pieces, bytes, proposed: Some(proposed), trail }))
     }
 
-    /// The entry.
+    /// Returns the entry.
     pub fn entry(&self) -> &Entry {
         &self.0.entry
     }
 
-    /// Its encoded pieces.
+    /// Returns the encoded buffers.
     pub fn pieces(&self) -> &[Bytes] {
         &self.0.pieces
     }
 
-    /// Bytes of all pieces.
+    /// Returns the encoded size.
     pub fn bytes(&self) -> usize {
         self.0.bytes
     }
 
-    /// When this node proposed it; None if it came from the log or from a peer.
+    /// Returns when this node proposed the entry. None if it came from the log or from a peer.
     pub fn proposed(&self) -> Option<Instant> {
         self.0.proposed
     }
 
-    /// Of the request that it was proposed for, if that is followed.
+    /// Returns the trace of the request that caused the entry, if that request is traced.
     pub fn trail(&self) -> Option<&Arc<Trail>> {
         self.0.trail.as_ref()
     }
@@ -119,16 +119,16 @@ impl std::fmt::Display for Proposal {
     }
 }
 
-/// What a [`Completer`] calls: the result, or None where openraft dropped the proposal without one.
+/// The callback of a [`Completer`]. It gets the result, or None if openraft dropped the proposal without one.
 pub type OnComplete<T> = Box<dyn FnOnce(Option<T>) + Send>;
 
-/// Hands the end of a proposal to whoever made it, exactly once, also when openraft stops and drops it.
+/// Delivers a proposal's result exactly once, even if openraft stops and drops the proposal.
 pub struct Completer<T> {
     on: Option<OnComplete<T>>,
 }
 
 impl<T> Completer<T> {
-    /// Calls `on` once.
+    /// Creates a completer that calls `on`.
     pub fn new(on: OnComplete<T>) -> Self {
         Self { on: Some(on) }
     }
@@ -150,17 +150,17 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for Completer<T> {
     }
 }
 
-/// A log id of our numbers.
+/// Builds a log id from an index and a term.
 pub fn log_id(index: LogIndex, term: Term) -> LogId {
     LogId::new_term_index(term.0, index.0)
 }
 
-/// Our numbers of a log id.
+/// Splits a log id into its index and term.
 pub fn index_and_term(id: &LogId) -> (LogIndex, Term) {
     (LogIndex(id.index()), Term(id.committed_leader_id().term))
 }
 
-/// The pieces an entry is stored as.
+/// Encodes an entry as the buffers that are stored.
 pub fn encode(entry: &RaftEntry) -> Vec<Bytes> {
     match &entry.payload {
         openraft::EntryPayload::Blank => vec![entry::encode_blank()],
@@ -169,7 +169,7 @@ pub fn encode(entry: &RaftEntry) -> Vec<Bytes> {
     }
 }
 
-/// An entry from its stored bytes.
+/// Decodes a stored entry.
 ///
 /// # Errors
 /// If the bytes are not an entry.
@@ -185,7 +185,7 @@ pub fn decode(index: LogIndex, term: Term, bytes: Bytes) -> Result<RaftEntry, En
     Ok(RaftEntry { log_id: log_id(index, term), payload })
 }
 
-/// The members as they are stored.
+/// Converts openraft's membership to the stored form.
 pub fn members_of(membership: &Membership) -> Members {
     Members {
         voters: membership.get_joint_config().clone(),
@@ -193,7 +193,7 @@ pub fn members_of(membership: &Membership) -> Members {
     }
 }
 
-/// The members from what is stored.
+/// Converts stored members to openraft's membership.
 ///
 /// # Errors
 /// If a voter has no address, or a set of voters is empty.
@@ -207,13 +207,13 @@ pub fn membership_of(members: Members) -> Result<Membership, EntryError> {
 const LOG_ID_BYTES: usize = 16;
 const VOTE_BYTES: usize = 17;
 
-/// A log id as 16 bytes: term, index, little endian.
+/// Encodes a log id as 16 bytes: term and index, little endian.
 pub fn encode_log_id(id: &LogId) -> Bytes {
     let (index, term) = index_and_term(id);
     Bytes::from([term.0.to_le_bytes(), index.0.to_le_bytes()].concat())
 }
 
-/// The log id of [`encode_log_id`], None for other bytes.
+/// Decodes what [`encode_log_id`] wrote. Returns None for other bytes.
 pub fn decode_log_id(bytes: &[u8]) -> Option<LogId> {
     let bytes: &[u8; LOG_ID_BYTES] = bytes.try_into().ok()?;
     let (term, index) = bytes.split_at(8);
@@ -221,13 +221,13 @@ pub fn decode_log_id(bytes: &[u8]) -> Option<LogId> {
     Some(log_id(LogIndex(number(index)?), Term(number(term)?)))
 }
 
-/// A vote as 17 bytes: term, node, whether it is committed.
+/// Encodes a vote as 17 bytes: term, node id, and whether the vote is committed.
 pub fn encode_vote(vote: &Vote) -> Bytes {
     let id = &vote.leader_id;
     Bytes::from([&id.term.to_le_bytes()[..], &id.voted_for.to_le_bytes()[..], &[u8::from(vote.committed)]].concat())
 }
 
-/// The vote of [`encode_vote`], None for other bytes.
+/// Decodes what [`encode_vote`] wrote. Returns None for other bytes.
 pub fn decode_vote(bytes: &[u8]) -> Option<Vote> {
     let bytes: &[u8; VOTE_BYTES] = bytes.try_into().ok()?;
     let number = |from: usize| bytes[from..from + 8].try_into().ok().map(u64::from_le_bytes);
@@ -239,10 +239,11 @@ pub fn decode_vote(bytes: &[u8]) -> Option<Vote> {
     }
 }
 
-/// Before the membership of a checkpoint. Earlier builds began with an option's 0 or 1, and knew no directories.
+/// The first byte of a checkpoint's membership. Earlier builds stored no directory ids, and began with 0 or 1, the tag
+/// of an `Option`.
 const WITH_DIRECTORIES: u8 = 2;
 
-/// What the checkpoint keeps for Raft: the members and the log id of the entry that set them.
+/// Encodes a membership for a checkpoint: the log id of the entry that set it, and the members.
 pub fn encode_membership(membership: &StoredMembership) -> Bytes {
     let at = membership.log_id().as_ref().map(|id| {
         let (index, term) = index_and_term(id);
@@ -252,10 +253,10 @@ pub fn encode_membership(membership: &StoredMembership) -> Bytes {
     Bytes::from(postcard::to_extend(&stored, vec![WITH_DIRECTORIES]).expect("a Vec takes any number of bytes"))
 }
 
-/// The membership of [`encode_membership`].
+/// Decodes what [`encode_membership`] wrote.
 ///
 /// # Errors
-/// If the bytes are not one.
+/// If the bytes are not a membership.
 pub fn decode_membership(bytes: &[u8]) -> Result<StoredMembership, EntryError> {
     let (at, members): (Option<(u64, u64)>, Members) = match bytes {
         [WITH_DIRECTORIES, stored @ ..] => postcard::from_bytes(stored)?,
@@ -295,7 +296,7 @@ mod tests {
         let stored = StoredMembership::new(Some(log_id(LogIndex(0), Term(0))), membership_of(members).unwrap());
         assert_eq!(decode_membership(&encode_membership(&stored)).unwrap(), stored);
         assert!(decode_membership(&[9; 3]).is_err());
-        // Of an earlier build: no log id, no voters, one node.
+        // An earlier build's format: no log id, no voters, one node.
         let old = [0, 0, 1, 1, 3, b'a', b':', b'1', 1, b'h', 1, 0];
         let read = decode_membership(&old).unwrap();
         assert_eq!(read.membership().get_node(&1).map(|node| (&node.rpc[..], node.directory)), Some(("a:1", [0; 16])));

@@ -1,7 +1,8 @@
-//! Start-up: from the checkpoint to the last entry known to be committed, before Raft runs.
+//! Recovery at start-up: replays the log from the checkpoint to the last known committed entry, before Raft runs.
 //!
-//! openraft would replay too, but in whole chunks with no progress to show and with start-up waiting for it; here the
-//! pieces are bounded in bytes, and the segment writer's backlog is respected, since nobody is admitted yet who would.
+//! openraft could replay the log itself, but in whole chunks and without reporting progress. This replay reads chunks
+//! of bounded size. It also waits for the segment writer's backlog, which otherwise only the admission of requests
+//! does.
 
 use std::io;
 use std::sync::Arc;
@@ -20,12 +21,12 @@ use crate::config::limits::LOG_READ_BYTES_MAX;
 use crate::segments::{Checkpoint, Segments};
 use crate::state::Machine;
 
-/// How often a segment writer that is behind is asked again: it tells nobody when it has room.
+/// How often a lagging segment writer is polled. It sends no notification when it catches up.
 const BEHIND_POLL: Duration = Duration::from_millis(2);
 /// How often progress is logged.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 
-/// How far the replay at start-up is; shared with whoever shows readiness.
+/// The progress of the replay at start-up, shared with the readiness check.
 #[derive(Debug, Default)]
 pub struct ReplayProgress {
     /// Entries to replay.
@@ -34,7 +35,7 @@ pub struct ReplayProgress {
     pub replayed: AtomicU64,
 }
 
-/// The machine and members of a checkpoint.
+/// Decodes the state machine and the membership of a checkpoint.
 pub fn load(checkpoint: Option<Checkpoint>) -> Result<Option<(Machine, StoredMembership)>, LogError> {
     let Some(checkpoint) = checkpoint else { return Ok(None) };
     let machine = Machine::from_bytes(&checkpoint.state)?;
@@ -46,10 +47,11 @@ pub fn load(checkpoint: Option<Checkpoint>) -> Result<Option<(Machine, StoredMem
     Ok(Some((machine, raft_types::decode_membership(&members)?)))
 }
 
-/// The replica at the checkpoint, caught up with what the log says is committed.
+/// Builds the replica from the checkpoint, and replays the committed entries after it.
 ///
 /// # Errors
-/// If the log does not continue the checkpoint (it may end before a `received` one), or an entry cannot be read.
+/// If the log does not continue the checkpoint, or an entry cannot be read. The log may end before a checkpoint that
+/// was `received` from another node.
 pub fn replay(
     store: &LogStore,
     segments: Segments,
@@ -83,7 +85,7 @@ pub(super) fn resume(
     if checkpoint.is_none() {
         replica.segments().begin_anew()?;
     }
-    // The committed id may be ahead of this node's own log, whose end was not durable.
+    // The committed id may be ahead of this node's log, if the last entries were not durable.
     let end = next(stored.committed.as_ref()).min(next(stored.last.as_ref()));
     progress.entries.store(end.saturating_sub(begin), Ordering::Relaxed);
     let mut at = begin;

@@ -1,4 +1,4 @@
-//! Connects the repair of damaged segments to the other nodes: runs due repairs, sends their requests, and answers those of others.
+//! The peer side of segment repair: runs due repairs, sends their requests, and responds to other nodes' requests.
 
 use std::collections::BTreeMap;
 use std::io;

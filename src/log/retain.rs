@@ -1,29 +1,30 @@
-//! How much of the log is kept behind the newest checkpoint: enough for who is a little behind, bounded for who is gone.
+//! Decides how much checkpointed log is kept: enough for members that lag slightly, within a budget for dead ones.
 //!
-//! A node alone keeps nothing. In a cluster the leader knows how far each member is, and keeps what the slowest needs;
-//! the others know nothing of each other, and keep what the budget allows, because any of them may lead next. Whoever needs
-//! more than that is given a checkpoint. While one is pulled, the log behind it is kept within the same budget.
+//! A single node keeps nothing. In a cluster, the leader keeps what the slowest member needs. Followers do not know
+//! each other's progress and any of them may be the next leader, so they keep all that the budget allows. A member that
+//! needs more gets a checkpoint. While it pulls one, the entries after that checkpoint are kept within the same budget.
 
 use std::collections::BTreeMap;
 
 use super::raft_types::RaftMetrics;
 
-/// What the decision depends on.
+/// The inputs of the decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     /// There is no other member.
     pub alone: bool,
-    /// Of every other member, the last index it has; None if this node does not lead.
+    /// The last matched index of each other member. None unless this node is the leader.
     pub matched: Option<BTreeMap<u64, u64>>,
     /// The oldest checkpoint that is being pulled.
     pub held: Option<u64>,
-    /// First index of the newest log files that fit into the budget; None if all do.
+    /// The first index of the newest log files that fit into the budget. None if all files fit.
     pub budget: Option<u64>,
-    /// The disk has no room.
+    /// The disk is full.
     pub no_space: bool,
 }
 
-/// The index up to which the log may be purged, None for nothing; never beyond the checkpoint, which ends at `checkpoint`.
+/// Returns the index up to which the log may be purged, if any. It never exceeds the checkpoint's last index,
+/// `checkpoint`.
 pub fn purge_upto(checkpoint: u64, needs: &Needs) -> Option<u64> {
     if needs.alone && needs.held.is_none() {
         return Some(checkpoint);
@@ -39,7 +40,7 @@ pub fn purge_upto(checkpoint: u64, needs: &Needs) -> Option<u64> {
 }
 
 impl Needs {
-    /// What raft's metrics say; the rest is the caller's.
+    /// Fills in `alone` and `matched` from Raft's metrics. The caller sets the other fields.
     pub fn of(metrics: &RaftMetrics) -> Self {
         let mut others: Vec<u64> = metrics.membership_config.nodes().map(|(id, _)| *id).collect();
         others.retain(|id| *id != metrics.id);

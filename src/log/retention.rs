@@ -1,8 +1,7 @@
-//! Looks at the segments from time to time, so that the leader can say which of them are no longer kept; and whenever an
-//! operator asks, to tell what groups still have to read of them.
+//! Periodically scans the segments, so that the leader can apply retention. Also computes retention windows on request.
 //!
-//! Every node runs it; only the one that serves does anything. In pages, so that 200,000 partitions neither hold a lock for
-//! long nor fill memory.
+//! The task runs on every node but deletes only on the leader. It works in pages, so that even 200,000 partitions
+//! neither hold a lock for long nor fill memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +20,7 @@ use crate::types::settings::TopicSettings;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often retention runs while the disk is full.
 const WHILE_FULL_EVERY: Duration = Duration::from_secs(2);
-/// The least time between two warnings about a full disk.
+/// The minimum time between two warnings about a full disk.
 const WARN_EVERY: Duration = Duration::from_secs(30);
 
 /// Logs when the disk becomes full, while it stays full, and when it has space again.
@@ -66,7 +65,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
         if sequencer.serving().is_none() {
             continue;
         }
-        // Of topics whose old records are deleted.
+        // Only topics whose `cleanup.policy` includes `delete`.
         let partitions = partitions_where(&replica, |settings| settings.delete);
         for page in partitions.chunks(TRIMS_PER_ENTRY_MAX) {
             sequencer.retain(&super::aged_facts::for_retention(&replica, &sequencer, page).await);
@@ -75,7 +74,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
     }
 }
 
-/// Partitions of topics with such settings.
+/// Returns the partitions of all topics whose settings match.
 pub fn partitions_where(replica: &Replica, is_so: impl Fn(&TopicSettings) -> bool) -> Vec<TopicPartition> {
     let machine = replica.read();
     let topics = machine.topics().iter().filter(|topic| is_so(&topic.settings));
@@ -84,10 +83,12 @@ pub fn partitions_where(replica: &Replica, is_so: impl Fn(&TopicSettings) -> boo
 }
 
 impl Log {
-    /// Tells of committed offsets how much longer retention keeps what comes behind them ([`windows`]); the time it was at.
-    /// None where this node does not lead: it is the leader's settings and clock that retention goes by.
+    /// Reports, for each committed offset, how much longer retention keeps the records after it ([`windows`]). Returns
+    /// the time of the calculation. Returns None unless this node is the leader, whose settings and clock retention
+    /// uses.
     ///
-    /// `machine` is a cut of the state: apply does not wait. Takes some milliseconds where there are many segments.
+    /// `machine` should be a snapshot of the state, so that apply is not blocked. With many segments, the call takes
+    /// some milliseconds.
     pub fn windows<'a>(&self, machine: &'a Machine, only: &Only, look: impl FnMut(Found<'a>)) -> Option<i64> {
         let node = &self.node;
         if node.sequencer.serving().is_none() || node.sequencer.is_alone() {
@@ -100,8 +101,9 @@ impl Log {
         Some(now_ms)
     }
 
-    /// Likewise of the most urgent partitions on which a group has no offset though it has on others of the topic; how many
-    /// there are besides. `now_ms` is the time that [`Log::windows`] told, so that one answer has one time.
+    /// Reports the windows of the most urgent partitions on which a group has no offset, although it has one elsewhere
+    /// in the topic. Returns the number of such partitions left out. Pass the `now_ms` that [`Log::windows`] returned,
+    /// so that one response uses one time.
     pub fn unstarted_windows<'a>(
         &self,
         machine: &'a Machine,
@@ -114,7 +116,7 @@ impl Log {
         windows::each_unstarted((machine, kept), now_ms, only, &|of, offsets| segments.facts_at(of, offsets), look)
     }
 
-    /// How often retention looks.
+    /// Returns the interval of retention checks.
     pub fn retention_check_every(&self) -> Duration {
         self.node.retention_check_every
     }

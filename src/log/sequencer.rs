@@ -1,15 +1,13 @@
-//! Decide, then propose, in one order: the only caller of [`Leader`].
+//! Decides requests and proposes their entries in one order. This is the only caller of [`Leader`].
 //!
-//! A mutex around the leader rather than a task of its own, which spares a request two thread hops. Under it an event is
-//! decided and its actions are carried out before the next event, so decision order is log order.
+//! The leader is guarded by a mutex, not owned by a task, which saves each request two thread switches. An event is
+//! decided and its actions are executed before the next event starts, so decision order is log order.
 //!
-//! - Lock order: the leader's mutex, then the machine's read lock, then leaves. Apply never takes the mutex while it
-//!   holds the write lock; it queues results ([`Completions`]) and calls [`Sequencer::applied`] afterwards.
-//! - Every event first tells the leader what has ended, so a decision never sees a state whose entries the leader still
-//!   believes in flight.
-//! - A proposal carries the term it was decided in; its end is told only to the leader of that same term.
-//! - A proposal's deadline passes → its fate is unknown, and it stays counted until it ends or the term does.
-//! - What may be answered is looked at after the decision: `answers`. `timing`: deadlines. `parting`: a planned transfer.
+//! - Lock order: the leader's mutex, the state machine's read lock, then leaf locks. Apply never takes the mutex under
+//!   the write lock. It queues results in [`Completions`] and calls [`Sequencer::applied`] afterwards.
+//! - Each event first passes the queued results to the leader, so it never takes an applied entry for one in flight.
+//! - A proposal's result is delivered only in the term in which it was decided.
+//! - After its deadline, a proposal's result counts as unknown. It stays in flight until it or the term ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::IntoFuture;
@@ -51,19 +49,18 @@ mod timing;
 use answers::{Held, Waiting};
 use timing::Deadlines;
 
-/// A running Raft node of ours.
+/// A running Raft node.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// How what a request proposes is handled.
+/// Options for the proposals of one request.
 #[derive(Clone, Debug, Default)]
 pub struct Handling {
-    /// How long it may take, at most as long as any proposal.
+    /// Their timeout, capped at the node's proposal timeout.
     pub within: Option<Duration>,
-    /// Where its way is noted, if somebody wants to know.
+    /// The request's trace, if it is traced.
     pub trail: Option<Arc<Trail>>,
 }
 
-/// What raft and its runtime are reached by, once they run.
 struct Running {
     raft: Raft,
     runtime: tokio::runtime::Handle,
@@ -78,16 +75,16 @@ pub struct Sequencer {
     running: OnceLock<Running>,
     lease: Arc<Lease>,
     clock: ClusterClock,
-    /// The term served, 0 if none (a leader's term is at least 1), or while no quorum answers. Written under the mutex, read without.
+    /// The term being served, or 0 without one or without a quorum. Written under the mutex, and read without it.
     serving: AtomicU64,
-    /// No quorum has answered for long.
+    /// This node is the leader but has lost its quorum.
     alone: AtomicBool,
     /// The newest connection accepted.
     newest: AtomicU64,
-    /// When the timer will look next, so that only an earlier deadline rings it.
+    /// The timer's next deadline. Only an earlier deadline wakes the timer.
     armed_ms: AtomicU64,
     meters: Arc<Meters>,
-    /// How long a proposal may take, where its request does not say less.
+    /// The timeout of a proposal, unless its request sets a shorter one.
     proposal_timeout: Duration,
     /// Notified when the start of a term waits for a check of the members' feature levels.
     feature_check: Notify,
@@ -97,45 +94,45 @@ pub struct Sequencer {
 
 struct State {
     leader: Leader,
-    /// The term that raft says this node leads, and since when it says so.
+    /// The term in which Raft reports this node as the leader. `elected` is when that last changed.
     leading: Option<Term>,
     elected: Sent,
-    /// The term the leader was started for.
+    /// The term for which `leader` was started.
     term: Option<Term>,
-    /// When it was, or when the node went on after it had stood still: the time without a quorum counts from then.
+    /// When the term started, or the process resumed after a pause. Time without a quorum counts from here.
     began: Sent,
-    /// When the timer last looked.
+    /// When the timer last ran.
     looked: Sent,
-    /// No quorum has answered for long: nothing is decided.
+    /// The quorum is lost, so requests are refused.
     lost: bool,
     next_token: u64,
-    /// Requests without an answer; with those held and parked at most [`REQUESTS_WAITING_MAX`].
+    /// Requests without a response. Together with `held` and `parked`, at most [`REQUESTS_WAITING_MAX`].
     waiting: BTreeMap<Token, Waiting>,
-    /// Requests before this one were given up when the quorum was lost.
+    /// Requests with a lower token were refused when the quorum was lost.
     given_up: Token,
-    /// Answers that wait for a lease, in order.
+    /// Responses that wait for a lease, in order.
     held: VecDeque<Held>,
-    /// A heartbeat was asked for, for them.
+    /// A heartbeat was requested for the held responses.
     asked: bool,
-    /// How the current event's request has its proposals handled.
+    /// The options of the request being decided.
     handling: Handling,
-    /// Proposals of this term that have not ended; true once their fate was called unknown.
+    /// This term's proposals in flight. True once the result was reported as unknown.
     proposals: BTreeMap<Ticket, bool>,
     deadlines: Deadlines,
     aborts: aborts::AbortLog,
     events: events::EventLog,
-    /// Rung when the end of this term would abort no transaction, for a planned stop or transfer.
+    /// Set during a planned stop or transfer. Notified when ending the term would abort no transaction.
     draining: Option<Arc<Notify>>,
-    /// Leadership is about to move: nothing more is decided, whoever asks is parked.
+    /// Leadership is about to move, so new requests are parked instead of decided.
     handing_over: bool,
-    /// Who is told to ask elsewhere once it has.
+    /// Requests that are refused with `NotLeader` once the transfer has ended.
     parked: Vec<Waiting>,
     stopping: bool,
     raise: features::Raise,
 }
 
 impl Sequencer {
-    /// A sequencer that serves nothing until raft runs and leads.
+    /// Creates a sequencer. It serves no request until Raft runs and this node is the leader.
     pub fn new(
         replica: Arc<Replica>,
         leader: Leader,
@@ -186,15 +183,13 @@ impl Sequencer {
         })
     }
 
-    /// Raft runs from now on. Called once.
+    /// Connects the running Raft node. Called once.
     pub fn start(&self, raft: Raft, runtime: tokio::runtime::Handle) {
         let first = self.running.set(Running { raft, runtime }).is_ok();
         assert!(first, "raft is started once");
     }
 
-    // === Events ===
-
-    /// A request: decided now, answered through the receiver. A dropped sender means: close the connection.
+    /// Decides a request. The receiver gets the response. If the sender is dropped, close the connection.
     pub fn submit(
         self: &Arc<Self>,
         caller: &Caller,
@@ -237,12 +232,12 @@ impl Sequencer {
         receiver
     }
 
-    /// By how much the wall clock is ahead of the time by which data is deleted, if it has leapt.
+    /// Returns by how many milliseconds the wall clock is ahead of the time used for deletions, if it has jumped.
     pub fn look_at_clock(&self) -> Option<i64> {
         self.state.lock().leader.look_at_clock(self.clock.now())
     }
 
-    /// Lets the leader, if this node is it, remove what retention no longer keeps of these partitions.
+    /// Applies retention to these partitions, if this node is the leader.
     pub fn retain(self: &Arc<Self>, facts: &[PartitionFacts]) {
         let mut state = self.state.lock();
         if !state.stopping {
@@ -250,7 +245,7 @@ impl Sequencer {
         }
     }
 
-    /// Lets the leader, if this node is it, have those of these partitions compacted that are worth it.
+    /// Starts compaction of those of these partitions that need it, if this node is the leader.
     pub fn compact(self: &Arc<Self>, facts: &[PartitionFacts]) {
         let mut state = self.state.lock();
         if !state.stopping {
@@ -258,13 +253,13 @@ impl Sequencer {
         }
     }
 
-    /// Entries were applied, and the machine's lock released.
+    /// Delivers the results of applied entries. Call it after releasing the state machine's lock.
     pub fn applied(self: &Arc<Self>) {
         let mut state = self.state.lock();
         self.event(&mut state, |_, _, _| Vec::new());
     }
 
-    /// What raft says about leadership: the term led, and who votes (two sets while that changes).
+    /// Records the term in which Raft reports this node as the leader, and the voter sets.
     pub fn leadership(self: &Arc<Self>, leading: Option<Term>, voters: Vec<BTreeSet<u64>>) {
         self.lease.set_voters(voters);
         if let Some(term) = leading {
@@ -282,7 +277,7 @@ impl Sequencer {
         self.event(&mut state, |_, _, _| Vec::new());
     }
 
-    /// Tells the leader what ended, starts the term if it is time, lets `decide`, carries out.
+    /// Runs one event: delivers proposal results, starts the term if it is due, calls `decide`, executes its actions.
     fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
         let _whole = WholeOrDead;
         let machine = self.replica.read();
@@ -290,7 +285,7 @@ impl Sequencer {
         let handling = std::mem::take(&mut state.handling);
         self.tell_ends(state, &machine, now);
         self.start_term_if_due(state, &machine, now);
-        // Only what this event itself proposes: above it were others' proposals.
+        // The options apply only to this event's proposals. The calls above propose for other requests.
         state.handling = handling;
         let actions = decide(&mut state.leader, &machine, now);
         self.carry_out(state, &machine, now, actions);
@@ -322,7 +317,7 @@ impl Sequencer {
         }
     }
 
-    /// The term's first entry is applied: the machine holds all that earlier terms committed.
+    /// Starts the term once its first entry is applied. The state then holds all that earlier terms committed.
     fn start_term_if_due(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
         let (None, Some(leading)) = (state.term, state.leading) else { return };
         if state.stopping || machine.applied().is_none_or(|(_, term)| term != leading) {
@@ -362,11 +357,9 @@ impl Sequencer {
                 Action::Note(note) => answers::log_note(&note),
             }
         }
-        // Whoever is still unanswered gets a closed connection: a term never answers for another.
+        // Close the connections of the remaining requests: a later term must not respond to them.
         state.waiting.clear();
     }
-
-    // === Actions ===
 
     fn carry_out(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now, actions: Vec<Action>) {
         let mut events = VecDeque::from([actions]);
@@ -387,12 +380,12 @@ impl Sequencer {
                     Action::Note(note) => answers::log_note(&note),
                 }
             }
-            // The next events, after all actions of this one.
+            // Unsent proposals become new events, which run after all actions of this one.
             events.extend(unsent.into_iter().map(|ticket| state.leader.discarded(machine, now, ticket)));
         }
     }
 
-    /// Sends an entry to raft, behind all that was sent before; false if it certainly was not sent.
+    /// Sends an entry to Raft, after all earlier ones. Returns false if it was definitely not sent.
     fn propose(&self, state: &mut State, now: Now, ticket: Ticket, entry: Entry) -> bool {
         let (Some(running), Some(term)) = (self.running.get(), state.term) else { return false };
         let proposal = Proposal::new(entry, state.handling.trail.clone());
@@ -411,17 +404,15 @@ impl Sequencer {
             completions.push(Completion { term, ticket, fate: Fate::of(result) });
         }));
         let sending = running.raft.write(proposal).with_leader(term.0).responder(completer).into_future();
-        // The channel holds more than may be in flight, so sending never waits. If it does, or raft has stopped, the
-        // completer is dropped, which reports an unknown fate.
+        // The channel holds more proposals than may be in flight, so sending never waits. If it does, or Raft has
+        // stopped, the completer is dropped and reports an unknown result.
         if !matches!(tokio::task::unconstrained(sending).now_or_never(), Some(Ok(()))) {
             tracing::warn!(?ticket, "raft takes no proposals");
         }
         true
     }
 
-    // === What others ask ===
-
-    /// Notes a connection.
+    /// Records a new client connection.
     pub fn accepted(&self, connection: ConnectionId) {
         self.newest.fetch_max(connection.0, Ordering::Relaxed);
     }
@@ -435,47 +426,45 @@ impl Sequencer {
         }
     }
 
-    /// The term that this node serves, if nobody else can have been elected by now: what was read before, under that
-    /// term, was the newest there was.
+    /// Returns the term being served while the lease is valid. Earlier reads in that term saw the newest state.
     pub fn leased(&self) -> Option<Term> {
         self.serving().filter(|term| self.lease.is_valid(*term))
     }
 
-    /// Whether this node leads by what raft knows, and no quorum has answered for long.
+    /// Returns whether Raft reports this node as the leader although it has lost its quorum.
     pub fn is_alone(&self) -> bool {
         self.alone.load(Ordering::Relaxed)
     }
 
-    /// The term that this node serves.
+    /// Returns the term in which this node serves requests.
     pub fn serving(&self) -> Option<Term> {
         Some(self.serving.load(Ordering::Acquire)).filter(|term| *term > 0).map(Term)
     }
 
-    /// The node in maintenance, by what is applied here.
+    /// Returns the node in maintenance, according to the applied state.
     pub fn maintenance(&self) -> Option<u64> {
         self.replica.read().configs().maintenance()
     }
 
-    /// Proposals that are not applied yet.
+    /// Returns the number of proposals in flight.
     pub fn proposals(&self) -> usize {
         self.in_flight.proposals()
     }
 
-    /// How long this node's proposals took, from being proposed to being applied.
+    /// Returns the count and total latency of this node's finished proposals.
     pub fn felt(&self) -> Felt {
         self.in_flight.felt()
     }
 
-    /// Waits until more requests may come in. Neither a full disk nor a lost quorum is waited for: both refuse
-    /// ([`Sequencer::submit`]), and what a lost quorum holds is in flight until somebody leads again. Nor does a node wait that only
-    /// tells who leads.
+    /// Waits until more requests may be submitted. It does not wait on a full disk, without a quorum or on a follower:
+    /// there [`Sequencer::submit`] refuses the request, and the backlog might never shrink.
     pub async fn admitted(&self) {
         let segments = self.replica.segments();
         let behind = || segments.is_behind() && !segments.is_out_of_space();
         self.in_flight.admitted(behind, || self.serving().is_none() || self.is_alone()).await;
     }
 
-    /// Takes no more requests; those that come see a closed connection.
+    /// Stops admitting requests. A later request closes its connection.
     pub fn stop_admitting(&self) {
         self.state.lock().stopping = true;
     }
@@ -485,7 +474,7 @@ impl Sequencer {
         self.in_flight.drained().await;
     }
 
-    /// Ends the term, if there is one: whoever waits is answered or closed. The timer stops.
+    /// Ends the term, if any, and stops the timer. Each waiting request gets a response or a closed connection.
     pub fn stop(self: &Arc<Self>) {
         let mut state = self.state.lock();
         state.stopping = true;

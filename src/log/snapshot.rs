@@ -1,12 +1,12 @@
-//! Checkpoints: the machine's cut and the segments' manifest at one applied index. They are openraft's snapshots, so the
-//! log may be purged up to the newest.
+//! Checkpoints: a snapshot of the state machine and the segments' manifest at one applied index. They serve as
+//! openraft's snapshots, so the log may be purged up to the newest one.
 //!
-//! - The cut takes no time: the machine's maps are persistent. It is taken under the machine's read lock, so it lies between
-//!   two calls of `Segments::apply`, where the segment writer will put the manifest too.
-//! - A manifest is taken only at an index that this node's own log holds durably: openraft may apply what a quorum
-//!   without us has synced, and a restart must never find state that its log does not reach.
-//! - A checkpoint that fails (no space) is no reason to stop: the log keeps everything behind the last good one. So it
-//!   is written outside openraft's snapshot builder, whose errors would be fatal; the builder then reports it.
+//! - The state snapshot ([`Cut`]) is cheap, because the state machine uses persistent maps. It is taken under the read
+//!   lock, so it lies between two calls of `Segments::apply`. The segment writer writes the manifest at the same point.
+//! - A manifest is written only for an index that is durable in this node's own log. openraft may apply entries that
+//!   only other nodes have synced, and a restart must never find a state that is ahead of its log.
+//! - A failed checkpoint, for example on a full disk, is not fatal: the log keeps all entries after the last good one.
+//!   Errors in openraft's snapshot builder are fatal, so checkpoints are written outside it and it only reports them.
 
 use std::io;
 use std::sync::Arc;
@@ -25,15 +25,15 @@ use crate::segments::{Checkpoint, SegmentError, Staged};
 use crate::state::Machine;
 use crate::types::LogIndex;
 
-/// How long a checkpoint waits for this node's own log: a disk that is this slow gets its checkpoint another time.
+/// How long a checkpoint waits for this node's log to be durable. After that it fails, and a later one is tried.
 const DURABLE_WITHIN: Duration = Duration::from_secs(5);
 const DURABLE_POLL: Duration = Duration::from_millis(1);
 
-/// The state at a checkpoint, for writing it. It shares structure with the machine and costs what has changed since.
+/// The state at a checkpoint. It shares structure with the state machine, so only later changes cost memory.
 #[derive(Clone, Debug)]
 pub struct Cut {
     machine: Machine,
-    /// The files, where it came from another node.
+    /// The checkpoint's files, if it came from another node.
     staged: Option<Arc<Staged>>,
 }
 
@@ -42,30 +42,31 @@ impl Cut {
         Self { machine: machine.cut(), staged: None }
     }
 
-    /// A checkpoint that was received, to be installed.
+    /// Wraps a received checkpoint for installation.
     pub fn received(machine: Machine, staged: Arc<Staged>) -> Self {
         Self { machine, staged: Some(staged) }
     }
 }
 
-/// The last checkpoint that was written: for metrics.
+/// The time and size of the last checkpoint, for metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct Written {
-    /// When it was durable.
+    /// When it became durable.
     pub at: SystemTime,
-    /// Bytes of the machine's state in it.
+    /// The size of the encoded state machine.
     pub state_bytes: u64,
 }
 
 impl Written {
-    /// What a node begins with. Where there is none yet, it is as old as the process: one that never comes must not look new.
+    /// Returns the values at start-up. Without a checkpoint the time is the start of the process, so that its age grows
+    /// if none is ever written.
     pub fn before(checkpoint: Option<&Checkpoint>) -> Self {
         let at = checkpoint.and_then(|checkpoint| checkpoint.written).unwrap_or_else(SystemTime::now);
         Self { at, state_bytes: checkpoint.map_or(0, |checkpoint| checkpoint.state.len() as u64) }
     }
 }
 
-/// Why there is no new checkpoint.
+/// Why a checkpoint failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The segments could not be synced or the manifest not written.
@@ -76,10 +77,10 @@ pub enum CheckpointError {
     Stopped,
 }
 
-/// Takes checkpoints, one at a time, and knows the newest.
+/// Takes checkpoints, one at a time, and holds the newest.
 pub struct Checkpoints {
     replica: Arc<Replica>,
-    /// Index behind the last entry that this node's log holds durably.
+    /// The index after the last entry that is durable in this node's log.
     durable: watch::Receiver<u64>,
     current: Mutex<Option<(SnapshotMetaOf<TypeConfig>, Cut)>>,
     written: Mutex<Written>,
@@ -87,7 +88,7 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// The replica's checkpoints; `current` is the one it was started from, with its members, and `written` when that was.
+    /// Creates the checkpoint state. `current` and `written` describe the checkpoint that the replica started from.
     pub fn new(
         replica: Arc<Replica>,
         durable: watch::Receiver<u64>,
@@ -104,21 +105,21 @@ impl Checkpoints {
         }
     }
 
-    /// When the last checkpoint was written, and how large it is.
+    /// Returns the time and size of the last checkpoint.
     pub fn written(&self) -> Written {
         *self.written.lock()
     }
 
-    /// The newest durable checkpoint.
+    /// Returns the newest durable checkpoint.
     pub fn current(&self) -> Option<(SnapshotMetaOf<TypeConfig>, Cut)> {
         self.current.lock().clone()
     }
 
-    /// Makes everything applied so far durable in the segments; returns what the checkpoint contains, None if nothing was
-    /// ever applied.
+    /// Takes a durable checkpoint of everything applied so far. Returns its last log id, or None if nothing was ever
+    /// applied.
     ///
     /// # Errors
-    /// If it could not be written: the last one stays.
+    /// If it cannot be written. The previous checkpoint is kept.
     pub async fn take(&self) -> Result<Option<LogId>, CheckpointError> {
         let _one = self.one_at_a_time.lock().await;
         let begun = match self.begin() {
@@ -166,12 +167,12 @@ impl Checkpoints {
         Begun::Writing(Box::new(Writing { meta: meta(&machine, membership), cut, bytes, done }))
     }
 
-    /// Puts a received checkpoint in place, durably.
+    /// Installs a received checkpoint durably.
     ///
     /// # Errors
-    /// If its files are not here, or cannot be put in place.
+    /// If its files are missing or cannot be moved into place.
     pub async fn install(&self, meta: &SnapshotMetaOf<TypeConfig>, cut: Cut) -> io::Result<()> {
-        // One that is being written would otherwise take its place.
+        // A checkpoint that is being written would otherwise replace this one.
         let _one = self.one_at_a_time.lock().await;
         let Cut { machine, staged } = cut;
         let hash = LogHash::of(staged.as_ref().map(|staged| staged.checkpoint()));
@@ -209,9 +210,9 @@ struct Writing {
     done: oneshot::Receiver<Result<(), SegmentError>>,
 }
 
-/// Waits, on the segment writer's thread, until the log holds this entry durably here: a majority that does not include this
-/// node may have committed it, and a checkpoint must not be ahead of the log. The cut is taken before, since under a steady
-/// load there is always something that is applied and not durable here.
+/// Blocks the segment writer's thread until entry `index` is durable in this node's log. Other nodes may have committed
+/// it first, and a checkpoint must not be ahead of the log. The snapshot is taken before this wait, because under
+/// steady load some applied entry is always not yet durable here.
 fn wait_for(durable: &watch::Receiver<u64>, index: LogIndex) -> io::Result<()> {
     let began = Instant::now();
     while *durable.borrow() <= index.0 {
@@ -231,9 +232,9 @@ fn meta(machine: &Machine, last_membership: StoredMembership) -> SnapshotMetaOf<
 
 /// Reports a checkpoint to openraft.
 pub struct Builder {
-    /// Whose.
+    /// The node's checkpoints.
     pub checkpoints: Arc<Checkpoints>,
-    /// Whether openraft demands the state of now: only where a follower needs more than the log has.
+    /// Whether openraft requires a new checkpoint. It does so only if a follower needs purged entries.
     pub fresh: bool,
 }
 
@@ -244,7 +245,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         if self.fresh {
             self.checkpoints.take().await.map_err(io::Error::other)?;
         }
-        // Nothing was ever applied: the empty state is what there is.
+        // If nothing was ever applied, report the empty state.
         let nothing = || (SnapshotMeta::default(), Cut::of(&Machine::default()));
         let (meta, snapshot) = self.checkpoints.current().unwrap_or_else(nothing);
         Ok(Snapshot { meta, snapshot })

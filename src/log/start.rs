@@ -1,6 +1,6 @@
-//! Brings Raft up on a runtime of its own and follows it: who leads, whether it failed, when to take a checkpoint.
+//! Starts Raft on its own runtime, together with the log's background tasks.
 //!
-//! Raft's runtime is not the Kafka connections' one: a burst of requests must not delay a heartbeat.
+//! Raft does not share the runtime of the Kafka connections, so that a burst of requests cannot delay a heartbeat.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,23 +35,23 @@ use crate::disk::{Disk, run_first};
 use crate::types::Term;
 use crate::wal::{Recovered, Wal, settle_replacement};
 
-/// The rooms' parts that Raft runs over.
+/// The components that Raft runs on.
 pub struct Parts {
     /// The log.
     pub store: LogStore,
     /// The state.
     pub replica: Arc<Replica>,
-    /// Who proposes and answers.
+    /// Proposes entries and responds to requests.
     pub sequencer: Arc<Sequencer>,
-    /// Until when nobody else can lead.
+    /// The leader's lease.
     pub lease: Arc<Lease>,
     /// Checkpoints.
     pub checkpoints: Arc<Checkpoints>,
-    /// The way to other nodes.
+    /// The connections to other nodes.
     pub peers: Arc<Peers>,
     /// Where fatal errors go.
     pub fatal: Fatal,
-    /// Who waits for batches.
+    /// Wakes the fetches that wait for new batches.
     pub wake: Wake,
 }
 
@@ -67,24 +67,24 @@ fn config(cluster: &str, timing: RaftTiming) -> Config {
         allow_log_reversion: Some(true),
         max_payload_entries: RAFT_PAYLOAD_ENTRIES_MAX,
         api_channel_size: Some(RAFT_CHANNEL),
-        // We take checkpoints and purge ourselves; by default a snapshot purges at once.
+        // `house` takes checkpoints and purges the log. By default, openraft would purge after each snapshot.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A restarted leader gets a new term: its soft state is gone.
+        // A restarted leader needs a new term, because its in-memory state is gone.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // Not before this process may vote ([`allow_elections`]).
+        // `allow_elections` enables them once this process may vote.
         enable_elect: false,
         ..Config::default()
     }
 }
 
-/// Raft's runtime with so many threads, which go before what computes if `runs_first` says so and the system permits it.
+/// Builds Raft's runtime. With `runs_first`, its worker threads get real-time priority if the system permits it.
 ///
 /// # Errors
-/// If no threads can be had.
+/// If the runtime cannot be created.
 pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<tokio::runtime::Runtime> {
-    // These begin first; those for work that blocks follow, and are none of them.
+    // The workers start first. Later threads belong to the blocking pool and keep their normal priority.
     let left = AtomicUsize::new(if runs_first { threads } else { 0 });
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
@@ -98,10 +98,10 @@ pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<tokio::runti
         .build()
 }
 
-/// Runs a future on Raft's own threads, whatever thread this is; `block_on` would refuse some.
+/// Runs a future on Raft's runtime and blocks until it finishes. Unlike `block_on`, this works on any thread.
 ///
 /// # Errors
-/// What the future ends with, or that it panicked.
+/// If the future fails or panics.
 pub fn on<T: Send + 'static>(
     runtime: &tokio::runtime::Runtime,
     future: impl Future<Output = Result<T, LogError>> + Send + 'static,
@@ -113,10 +113,11 @@ pub fn on<T: Send + 'static>(
     ended.recv().unwrap_or_else(|_| Err(LogError::Raft("it panicked".to_owned())))
 }
 
-/// Which cluster this node belongs to: what its directory says, else what its seeds say. The listener comes back for use.
+/// Reads the node's identity from its directory. For an empty directory, obtains one from the seeds or creates a new
+/// cluster id. Also returns the peer listener, registered with the runtime.
 ///
 /// # Errors
-/// If the directory is another node's or cluster's, or the seeds refuse this node.
+/// If the directory belongs to another node or cluster, or the seeds refuse this node.
 pub fn identity(
     runtime: &tokio::runtime::Runtime,
     listener: Option<std::net::TcpListener>,
@@ -174,8 +175,8 @@ pub(super) fn wal(
     Ok((wal, recovered))
 }
 
-/// Starts Raft. On a first start it forms the cluster that the node's role says: of itself, of the founding members once
-/// all of them know, or none.
+/// Starts Raft. On the first start, the node's [`Role`] decides whether it forms a single-node cluster, forms a cluster
+/// with the invited members, or waits for a leader.
 ///
 /// # Errors
 /// If openraft cannot start or the cluster cannot be formed.
@@ -224,7 +225,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     }
     if is_initialized {
         if raft.voter_ids().eq([id]) {
-            // Nobody else could lead: no reason to wait for an election timeout.
+            // The only voter need not wait for an election timeout.
             raft.trigger().elect(false).await.map_err(|error| failed(&error))?;
         }
         return Ok(raft);
@@ -244,7 +245,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     Ok(raft)
 }
 
-/// Lets the node stand for election once no promise of the process before can hold any more, and it is not in maintenance.
+/// Enables elections once the previous process's promise not to vote has expired, subject to maintenance mode.
 async fn allow_elections(raft: Raft, lease: Arc<Lease>, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
     while !lease.may_vote() {
         tokio::time::sleep(Duration::from_millis(lease.votes_in_ms().max(1))).await;
@@ -252,7 +253,7 @@ async fn allow_elections(raft: Raft, lease: Arc<Lease>, peers: Arc<Peers>, seque
     maintenance::stand(raft, peers, sequencer).await;
 }
 
-/// Tells the sequencer who leads, until raft ends. The channel moves with votes and members only, not with every commit.
+/// Passes leadership changes to the sequencer until Raft stops. The channel is not updated on each commit.
 async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, sole_member: SoleMember, fatal: Fatal) {
     let mut metrics = raft.server_metrics();
     loop {
@@ -274,7 +275,7 @@ async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, sole_member: S
     sequencer.leadership(None, Vec::new());
 }
 
-/// Looks at the segments from time to time: what retention no longer keeps, and what is worth compacting.
+/// Starts the periodic retention and compaction scans.
 pub fn looks(
     runtime: &tokio::runtime::Runtime,
     replica: &Arc<Replica>,
@@ -285,7 +286,7 @@ pub fn looks(
     runtime.spawn(compaction::run(replica.clone(), sequencer.clone(), compaction_every));
 }
 
-/// Lets members be changed through this node, and looks after them.
+/// Creates the membership component and starts its background tasks.
 pub fn membership(
     runtime: &tokio::runtime::Runtime,
     raft: &Raft,

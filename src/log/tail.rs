@@ -1,7 +1,7 @@
-//! The newest entries of the log in memory: what is queued for the disk, and behind it as much as the byte bound allows.
+//! A cache of the newest log entries: all that are queued for the disk, and as many older ones as the limit allows.
 //!
-//! Invariants: the entries are consecutive and end at the log's last index; an entry that the log's writer has not
-//! reported yet is never evicted, because nobody else could be asked for it.
+//! The entries are consecutive and end at the log's last index. An entry is never evicted before the WAL writer has
+//! reported it as written, because it could not be read from anywhere else.
 
 use std::collections::VecDeque;
 
@@ -12,24 +12,24 @@ use crate::config::limits::{TAIL_ENTRY_OVERHEAD_BYTES, TAIL_PIECE_OVERHEAD_BYTES
 use crate::traces::Trail;
 use crate::types::{BatchKeys, LogIndex};
 
-/// A cached entry and what it takes in memory.
+/// A cached entry and its size in memory.
 struct Cached {
     entry: RaftEntry,
     bytes: usize,
 }
 
-/// The tail, and the few ids that openraft asks for.
+/// The entry cache, and the vote and ids that openraft asks for.
 pub struct Tail {
     entries: VecDeque<Cached>,
     bytes: usize,
     bytes_max: usize,
-    /// Index of the first entry that the log holds, in memory or on disk; the index behind the last if there is none.
+    /// The log's first index, in memory or on disk. For an empty log, the next index.
     start: u64,
-    /// Everything before this index was written by the log's writer.
+    /// All entries before this index have been written to the WAL.
     unwritten: u64,
-    /// How often entries were removed from the end.
+    /// The number of truncations.
     cuts: u64,
-    /// The last entry, or the last purged one where there is none.
+    /// The last entry, or the last purged one if the log is empty.
     pub last: Option<LogId>,
     /// The last purged entry.
     pub purged: Option<LogId>,
@@ -40,7 +40,7 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// The tail of a log that was just opened: everything is on disk, nothing in memory.
+    /// Creates an empty cache for a log that was just opened.
     pub fn new(bytes_max: usize, first: Option<LogIndex>, last: Option<LogId>, purged: Option<LogId>) -> Self {
         let last = last.or(purged);
         let unwritten = next(last.as_ref());
@@ -59,20 +59,20 @@ impl Tail {
         }
     }
 
-    /// First index in memory; the index behind the last entry if there is none.
+    /// Returns the first cached index, or the next index if the cache is empty.
     pub fn first(&self) -> u64 {
         self.entries.front().map_or_else(|| next(self.last.as_ref()), |cached| cached.entry.log_id.index())
     }
 
-    /// The indexes that the log holds, in memory or on disk: from, to (exclusive).
+    /// Returns the half-open range of indexes that the log holds, in memory or on disk.
     pub fn stored(&self) -> (u64, u64) {
         (self.start, next(self.last.as_ref()))
     }
 
-    /// Adds the next entry, which is stored as `bytes` bytes in so many pieces.
+    /// Adds the next entry, whose encoding has `bytes` bytes in `pieces` buffers.
     ///
     /// # Panics
-    /// If it leaves a hole: openraft appends consecutive entries only.
+    /// If it leaves a gap. openraft appends only consecutive entries.
     pub fn push(&mut self, entry: RaftEntry, bytes: usize, pieces: usize) {
         let bytes = bytes + TAIL_ENTRY_OVERHEAD_BYTES + pieces * TAIL_PIECE_OVERHEAD_BYTES + bytes_beside(&entry);
         let id = entry.log_id;
@@ -87,13 +87,13 @@ impl Tail {
         self.last = Some(id);
     }
 
-    /// How often entries were removed from the end: others may have taken their indexes since.
+    /// Returns the number of truncations. After a truncation, an index may belong to another entry.
     pub fn cuts(&self) -> u64 {
         self.cuts
     }
 
-    /// Everything up to `index` was written, as it was after so many cuts: it may be evicted where the bound asks for it. False if there
-    /// was another one since, for then this says nothing of what is there now.
+    /// Marks the entries up to `index` as written, and evicts down to the limit. `cuts` is the truncation count at the
+    /// time of the append. If it has changed, the report is outdated: it is ignored, and false is returned.
     pub fn written(&mut self, index: LogIndex, cuts: u64) -> bool {
         if cuts != self.cuts {
             return false;
@@ -108,7 +108,7 @@ impl Tail {
         true
     }
 
-    /// Evicts what is written of the entries before `index`, whatever the bound.
+    /// Evicts the written entries before `index`, even if the cache is within its limit.
     pub fn evict_before(&mut self, index: u64) {
         while self.entries.front().is_some_and(|oldest| oldest.entry.log_id.index() < index.min(self.unwritten)) {
             self.pop_front();
@@ -121,7 +121,7 @@ impl Tail {
         }
     }
 
-    /// Removes everything behind `last`.
+    /// Removes all entries after `last`.
     pub fn truncate_after(&mut self, last: Option<LogId>) {
         let keep = next(last.as_ref());
         if keep >= next(self.last.as_ref()) {
@@ -138,7 +138,7 @@ impl Tail {
         self.unwritten = self.unwritten.min(keep);
     }
 
-    /// Forgets everything up to `id`, which may lie beyond the last entry.
+    /// Removes all entries up to `id`, which may lie beyond the last entry.
     pub fn purge(&mut self, id: LogId) {
         if self.purged.is_some_and(|purged| purged.index() >= id.index()) {
             return;
@@ -154,7 +154,7 @@ impl Tail {
         self.unwritten = self.unwritten.max(id.index() + 1);
     }
 
-    /// Clones of the cached entries in [from, to), which take about `bytes_max`, but at least one.
+    /// Clones the cached entries in `from..to`, up to about `bytes_max` but at least one.
     pub fn read(&self, from: u64, to: u64, bytes_max: usize) -> Vec<RaftEntry> {
         let first = self.first();
         let skip = usize::try_from(from.saturating_sub(first)).unwrap_or(usize::MAX);
@@ -170,18 +170,18 @@ impl Tail {
         out
     }
 
-    /// Bytes in memory, what the entries take besides their own bytes included.
+    /// Returns the cache's size in memory, including overhead.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-/// The index behind an id.
+/// Returns the index after `id`, or 0 for None.
 pub fn next(id: Option<&LogId>) -> u64 {
     id.map_or(0, |id| id.index() + 1)
 }
 
-/// What it holds besides: the keys of its batches, which the command has once more than the bytes do, and a trail.
+/// Returns the memory that an entry uses besides its encoding: its decoded deduplication keys and its request trace.
 fn bytes_beside(entry: &RaftEntry) -> usize {
     let EntryPayload::Normal(proposal) = &entry.payload else { return 0 };
     let keys = proposal.entry().command.batches().iter().filter_map(|batch| batch.keys.as_deref());
@@ -199,7 +199,7 @@ mod tests {
         log_id(LogIndex(index), Term(1))
     }
 
-    /// What a blank entry of ten bytes takes.
+    /// The cached size of a blank entry of ten bytes.
     const ONE: usize = 10 + TAIL_ENTRY_OVERHEAD_BYTES + TAIL_PIECE_OVERHEAD_BYTES;
 
     fn tail(bytes_max: usize, indexes: std::ops::Range<u64>) -> Tail {

@@ -1,4 +1,4 @@
-//! A whole node over the fault disk: real Raft, wal, segments, machine and leader.
+//! Tests of a single node on the fault-injecting disk, with real Raft, WAL, segments, state machine and leader.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -151,7 +151,7 @@ impl TestNode {
         assert_eq!(self.ask(topic(TOPIC, "t")).await, Some(Response::Topics(vec![Ok(TOPIC)])));
     }
 
-    /// Produces a record and returns the offset acknowledged. A leader that a busy machine kept from its quorum is asked again.
+    /// Produces a record and returns its offset. Retries if a busy machine made the leader lose its quorum.
     async fn produce(&self, body: &[u8]) -> i64 {
         let began = Instant::now();
         loop {

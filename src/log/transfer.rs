@@ -1,15 +1,15 @@
-//! Moves leadership as planned: before a node stops, or because an operator wants it elsewhere.
+//! Planned leadership transfers, before a node stops or on an operator's request.
 //!
 //! ```text
-//!  drain ───────────▶ hand over ──────▶ let go ─────────▶ elected
-//!  transactions in    new requests      the lease ends,   parked requests
-//!  memory are logged  are parked        openraft asks     go to that node
+//!  drain ───────────▶ hand over ──────▶ step down ───────────▶ elected
+//!  transactions in    new requests      the lease is revoked,  parked requests are
+//!  memory are logged  are parked        openraft transfers     sent to the new leader
 //! ```
 //!
-//! - Until the hand-over the leader can stay. After it, it goes in any case: if the chosen node does not take over, the
-//!   others elect a leader.
-//! - Nothing is in flight when it lets go, so no client is left with an unknown result.
-//! - A node that stops without a successor drains too, so that its own next term resumes the transactions.
+//! - The transfer can be cancelled until the handover. After it, the leader always steps down. If the chosen node does
+//!   not take over, a normal election follows.
+//! - The leader waits for proposals in flight before it steps down, so that no client is left with an unknown result.
+//! - A node that stops without a successor also drains, so that its own next term resumes the transactions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,60 +21,60 @@ use super::peers::seen_by_leader;
 use super::sequencer::{Raft, Sequencer};
 use crate::types::Term;
 
-/// How long what is in flight may take before the leader lets go all the same.
+/// How long the leader waits for proposals in flight before it steps down anyway.
 const IN_FLIGHT_WITHIN: Duration = Duration::from_secs(1);
-/// How long the next leader may take; in the normal case milliseconds, else an election.
+/// How long to wait for a new leader. It normally takes milliseconds, but may need an election.
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
-/// How long the node asked for may take to be heard by a leader that was just elected.
+/// How long to wait for the requested node to be in sync. A new leader may not have heard from it yet.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
 const IN_SYNC_POLL: Duration = Duration::from_millis(50);
 
-/// How long the first entry of the next leader is waited for.
+/// How long to wait for the new leader's first entry.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
 
 /// Why leadership was not transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// This node does not lead, or not any more.
+    /// This node is not the leader.
     #[error("this node does not lead")]
     NotLeader,
-    /// No other node has a vote, or none that follows closely.
+    /// There is no other voter.
     #[error("no other voter follows closely enough")]
     NobodyElse,
-    /// The node asked for has no vote, or is this one.
+    /// The requested node is not a voter, or is this node.
     #[error("node {0} is not another voter")]
     NotAVoter(u64),
-    /// The node asked for shall not lead.
+    /// The requested node is in maintenance.
     #[error("node {0} is in maintenance")]
     InMaintenance(u64),
-    /// The node asked for is down, or lacks much of the log: it would not take over.
+    /// The requested node is down or lags too far behind to take over.
     #[error("node {0} does not follow closely enough to lead")]
     NotInSync(u64),
-    /// One is under way.
+    /// Another transfer is running.
     #[error("a transfer is under way")]
     Busy,
-    /// This node let go, and nobody was elected in time.
+    /// This node stepped down, and no other node was elected in time.
     #[error("no other node was elected in time")]
     NotElected,
 }
 
 impl Log {
-    /// Makes another node the leader, `to` or the one that follows most closely. Open transactions are logged first
-    /// ([`LogOptions::transfer_drain`](super::LogOptions::transfer_drain)). Returns who leads then.
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader. Open transactions are
+    /// written to the log first ([`LogOptions::transfer_drain`](super::LogOptions::transfer_drain)).
     ///
     /// # Errors
-    /// If this node does not lead, or nobody else can, or nobody took over in time.
+    /// If this node is not the leader, no other node can take over, or none does in time.
     pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, TransferError> {
         let node = &self.node;
         let (raft, sequencer) = (node.raft.clone(), node.sequencer.clone());
         let transfer = Transfer { me: node.me.node_id, raft, sequencer, drain: node.transfer_drain };
         let Some(runtime) = &node.runtime.0 else { return Err(TransferError::NotLeader) };
-        // A task of its own: a caller that goes away must not leave a leader that half let go.
+        // Use a separate task, so that a cancelled caller does not leave the transfer incomplete.
         let running = runtime.spawn(async move { transfer.run(to).await });
         running.await.unwrap_or(Err(TransferError::NotElected))
     }
 
-    /// Prepares a stop: logs the open transactions, and gives leadership away if another node can take it.
+    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it.
     pub async fn step_aside(&self) {
         if self.serving().is_none() {
             return;
@@ -108,18 +108,18 @@ async fn drain(sequencer: &Arc<Sequencer>, term: Term, within: Duration) -> Resu
 
 /// A planned transfer.
 pub struct Transfer {
-    /// Of this node.
+    /// This node's id.
     pub me: u64,
-    /// Over this.
+    /// The Raft node.
     pub raft: Raft,
-    /// With this.
+    /// The node's sequencer.
     pub sequencer: Arc<Sequencer>,
     /// How long open transactions may take to be logged.
     pub drain: Duration,
 }
 
 impl Transfer {
-    /// Makes `to` the leader, or the voter that follows most closely. Returns who leads then.
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -149,12 +149,12 @@ impl Transfer {
         led
     }
 
-    /// What a node that no longer leads sees of the others says nothing.
+    /// Fails unless this node still has the lease of `term`. A former leader's view of the followers is outdated.
     fn still_leads(&self, term: Term) -> Result<(), TransferError> {
         if self.sequencer.leased() == Some(term) { Ok(()) } else { Err(TransferError::NotLeader) }
     }
 
-    /// From here on there is no way back.
+    /// Steps down and waits for the new leader. This cannot be undone.
     async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
         if tokio::time::timeout(IN_FLIGHT_WITHIN, self.sequencer.drained()).await.is_err() {
             tracing::warn!("letting go with proposals in flight");
@@ -176,8 +176,8 @@ impl Transfer {
         let Ok(Some(leader)) = tokio::time::timeout(ELECTED_WITHIN, elected).await else {
             return Err(TransferError::NotElected);
         };
-        // It serves once its first entry is applied, for which it may need this node's vote and disk: a node that stops waits
-        // for that, and so does whoever is told to ask there.
+        // The new leader serves once its first entry is applied, which may need this node's acknowledgement. So neither
+        // shut down nor redirect the parked requests before that.
         let wait = self.raft.wait(Some(SERVES_WITHIN));
         let serves = wait.metrics(
             |metrics| metrics.last_applied.is_some_and(|id| id.committed_leader_id().term > term.0),
@@ -189,8 +189,8 @@ impl Transfer {
         Ok(leader)
     }
 
-    /// Who shall lead: a voter other than this node, and of those the one that has most of the log. One in maintenance only if no
-    /// other follows closely, and not because somebody asks for it.
+    /// Chooses the next leader: `wanted` if it is eligible, otherwise the voter with the most entries. In-sync voters
+    /// that are not in maintenance are preferred. A node in maintenance cannot be requested by id.
     fn choose(&self, wanted: Option<u64>) -> Result<u64, TransferError> {
         let maintained = self.sequencer.maintenance();
         let metrics = self.raft.metrics();

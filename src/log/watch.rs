@@ -1,5 +1,5 @@
-//! Waiting: for a leader, for who wants to know one; for another, for whoever acts on what one leader said; and for what is written to
-//! be applied here.
+//! Waits for changes of the log's state: for a leader, for a leader change, and for an entry to be applied on this
+//! node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,18 @@ use super::membership::Membership;
 use crate::segments::Segments;
 use crate::types::{LogIndex, Term};
 
-/// How soon an apply is noticed of which the metrics tell late.
+/// How often the applied index is polled, because Raft's metrics may report it late.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// How soon a leader's word is noticed of which the metrics do not tell. Every connection may wait for it at once.
+/// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
 const LISTEN_EVERY: Duration = Duration::from_millis(20);
 
-/// How long a node that catches up waits for what the leader's log had.
+/// How long a starting node waits to reach the leader's last index before it requests that index again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl Membership {
-    /// Asks the leader how far its log goes, until all of it is known here. Asks again: what is not committed may go with the leader.
+    /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
+    /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
     pub(super) async fn catch_up(self: Arc<Self>, segments: Segments) {
         while self.transfer.sequencer.serving().is_none() {
             let there = self.overview_there().await.filter(|seen| seen.leader == Some(seen.seen_by));
@@ -42,21 +43,22 @@ impl Membership {
 }
 
 impl Log {
-    /// Whether this node knows what was committed when it came up. Before, it cannot tell that something does not exist.
+    /// Returns whether this node has applied everything that was committed when it started. Until then, it cannot
+    /// conclude that a topic does not exist.
     pub fn is_caught_up(&self) -> bool {
         *self.node.membership.caught_up.borrow() || self.serving().is_some()
     }
 
-    /// Waits until this node knows who its cluster is: at once, if it has ever known. One with an empty directory would name itself
-    /// alone, and clients would forget the others.
+    /// Returns at once if this node knows a membership, and otherwise waits until it has caught up. A node with an
+    /// empty directory would advertise only itself, and clients would forget the other brokers.
     pub async fn introduced(&self) {
         if self.node.raft.metrics().borrow_watched().membership_config.nodes().next().is_none() {
-            // An error means that the node is gone.
+            // An error means that the node has stopped.
             drop(self.node.membership.caught_up.subscribe().wait_for(|is_so| *is_so).await);
         }
     }
 
-    /// Waits until [`Log::is_led`], for `within` at most.
+    /// Waits at most `within` until [`Log::is_led`] is true.
     pub async fn led(&self, within: Duration) {
         let deadline = Instant::now() + within;
         let mut metrics = self.node.raft.server_metrics();
@@ -67,7 +69,7 @@ impl Log {
         }
     }
 
-    /// Whether another node leads that is not known to be gone, or this one does and serves.
+    /// Returns whether this node serves as the leader, or knows another leader that is not gone.
     pub fn is_led(&self) -> bool {
         let leader = self.node.raft.server_metrics().borrow_watched().current_leader;
         if leader == Some(self.node.me.node_id) {
@@ -76,8 +78,8 @@ impl Log {
         leader.is_some() && !self.node.peers.is_leader_gone()
     }
 
-    /// Waits until this node no longer takes `leader` for the leader of `term`, or stops. While the node is cut off it hears of no
-    /// other and keeps its belief.
+    /// Waits until this node sees a leader or term other than `leader` and `term`, or stops. A node that is cut off
+    /// sees no change.
     pub async fn led_otherwise(&self, leader: u64, term: Term) {
         let mut metrics = self.node.raft.server_metrics();
         loop {
@@ -93,14 +95,14 @@ impl Log {
         }
     }
 
-    /// The last entry in this node's log, whatever becomes of it. If this node leads, no other node has applied a later one: what
-    /// they get is read from here. Raft's own numbers may be older, since its core can append, commit and tell the followers before
-    /// it tells anybody else.
+    /// Returns the last index in this node's log, committed or not. On the leader, no other node has applied a later
+    /// entry, because replication reads from this log. Raft's metrics may be older: its core can append, commit and
+    /// notify the followers before it updates them.
     pub fn written(&self) -> LogIndex {
         LogIndex(self.node.store.stored().last.map_or(0, |last| last.index()))
     }
 
-    /// Waits until what `index` changed can be read here, for `within` at most. Whether it can.
+    /// Waits at most `within` until the changes of entry `index` are readable here. Returns whether they are.
     pub async fn readable(&self, index: LogIndex, within: Duration) -> bool {
         let deadline = Instant::now() + within;
         let mut metrics = self.node.raft.metrics();
@@ -113,7 +115,7 @@ impl Log {
         true
     }
 
-    /// Whether what `index` changed can be read here.
+    /// Returns whether the changes of entry `index` are readable here.
     pub fn is_readable(&self, index: LogIndex) -> bool {
         self.node.replica.segments().visible() >= Some(index)
     }

@@ -1,13 +1,15 @@
-//! Every node exchanges a [`Report`] with every other member twice a second, and acts on what Raft alone cannot notice.
+//! Replica checks. Every node exchanges a [`Report`] with every other member twice a second, to detect faults that Raft
+//! alone does not notice.
 //!
-//! - Lost entries. Peers remember the newest committed entry that a node had synced. A node whose log ends before that
-//!   was restored from a copy, or its disk lied. It takes no part in elections until the leader has sent the entries again.
-//! - Different logs. A node whose log differs from those of a majority of the voters stops. No node follows a
-//!   leader whose log differs from its own.
-//! - Wrong clocks, see [`cluster_clock`].
+//! - Lost entries. Peers remember the newest committed entry that a node had synced. If the node's log ends before that
+//!   entry, it was restored from a copy or its disk lost synced writes. It stays out of elections until the leader has
+//!   sent the entries again.
+//! - Different logs. A node stops if its log differs from those of a majority of the voters. No node follows a leader
+//!   whose log differs from its own.
+//! - Wrong clocks. See [`cluster_clock`].
 //!
 //! After a start, a node neither votes nor accepts entries until it has tried every member once. Peers that only speak
-//! protocol version 2 are left out. What a node knows of its peers is in memory only.
+//! protocol version 2 are skipped. What a node knows of its peers is kept in memory only.
 
 mod report;
 mod status;
@@ -63,7 +65,7 @@ struct Peer {
     had: Option<Id>,
     /// Its wall clock minus this node's boot clock.
     clock_offset_ms: i64,
-    /// The last comparison that had a result found another log.
+    /// The last conclusive comparison showed that its log differs.
     differs: bool,
 }
 
@@ -72,7 +74,7 @@ struct State {
     peers: BTreeMap<u64, Peer>,
     /// The newest entry that a peer remembers of this node and that its log has lost.
     lost: Option<Id>,
-    /// How often this process found that.
+    /// How often this process has detected lost entries.
     losses: u64,
     /// See [`Report::durable`].
     durable: Option<Id>,
@@ -83,7 +85,7 @@ struct State {
     clock_is_wrong: bool,
 }
 
-/// See the module.
+/// The state of this node's replica checks.
 #[derive(Default)]
 pub(crate) struct CrossCheck {
     local: OnceLock<Local>,
@@ -106,7 +108,7 @@ impl CrossCheck {
         });
     }
 
-    /// Waits for the first round. Returns the node's parts, or None if it must stop.
+    /// Waits for the first round. Returns the node's components, or None if the node must stop.
     pub async fn passed(&self) -> Option<&Local> {
         let local = self.local.get()?;
         drop(self.first_round_done.subscribe().wait_for(|done| *done).await);
@@ -125,8 +127,8 @@ impl CrossCheck {
 
     /// Returns whether this node may vote for a candidate whose log ends at `candidate`.
     ///
-    /// A node that lost entries cannot tell what else it had acknowledged. It votes only if every other voter is up and none
-    /// has more than the candidate. That lets the one intact node of three win.
+    /// A node that lost entries cannot know what else it had acknowledged. It votes only if every other voter is up and
+    /// none has a newer log than the candidate. That lets the one intact node of three win.
     pub async fn may_vote_for(&self, me: u64, candidate: Option<Id>) -> bool {
         let Some(local) = self.passed().await else { return false };
         let (voters, state) = (voters(local), self.state.lock());
@@ -136,12 +138,12 @@ impl CrossCheck {
         state.lost <= last(local) || (state.lost <= candidate && voters.iter().filter(|id| **id != me).all(is_covered))
     }
 
-    /// Returns whether a peer has lost entries or has another log. It does not count as in sync then.
+    /// Returns whether a peer has lost entries or has a different log. Such a peer does not count as in sync.
     pub fn is_suspect(&self, node: u64) -> bool {
         self.state.lock().peers.get(&node).is_some_and(|peer| peer.differs || peer.report.is_recovering)
     }
 
-    /// Returns the time to decide by.
+    /// Returns the time to use for decisions.
     pub fn now(&self) -> Now {
         self.local.get().map_or_else(super::clock::now, |local| local.sequencer.clock().now())
     }
@@ -160,7 +162,7 @@ impl CrossCheck {
     async fn round(&self, peers: &Arc<Peers>, local: &Local, links: &mut Links) {
         let verdicts = self.exchange_with_all(peers, local, links).await;
         if let Some(why) = self.act_on(local, &verdicts) {
-            // The peers may have no way to find it out themselves, and must report it after this node has stopped.
+            // Report the difference before stopping, because the peers may be unable to detect it themselves.
             self.exchange_with_all(peers, local, links).await;
             local.fatal.report(why);
         }
@@ -265,7 +267,7 @@ impl CrossCheck {
         if report.is_recovering && !known.as_ref().is_some_and(|peer| peer.report.is_recovering) {
             tracing::warn!(node, "a member has lost entries that it had acknowledged, and is being repaired");
         }
-        // A report that may have waited long, for example while this process was paused, says little about the clock.
+        // A delayed report, for example after a pause of this process, says little about the peer's clock.
         let is_prompt = sent_ms.is_some_and(|sent_ms| u128::from(now_ms - sent_ms) <= REPORT_WITHIN.as_millis());
         let clock_offset_ms = match &known {
             Some(peer) if !is_prompt => peer.clock_offset_ms,
@@ -286,7 +288,8 @@ impl CrossCheck {
         let mut different = BTreeMap::new();
         for (node, verdict) in verdicts {
             let (Verdict::Different(why), Some(peer)) = (verdict, state.peers.get(node)) else { continue };
-            // This node may have no way to compare itself with those, for example if they are far behind it.
+            // Count the peer's matching nodes too. A direct comparison may be impossible, for example if they lag far
+            // behind.
             for other in &peer.report.same_as {
                 different.entry(*other).or_insert_with(|| format!("it has the log of node {node}"));
             }

@@ -1,4 +1,4 @@
-//! What two nodes report to each other, and whether two reports can describe one log.
+//! The report that two nodes exchange, and the check whether two reports can describe the same log.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,13 +17,13 @@ pub struct Report {
     pub(super) leads: Option<u64>,
     /// Its last entry, read after `leads`.
     pub(super) last: Option<Id>,
-    /// An entry that is committed and synced on it. No crash can take that away.
+    /// An entry that is committed and synced on it, and so survives any crash.
     pub(super) durable: Option<Id>,
     /// The peers that had its hash in its last round.
     pub(super) same_as: Vec<u64>,
     /// It has found that its log differs from the recipient's.
     pub(super) differs: bool,
-    /// It has lost entries and does not have them back yet.
+    /// It has lost entries and has not recovered them yet.
     pub(super) is_recovering: bool,
     /// Its system clock.
     pub(super) wall_ms: i64,
@@ -36,7 +36,7 @@ pub struct Report {
 pub(super) enum Verdict {
     /// Their hashes are equal at one index.
     Same,
-    /// They cannot be one log, for this reason.
+    /// The logs differ, for this reason.
     Different(String),
     /// They have no comparable hash at the moment.
     Unknown,
@@ -44,8 +44,8 @@ pub(super) enum Verdict {
 
 /// Compares this node's log with a peer's.
 ///
-/// `before` and `after` are this node's reports from both sides of the exchange. `hashes` holds each side's comparison of
-/// the other's mark with its own history.
+/// `before` and `after` are this node's reports from before and after the exchange. `hashes` holds each side's
+/// comparison of the other's mark with its own history.
 pub(super) fn compare(before: &Report, peer: &Report, after: &Report, hashes: [Option<bool>; 2]) -> Verdict {
     let (Some(mine), Some(theirs)) = (before.applied, peer.applied) else { return Verdict::Unknown };
     let ((my_term, my_index), (their_term, their_index)) = (mine.id, theirs.id);

@@ -1,10 +1,10 @@
-//! Shows the results of the cross-checks in the health route and in metrics.
+//! Exposes the results of the replica checks in the health endpoint and in metrics.
 
 use crate::log::Log;
 use crate::log::cluster_clock::{SKEW_MAX_MS, offset};
 use crate::types::Now;
 
-/// What is wrong with the members, as this node sees them.
+/// The number of members with each problem, as this node sees them.
 #[derive(Debug, Default)]
 struct Findings {
     recovering: usize,
@@ -13,7 +13,7 @@ struct Findings {
 }
 
 impl Log {
-    /// Returns the reasons for which the cross-checks call the cluster unhealthy.
+    /// Returns the reasons why the replica checks consider the cluster unhealthy.
     pub(crate) fn replica_problems(&self) -> Vec<&'static str> {
         let Findings { recovering, different, wrong_clocks } = self.findings();
         let reasons =
@@ -26,7 +26,7 @@ impl Log {
         self.node.peers.cross_check().state.lock().same_as.len()
     }
 
-    /// Returns the wall time that this node decides by.
+    /// Returns the wall time that this node uses for decisions.
     pub(crate) fn now(&self) -> Now {
         self.node.sequencer.clock().now()
     }

@@ -1,7 +1,7 @@
-//! Stands between openraft and the way to other nodes, and notes when that was sent which a peer has accepted.
+//! Wraps openraft's network layer, and reports to the lease the send time of each request that a peer accepts.
 //!
-//! An answer counts for the one request it answers: answers come in the order of the requests, at most one for each.
-//! Refused for a higher vote is not accepted; a conflict is, for the follower took the leader for one.
+//! A response counts only for its own request. Responses arrive in request order, at most one for each. A rejection for
+//! a higher vote is not an acceptance. A log conflict is one, because the follower has recognised the leader.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -29,7 +29,7 @@ type Answers<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<Answers<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
-/// Makes clients whose answers are witnessed.
+/// A network factory whose clients renew the lease.
 #[derive(Clone, Debug)]
 pub struct Witnessed<F> {
     network: F,
@@ -37,7 +37,7 @@ pub struct Witnessed<F> {
 }
 
 impl<F> Witnessed<F> {
-    /// Over that network.
+    /// Wraps `network`.
     pub fn new(network: F, lease: Arc<Lease>) -> Self {
         Self { network, lease }
     }
@@ -62,7 +62,7 @@ impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for Witne
     }
 }
 
-/// A client of one peer.
+/// A client of one peer that reports accepted appends to the lease.
 #[derive(Debug)]
 pub struct Witness<N> {
     client: N,
@@ -75,7 +75,7 @@ impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for Witness<N> 
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        // What was sent and not answered; no longer than the client lets requests run ahead.
+        // The requests without a response. The client's pipelining limit bounds their number.
         let asked: Arc<Mutex<VecDeque<(Term, Sent)>>> = Arc::default();
         let (noting, answered) = (asked.clone(), asked);
         let input = input.inspect(move |request| {

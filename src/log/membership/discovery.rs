@@ -1,4 +1,4 @@
-//! Asks the node at an address who it is.
+//! Queries the identity of the node at a peer address.
 
 use std::io;
 
@@ -8,11 +8,11 @@ use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Ask, Class, Discovered};
 
-/// How often a node to be added is asked who it is before it counts as unreachable.
+/// How often the query is tried before a node to be added counts as unreachable.
 const FIND_TRIES: u32 = 3;
 
 impl Membership {
-    /// Asks a node who it is and what it can do. Retries a timeout, because a busy machine may need a second call.
+    /// Queries a node's identity and capabilities. Retries after a timeout, because the machine may just be busy.
     pub(super) async fn find(&self, id: Option<u64>, address: &str) -> io::Result<(Discovered, Capabilities)> {
         let mut tries = 1..=FIND_TRIES;
         loop {
@@ -24,7 +24,7 @@ impl Membership {
         }
     }
 
-    /// Asks a node once who it is.
+    /// Queries a node's identity, without retries.
     pub(in crate::log) async fn discover(&self, id: Option<u64>, address: &str) -> io::Result<Discovered> {
         Ok(self.find_once(id, address).await?.0)
     }

@@ -1,4 +1,4 @@
-//! Why a change of members was refused, or did not come to its end.
+//! The errors of membership changes.
 
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::CHANGED_WITHIN;
 use crate::log::raft_types::TypeConfig;
 
-/// Why nothing changed.
+/// Why a change was refused or did not finish.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MembershipError {
     /// There is no leader, or it changed meanwhile.
@@ -16,10 +16,10 @@ pub enum MembershipError {
          `katomic unsafe-recover --help`"
     )]
     NoLeader,
-    /// One change at a time.
+    /// Another change is running.
     #[error("another change of members is under way; ask again when it has ended")]
     Busy,
-    /// Nobody would be left.
+    /// The node is the only voter.
     #[error("node {0} is the only one that votes: nobody would be left")]
     LastVoter(u64),
     /// The remaining nodes would have no majority.
@@ -27,9 +27,9 @@ pub enum MembershipError {
         "without node {id}, {close} of {remaining} voters follow closely: no majority, so the cluster would stand still"
     )]
     NoMajority {
-        /// Who was to go.
+        /// The node to remove.
         id: u64,
-        /// Remaining voters that follow closely.
+        /// Remaining voters that are in sync.
         close: usize,
         /// Remaining voters.
         remaining: usize,
@@ -39,13 +39,13 @@ pub enum MembershipError {
     Taken {
         /// The id.
         id: u64,
-        /// Where that node is.
+        /// The address of the node that has the id.
         address: String,
     },
-    /// The node does not answer, or not as a node of this cluster.
+    /// The node does not respond, or cannot join this cluster.
     #[error("the node at {address} cannot be added: {why}")]
     NotAddable {
-        /// Where it should be.
+        /// Its peer address.
         address: String,
         /// What is wrong.
         why: String,
@@ -53,26 +53,26 @@ pub enum MembershipError {
     /// No such voter.
     #[error("node {0} is not a voter other than the leader")]
     NotAVoter(u64),
-    /// The change was asked for, and its end is not known.
+    /// The change failed in an unexpected way, or its result is unknown.
     #[error("{0}")]
     Unknown(String),
-    /// A node is not where it is said to be.
+    /// A member's new address could not be verified.
     #[error("node {id} is not taken for the one at {address}: {why}")]
     NotMoved {
-        /// Which.
+        /// The member's id.
         id: u64,
-        /// Where it is said to be.
+        /// The claimed address.
         address: String,
         /// What is wrong.
         why: String,
     },
-    /// That node shall not lead, and one at a time may be so.
+    /// The node is in maintenance, so it cannot be the leader and no other node can enter maintenance.
     #[error("node {0} is in maintenance; end that first (katomic cluster maintenance disable {0})")]
     InMaintenance(u64),
     /// No such node.
     #[error("node {0} is not a member")]
     NotAMember(u64),
-    /// It is down, or lacks much of the log.
+    /// The node is down or lags too far behind.
     #[error("node {0} does not follow closely enough to lead; nothing has changed")]
     NotInSync(u64),
 }

@@ -1,12 +1,12 @@
 //! Turns a data directory into the only node of a new cluster: `katomic unsafe-recover` and `katomic fork`.
 //!
-//! 1. The entries after the checkpoint are copied into a replacement log with a new cluster id. A membership entry with
-//!    this node as the only voter follows in a new term, and all of it is marked committed.
-//! 2. `node.json` gets the new cluster id. Until this rename the directory is the old member, unchanged.
+//! 1. The entries after the checkpoint are copied into a replacement log with a new cluster id. A membership entry
+//!    with this node as the only voter follows in a new term, and all entries are marked as committed.
+//! 2. `node.json` gets the new cluster id. Until this rename, the directory is still the old member, unchanged.
 //! 3. The replacement is moved into place. After a crash, the next start or the next run does this.
 //!
-//! The checkpoint and the segments name no cluster and stay as they are. Entries that were not known to be committed are
-//! kept, because the leader may have acknowledged them.
+//! The checkpoint and the segments contain no cluster id and stay as they are. Entries that were not known to be
+//! committed are kept, because the leader may have acknowledged them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -28,11 +28,11 @@ const MARGIN_BYTES: u64 = 1 << 20;
 
 impl DataDir {
     /// Rebuilds the directory, whose lock the caller holds, and returns its new `node.json`. Calls `progress` with the
-    /// index of each piece that is copied.
+    /// last index of each copied chunk.
     ///
     /// # Errors
-    /// If there is no space for the new log, or a write fails. The directory is then the old member or the new cluster,
-    /// with all its data in either case.
+    /// If there is no space for the new log, or a write fails. The directory is then either the old member or the new
+    /// cluster, with all its data in both cases.
     pub fn rebuild(self, disk: &Arc<dyn Disk>, progress: &mut dyn FnMut(u64)) -> Result<NodeFile, OfflineError> {
         let log_dir = self.path.join("log");
         settle_replacement(&**disk, &log_dir, self.node.cluster).map_err(LogError::from)?;
@@ -76,7 +76,7 @@ impl DataDir {
             progress(last);
         }
         let (index, term) = (LogIndex(self.last.index() + 1), Term(self.term + 1));
-        // The addresses are left empty: the old ones may belong to a running cluster. The node writes its own at its start.
+        // Leave the addresses empty: the old ones may belong to a running cluster. The node writes its own on start.
         let me = Node { directory: node.directory(), ..Node::default() };
         let members =
             Members { voters: vec![BTreeSet::from([node.node_id])], nodes: BTreeMap::from([(node.node_id, me)]) };

@@ -1,7 +1,7 @@
-//! Where nodes are that have moved: addresses that a node was met at and that the membership does not name yet.
+//! Address overrides: the verified new addresses of members, until the membership has them.
 //!
-//! An address here stands for one that the membership names, and for no other: once the membership names another one, which
-//! is newer, it counts no more. So nothing here is ever out of date for long, and nothing needs to be taken out.
+//! An override replaces one specific address in the membership. Once the membership has any other address for that
+//! node, the override is ignored. So overrides need no expiry.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +9,20 @@ use parking_lot::Mutex;
 
 use crate::log::entry::Node;
 
-/// See the module. No more nodes than there are members.
+/// The address overrides, at most one for each member.
 #[derive(Debug, Default)]
 pub struct Book(Mutex<BTreeMap<u64, Moved>>);
 
 #[derive(Debug)]
 struct Moved {
-    /// What the membership named.
+    /// The addresses in the membership.
     from: Node,
-    /// Where it was met.
+    /// The addresses at which the node was found.
     to: Node,
 }
 
 impl Book {
-    /// Node `id` was met at `to`. `members`: as the membership names them.
+    /// Records that node `id` was found at `to`. `members` is the current membership.
     pub fn note(&self, members: &BTreeMap<u64, Node>, id: u64, to: Node) {
         let mut moved = self.0.lock();
         moved.retain(|id, moved| members.get(id) == Some(&moved.from));
@@ -37,7 +37,7 @@ impl Book {
         }
     }
 
-    /// Where node `id` is, if the membership names it as `named` and it was met elsewhere.
+    /// Returns the override for node `id`, if there is one for its membership record `named`.
     pub fn moved(&self, id: u64, named: &Node) -> Option<Node> {
         self.0.lock().get(&id).filter(|moved| moved.from == *named).map(|moved| moved.to.clone())
     }

@@ -1,8 +1,8 @@
-//! Calls to a peer, and streams of appends, for openraft.
+//! openraft's network client: calls to a peer, and streams of appends.
 //!
-//! A connection is opened when it is needed, in a task of its own, so that a dropped call does not stop it from coming up.
-//! It goes to where the node is then ([`Peers::whereabouts`]): openraft
-//! keeps a client as long as it leads.
+//! A connection is opened on demand in a separate task, so that a cancelled call does not cancel the connection
+//! attempt. The address is looked up for each attempt ([`Peers::whereabouts`]), because openraft keeps a client for as
+//! long as the node is the leader.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -39,7 +39,7 @@ type AppendStream<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<AppendStream<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
-/// Makes the clients that openraft asks for.
+/// Creates the clients for openraft.
 #[derive(Clone)]
 pub struct Network(pub Arc<Peers>);
 
@@ -59,7 +59,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// openraft's way to one peer, for one class of messages.
+/// openraft's client for one peer and one class of messages.
 pub struct Client {
     peers: Arc<Peers>,
     target: u64,
@@ -67,17 +67,17 @@ pub struct Client {
     class: Class,
     link: Option<Link>,
     opening: Option<JoinHandle<io::Result<Link>>>,
-    /// How long a stream of appends may be owed an answer. Doubles when it passes, and is reset by a quick answer.
+    /// The response timeout of append streams. It doubles after each timeout, and a quick response resets it.
     answer_within: Duration,
 }
 
 impl Client {
-    /// A client of `target`, which was `node` when this was made; connects when it is used, to where it is then.
+    /// Creates a client for `target`, whose last known addresses are `node`. It connects on first use.
     pub fn new(peers: Arc<Peers>, target: u64, node: Node, class: Class) -> Self {
         Self { peers, target, node, class, link: None, opening: None, answer_within: ANSWER_WITHIN }
     }
 
-    /// The open connection; opens one if there is none. Dropping the future leaves the opening under way.
+    /// Returns the connection, and opens one if needed. Dropping the future does not cancel the attempt.
     async fn link(&mut self, class: Class) -> io::Result<&mut Link> {
         if self.link.as_ref().is_none_or(|link| !link.is_usable()) {
             self.link = None;
@@ -93,7 +93,7 @@ impl Client {
         self.link.as_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// Gives the connection up if something went wrong on it.
+    /// Drops the connection if `result` is an error, and converts the error for openraft.
     fn judge<T>(&mut self, result: io::Result<T>) -> Result<T, RPCError<TypeConfig>> {
         result.map_err(|error| {
             self.link = None;
@@ -110,7 +110,7 @@ impl Client {
         RPCError::Unreachable(Unreachable::from_string(format!("{}: {error}", self.what())))
     }
 
-    /// A question on the control connection.
+    /// Sends a request on the control connection.
     async fn ask(&mut self, ask: Ask, within: Duration) -> Result<Answer, RPCError<TypeConfig>> {
         let asked = match self.link(Class::Control).await {
             Ok(link) => link.ask(&ask, None, within).await,
@@ -145,7 +145,7 @@ impl Client {
         }
     }
 
-    /// One append, answered before the next: heartbeats.
+    /// Sends one append and waits for its response. Used for heartbeats.
     async fn append_one(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
@@ -178,8 +178,8 @@ impl Client {
         }
         let mut first = None;
         if self.link(Class::Append).await.is_err() {
-            // openraft pauses before the next request after an error, not before the next stream: without that pause a leader
-            // asks a node that is gone thousands of times a second.
+            // After an error, openraft backs off before the next request but not before the next stream. Wait for a
+            // request here, or the leader would dial a dead node thousands of times a second.
             let Some(request) = input.next().await else { return Ok(Box::pin(stream::empty())) };
             first = Some(request);
             let opened = self.link(Class::Append).await.err();
@@ -188,8 +188,9 @@ impl Client {
             }
         }
         let input = stream::iter(first).chain(input);
-        // The connection comes back only if every append on it was answered, so that no answer is left for the next stream.
-        // A new leader searches each follower's log with many short streams, and a new connection costs two round trips.
+        // The connection is reused only if every append got its response, so none is left for the next stream. Reuse
+        // matters: a new leader probes each follower's log with many short streams, and connecting costs two round
+        // trips.
         let Some(link) = self.link.take() else { return Err(odd("no connection")) };
         let appends = Appends::new(link, input, self.target, self.what(), &mut self.answer_within);
         Ok(Box::pin(stream::unfold(Some((appends, &mut self.link)), |state| async move {
@@ -213,17 +214,17 @@ fn appended(frame: Frame) -> io::Result<StreamAppendResult<TypeConfig>> {
     message::decode_appended(frame.body).map_err(io::Error::other)
 }
 
-/// A stream of appends over one connection. One task sends and receives: a hand-over less on the way of every entry.
+/// A stream of appends on one connection. One task both sends and receives, which saves each entry a task switch.
 struct Appends<'s, S> {
     link: Link,
     input: Option<S>,
-    /// Bytes of each append that is not answered, in order.
+    /// The size of each append that has no response yet, in order.
     unanswered: VecDeque<usize>,
     bytes: usize,
-    /// Rings when an answer may be overdue; looked at only then.
+    /// Fires when a response may be overdue. The deadline is checked only then.
     alarm: Pin<Box<tokio::time::Sleep>>,
     heard: Instant,
-    /// Since when some append has been unanswered.
+    /// When `unanswered` last became non-empty.
     owed_since: Instant,
     /// [`Client::answer_within`]
     answer_within: &'s mut Duration,
@@ -244,7 +245,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
         Self { link, input, unanswered, bytes: 0, alarm, heard, owed_since: heard, answer_within, target, what }
     }
 
-    /// The next result; None once the input has ended and everything is answered.
+    /// Returns the next result, or None once the input has ended and all responses have arrived.
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         loop {
             match self.event().await? {
@@ -301,7 +302,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> io::Result<()> {
         let pieces = message::encode_append(request, &[]);
         let bytes = pieces.iter().map(Bytes::len).sum();
-        // No write waits for a learner, so its log can wait for writes.
+        // No commit waits for a learner, so its entries can be throttled.
         if self.link.peers.is_learner(self.target) {
             self.link.peers.catch_up().giver().give(bytes).await;
         }
@@ -310,14 +311,14 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
         self.bytes += bytes;
         self.link.send(message::APPEND, &pieces).await?;
         if is_first {
-            // Before it had all of it, there was nothing to answer.
+            // The timeout starts once the whole request is sent.
             self.heard = Instant::now();
             self.owed_since = self.heard;
         }
         Ok(())
     }
 
-    /// An error where the node needs what this one keeps no longer: openraft then offers it a checkpoint.
+    /// Fails the stream if the peer needs entries that are about to be purged. openraft then offers it a checkpoint.
     fn within_the_log(&self, result: StreamAppendResult<TypeConfig>) -> io::Result<StreamAppendResult<TypeConfig>> {
         let goes_to = self.link.peers.log_goes_to.load(Ordering::Relaxed);
         match &result {
@@ -335,7 +336,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
 }
 
 impl Peers {
-    /// Who follows closely, to tell the followers; empty where this node does not lead.
+    /// Returns the in-sync voters to report to followers. Empty unless this node is the leader.
     fn in_sync(&self) -> Vec<u64> {
         use openraft::async_runtime::WatchReceiver;
         let Some(raft) = self.raft.get() else { return Vec::new() };
@@ -427,7 +428,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // Short at first: a restarted peer must be back in step before the next fault.
+        // Start with short delays, so that a restarted peer catches up before the next fault.
         let steps = [20, 50, 100, 200].into_iter().chain(std::iter::repeat(500));
         Some(Backoff::new(steps.map(Duration::from_millis)))
     }

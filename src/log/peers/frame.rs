@@ -1,14 +1,15 @@
-//! How peers cut a TCP stream into messages, in both directions.
+//! The framing of peer messages on a TCP stream, in both directions.
 //!
 //! ```text
-//! 0   len    u32  of what follows the checksum
-//! 4   crc    u32  CRC-32C of what follows
+//! 0   len    u32  length of everything after the checksum
+//! 4   crc    u32  CRC-32C of everything after it
 //! 8   kind   u8
-//! 9   id     u64  of the question; its answer repeats it
+//! 9   id     u64  request id, repeated in the response
 //! 17  body
 //! ```
 //!
-//! Little endian. TCP's own checksum misses what a bad switch or memory can do, and what arrives here becomes the log.
+//! Integers are little endian. The CRC is needed because TCP's checksum can miss corruption by a faulty switch or
+//! memory, and the received bytes become the log.
 
 use std::io::{self, IoSlice};
 use std::time::Duration;
@@ -22,21 +23,21 @@ use crate::types::checksum::{crc32c, crc32c_append};
 
 const HEAD_BYTES: usize = 8;
 const KIND_AND_ID_BYTES: usize = 9;
-/// Read ahead; larger frames get what they need.
+/// The read-ahead size. The buffer grows for larger frames.
 const READ_BYTES: usize = 64 << 10;
-/// Allocated on the word of a length alone; beyond, the buffer grows with what arrives.
+/// The most that is reserved ahead of the received data, because the length field is not verified yet.
 const EAGER_BYTES: usize = 1 << 20;
-/// Up to this, a frame is copied together: cheaper than a vectored write of many pieces.
+/// Frames up to this size are copied into one buffer, which is cheaper than a vectored write.
 const COPIED_BYTES_MAX: usize = 16 << 10;
-/// Slices of one system call (IOV_MAX is 1024 on Linux).
+/// The most slices in one system call. IOV_MAX is 1024 on Linux.
 const SLICES_MAX: usize = 512;
 
 /// One message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// What it is; see [`message`](super::message).
+    /// The kind of [`message`](super::message).
     pub kind: u8,
-    /// Which question it is, or answers.
+    /// The request id.
     pub id: u64,
     /// Its content.
     pub body: Bytes,
@@ -50,15 +51,15 @@ pub struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// A reader at the beginning of a stream.
+    /// Creates a reader at the start of a stream.
     pub fn new(from: R) -> Self {
         Self { from, buffer: BytesMut::new() }
     }
 
-    /// The next frame, None at a clean end.
+    /// Reads the next frame. Returns None if the stream ends between frames.
     ///
     /// # Errors
-    /// If the stream fails, ends within a frame, or what it carries is not a frame.
+    /// If the stream fails, ends within a frame, or carries an invalid frame.
     pub async fn next(&mut self) -> io::Result<Option<Frame>> {
         loop {
             if let Some(frame) = self.take()? {
@@ -70,7 +71,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// A whole frame from the buffer; otherwise makes room for more of it.
+    /// Takes a complete frame from the buffer. Otherwise reserves space for more data and returns None.
     fn take(&mut self) -> io::Result<Option<Frame>> {
         if self.buffer.len() < HEAD_BYTES {
             self.buffer.reserve(READ_BYTES);
@@ -100,20 +101,20 @@ fn malformed(what: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// Writes one frame whose body is the pieces in order; how many bytes it took. If the future is dropped, a part of the
-/// frame may be written: the stream is of no use any more.
+/// Writes one frame whose body is the concatenation of `pieces`, and returns its size. Dropping the future may leave a
+/// partial frame, which makes the stream unusable.
 ///
 /// # Errors
-/// If the stream fails, or the frame is larger than a peer would take.
+/// If the stream fails, or the frame exceeds the size limit.
 pub async fn write<W: AsyncWrite + Unpin>(to: &mut W, kind: u8, id: u64, pieces: &[Bytes]) -> io::Result<u64> {
     write_steadily(to, kind, id, pieces, Duration::MAX).await
 }
 
-/// The same, to a peer that must take something of it again and again, at least once in `within`. A large frame may take long on a slow
-/// network: begun anew, it would take as long again, for ever.
+/// Writes a frame like [`write()`], but fails if the peer accepts no data for `within`. There is no deadline for a
+/// whole large frame: on a slow network, every retry would miss it again.
 ///
 /// # Errors
-/// The same, and TimedOut.
+/// As for [`write()`], and `TimedOut`.
 pub async fn write_steadily<W: AsyncWrite + Unpin>(
     to: &mut W,
     kind: u8,

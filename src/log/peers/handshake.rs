@@ -1,7 +1,8 @@
 //! Version negotiation: what two nodes learn about each other when a connection opens.
 //!
 //! The hello names the lowest protocol version that the caller accepts, and has the caller's [`Capabilities`] attached.
-//! The welcome's body is the other node's. Both sides then use the lower of their highest versions.
+//! The body of the welcome holds the other node's capabilities. Both sides then use the lower of their highest
+//! versions.
 //!
 //! | version | |
 //! |---|---|
@@ -48,7 +49,7 @@ pub(crate) struct Agreement {
 }
 
 impl Capabilities {
-    /// Of a build that sends none.
+    /// The capabilities of a build that sends none.
     pub const VERSION_2: Self = Self {
         version_max: message::VERSION,
         supported: FeatureLevel::INITIAL,
@@ -56,7 +57,7 @@ impl Capabilities {
         current: FeatureLevel::INITIAL,
     };
 
-    /// Of this build while it has no log. It cannot know its cluster's level yet, and agrees to no raise.
+    /// This build's capabilities while it has no log. It does not know its cluster's level yet, and allows no raise.
     pub const WITHOUT_LOG: Self = Self { version_max: VERSION_MAX, supported: FeatureLevel::LATEST, ..Self::VERSION_2 };
 
     /// Returns the lowest protocol version that this node accepts.
@@ -64,7 +65,7 @@ impl Capabilities {
         if self.current == FeatureLevel::INITIAL { message::VERSION } else { VERSION_WITH_CAPABILITIES }
     }
 
-    /// Encodes them for a hello or a welcome.
+    /// Encodes the capabilities for a hello or a welcome.
     pub fn encode(&self) -> Bytes {
         postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
     }
@@ -94,7 +95,7 @@ impl Capabilities {
         Ok(Agreement { version, peer })
     }
 
-    /// Answers a caller's hello in the same way.
+    /// Checks a caller's hello, and agrees on a version like `agree`.
     pub fn accept(&self, hello: &Hello, caller: Self) -> Result<Agreement, String> {
         if hello.version < message::VERSION {
             let (least, most) = (message::VERSION, self.version_max);

@@ -1,8 +1,8 @@
 //! Answers a leader's heartbeat without waiting for this node's disk.
 //!
 //! openraft answers a heartbeat only when all earlier entries are synced, so slow disks on the followers would cost the
-//! leader its lease. A heartbeat acknowledges no entry. It only needs the promise not to vote, which holds once Raft has seen
-//! the heartbeat and the leader's vote is on disk.
+//! leader its lease. A heartbeat acknowledges no entry. It only needs the promise not to vote, which holds once Raft
+//! has seen the heartbeat and the leader's vote is on disk.
 
 use std::io;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::log::cross_check::Local;
 use crate::log::elections::SYNC_WITHIN;
 use crate::log::raft_types::TypeConfig;
 
-/// How long Raft's own answer is waited for.
+/// How long to wait for Raft's own response before responding early.
 const RAFT_ANSWERS_WITHIN: Duration = Duration::from_millis(10);
 
-/// Tells a slow disk from one that hangs.
+/// Responds to heartbeats, and distinguishes a slow disk from a hung one.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
     /// The end of the synced log while heartbeats are answered early, and since when it has been there.

@@ -1,7 +1,7 @@
-//! One connection to a peer: opened with a hello, then messages and their answers.
+//! One connection to a peer: a hello, then requests and their responses.
 //!
-//! A call that is dropped leaves its answer behind; the next one passes over it. A message that was cut short makes the
-//! connection useless.
+//! The response to a cancelled call stays in the stream, and the next call skips it. A partly written frame makes the
+//! connection unusable.
 
 use std::io;
 use std::sync::Arc;
@@ -24,24 +24,24 @@ pub struct Link {
     writer: OwnedWriteHalf,
     agreement: Agreement,
     next_id: u64,
-    /// A write was begun and not finished: what follows could not be read.
+    /// A write was started and not finished, so the peer could not parse another frame.
     pub(super) torn: bool,
     _counted: Counted,
 }
 
 impl Link {
-    /// Connects to `target` at `address`; it must be of this node's cluster.
+    /// Connects to `address`. The node there must belong to this cluster, and have the id `target` if one is given.
     ///
     /// # Errors
-    /// If the peer cannot be reached in time, or refuses: then in its words.
+    /// If the peer cannot be reached in time or refuses. The error then carries the peer's reason.
     pub async fn open(peers: Arc<Peers>, target: Option<u64>, address: &str, class: Class) -> io::Result<Self> {
         Self::connect(peers, (target, [0; 16]), address, class).await
     }
 
-    /// Connects to a member where it is now; `node` is what is known if the membership does not name it any more.
+    /// Connects to a member at its current address. `node` is the fallback if the membership does not list it.
     ///
     /// # Errors
-    /// The same.
+    /// As for [`Link::open`].
     pub async fn to(peers: Arc<Peers>, target: u64, node: &Node, class: Class) -> io::Result<Self> {
         let node = peers.whereabouts(target, node);
         Self::connect(peers, (Some(target), node.directory), &node.rpc, class).await
@@ -72,7 +72,7 @@ impl Link {
         !self.torn && self.agreement.peer.supported >= self.peers.features.capabilities().current
     }
 
-    /// Sends a frame; its id.
+    /// Sends a frame and returns its id.
     pub(super) async fn send(&mut self, kind: u8, pieces: &[Bytes]) -> io::Result<u64> {
         if std::mem::replace(&mut self.torn, true) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "an earlier message was cut short"));
@@ -84,14 +84,14 @@ impl Link {
         Ok(self.next_id)
     }
 
-    /// The next frame. Dropping it loses nothing.
+    /// Receives the next frame. Dropping the future loses no data.
     pub(super) async fn receive(&mut self) -> io::Result<Frame> {
         let frame = self.reader.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.peers.meters.received.increment(frame.body.len() as u64);
         Ok(frame)
     }
 
-    /// Sends a frame and waits for its answer, past answers that nobody waited for.
+    /// Sends a frame and waits for its response. Skips the responses to cancelled calls.
     pub(super) async fn exchange(&mut self, kind: u8, pieces: &[Bytes], within: Duration) -> io::Result<Frame> {
         let id = self.send(kind, pieces).await?;
         let answered = async {
@@ -105,10 +105,10 @@ impl Link {
         tokio::time::timeout(within, answered).await.map_err(|_| slow("does not answer"))?
     }
 
-    /// Asks, and waits for the answer and what is attached to it.
+    /// Sends a request, and returns the response with its attachment.
     ///
     /// # Errors
-    /// If the peer does not answer in time, or answers something else.
+    /// If the peer does not respond in time, or the response is invalid.
     pub async fn ask(&mut self, ask: &Ask, attached: Option<Bytes>, within: Duration) -> io::Result<(Answer, Bytes)> {
         let frame = self.exchange(message::ASK, &message::encode(ask, attached), within).await?;
         expect(&frame, message::ANSWER)?;
@@ -116,10 +116,10 @@ impl Link {
     }
 }
 
-/// Opens a connection and introduces this node; the other side must be of the cluster named, if one is.
+/// Opens a connection for a node that has no log yet. If `hello` names a cluster, the peer must belong to it.
 ///
 /// # Errors
-/// If the peer cannot be reached in time, or refuses: then in its words.
+/// If the peer cannot be reached in time or refuses. The error then carries the peer's reason.
 pub async fn greet(address: &str, hello: &Hello) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf)> {
     let (reader, writer, _) = handshake(address, hello, Capabilities::WITHOUT_LOG).await?;
     Ok((reader, writer))
@@ -146,7 +146,7 @@ async fn handshake(
             }
             message::REFUSED => {
                 let why = String::from_utf8_lossy(&answer.body).into_owned();
-                // A build of version 2 refuses in its own words, which do not name the remedy.
+                // The refusal of a version 2 build does not name the remedy, so prefer this build's message.
                 if why.starts_with("this node speaks version 2 ") {
                     mine.agree(Capabilities::VERSION_2, hello.version).map_err(refused)?;
                 }

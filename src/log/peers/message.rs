@@ -1,11 +1,11 @@
-//! What peers say to each other, and its bytes.
+//! The messages of the peer protocol, and their encodings.
 //!
-//! - `HELLO` opens a connection and says who calls whom, and for what ([`Class`]); `WELCOME` or `REFUSED` answers it.
-//! - `APPEND` carries entries from the leader, on append and heartbeat connections; `APPENDED` answers, in order.
-//! - `ASK` and `ANSWER` carry everything else: a small message ([`Ask`], [`Answer`]) and bytes that go with it.
+//! - `HELLO` opens a connection and names the caller, the callee and the [`Class`]. `WELCOME` or `REFUSED` follows.
+//! - `APPEND` carries the leader's entries, on append and heartbeat connections. `APPENDED` responds, in order.
+//! - `ASK` and `ANSWER` carry everything else: a small message ([`Ask`], [`Answer`]) and optional attached bytes.
 //!
-//! Small messages are postcard; entries lie in the frame as the log stores them, so they are neither copied nor encoded
-//! again.
+//! Small messages are encoded with postcard. Entries are sent in their stored form, so the sender neither copies nor
+//! re-encodes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,23 +27,23 @@ pub const VERSION: u16 = 2;
 
 /// Opens a connection.
 pub const HELLO: u8 = 1;
-/// The hello is accepted; the body holds the node's capabilities, from version 3 on.
+/// Accepts a hello. From version 3 on, the body holds the node's capabilities.
 pub const WELCOME: u8 = 2;
-/// The hello is not accepted; the body says why.
+/// Refuses a hello. The body holds the reason.
 pub const REFUSED: u8 = 3;
 /// Entries from the leader.
 pub const APPEND: u8 = 4;
-/// What became of them.
+/// The result of an append.
 pub const APPENDED: u8 = 5;
-/// A question.
+/// A request ([`Ask`]).
 pub const ASK: u8 = 6;
-/// Its answer.
+/// A response ([`Answer`]).
 pub const ANSWER: u8 = 7;
 
-/// What a connection is for: a large transfer must not stand in front of a heartbeat.
+/// The purpose of a connection. Each class has its own connection, so a large transfer cannot delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Class {
-    /// Streams of entries, pipelined, one after another.
+    /// Pipelined streams of entries, one stream at a time.
     Append,
     /// Heartbeats.
     Heartbeat,
@@ -53,75 +53,75 @@ pub enum Class {
     Bulk,
 }
 
-/// Who calls.
+/// The first message on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The lowest protocol version that the caller accepts.
     pub version: u16,
-    /// What the connection is for.
+    /// The purpose of the connection.
     pub class: Class,
-    /// The caller's cluster; None while it looks for one.
+    /// The caller's cluster, or None while it is looking for one.
     pub cluster_id: Option<[u8; 16]>,
-    /// The caller.
+    /// The caller's node id.
     pub from: u64,
-    /// Who it believes to call; None if it only knows the address.
+    /// The callee's expected node id, or None if the caller only knows the address.
     pub to: Option<u64>,
-    /// The data directory that it must be; zero where that is not known.
+    /// The callee's expected directory id, or zero if unknown.
     pub directory: [u8; 16],
 }
 
 /// A log id in small messages: (term, index).
 pub type Id = (u64, u64);
 
-/// A candidate's ballot.
+/// A candidate's vote request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Its vote, as the log stores votes.
+    /// Its encoded vote.
     pub vote: Vec<u8>,
     /// Its last log id.
     pub last: Option<Id>,
-    /// The leader asked it to take over: a fresh lease is no reason to refuse.
+    /// The leader asked it to take over, so voters ignore their promise to that leader.
     pub transfer: bool,
 }
 
-/// What is asked on control and bulk connections.
+/// A request on a control or bulk connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
-    /// Vote for me.
+    /// Requests a vote.
     Vote(Ballot),
-    /// Would you vote for me?
+    /// Requests a pre-vote.
     PreVote(Ballot),
-    /// Take over leadership.
+    /// Announces a leadership transfer.
     TransferLeader {
         /// The leader's vote.
         from: Vec<u8>,
-        /// Who takes over.
+        /// The node that takes over.
         to: u64,
-        /// Its log must reach this.
+        /// The entry that its log must reach first.
         last: Option<Id>,
     },
-    /// Who are you, and do you have a cluster?
+    /// Requests the node's identity and cluster.
     Discover,
-    /// You are a member of this new cluster.
+    /// Invites the node into a new cluster.
     Found(Founding),
-    /// Here is a checkpoint to catch up with; or, how does it go?
+    /// Offers a checkpoint for catching up, or polls the progress of its transfer.
     Offer {
         /// The leader's vote.
         vote: Vec<u8>,
         /// The checkpoint.
         offer: Offer,
-        /// Who holds it.
+        /// The node that holds it.
         from: u64,
-        /// Where that node listens for peers.
+        /// That node's peer address.
         address: String,
     },
-    /// Give me a piece of a checkpoint that you hold.
+    /// Requests a piece of an offered checkpoint.
     Piece(Want),
-    /// You lead: change the members, or who leads.
+    /// Requests a change of the membership or the leadership.
     Change(Change),
-    /// You lead: how does the cluster stand?
+    /// Requests the node's view of the cluster.
     Overview,
-    /// You are not a member any more.
+    /// Notifies the node that it was removed from the cluster.
     Removed,
     /// Asks for the peer's report in exchange for the caller's. From protocol version 3 on.
     CrossCheck(Report),
@@ -129,34 +129,34 @@ pub enum Ask {
     Repair(RepairRequest),
 }
 
-/// What is answered.
+/// The response to an [`Ask`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// To [`Ask::Vote`] and [`Ask::PreVote`].
     Voted {
         /// The voter's vote.
         vote: Vec<u8>,
-        /// Whether it is for the candidate.
+        /// Whether the vote is granted.
         granted: bool,
         /// The voter's last log id.
         last: Option<Id>,
     },
-    /// To [`Ask::TransferLeader`]: it starts an election now.
+    /// To [`Ask::TransferLeader`]: accepted. The chosen node starts an election.
     TakingOver,
     /// To [`Ask::Discover`].
     Discovered(Discovered),
-    /// To [`Ask::Found`]: noted durably.
+    /// To [`Ask::Found`]: the cluster id is stored durably.
     Founded,
-    /// The question cannot be answered, for the reason given.
+    /// The request failed, for this reason.
     No(String),
     /// To [`Ask::Offer`].
     Offered(Offered),
-    /// To [`Ask::Piece`]: its checksum; the bytes go with it.
+    /// To [`Ask::Piece`]. The piece's bytes are attached.
     Piece {
         /// CRC-32C of the piece.
         crc: u32,
     },
-    /// To [`Ask::Piece`]: that checkpoint is not held.
+    /// To [`Ask::Piece`]: the node does not hold that checkpoint.
     NotHeld,
     /// To [`Ask::Change`].
     Changed(Result<Changed, MembershipError>),
@@ -173,7 +173,7 @@ pub enum Answer {
     },
 }
 
-/// A new cluster, as its founder tells the others.
+/// A founder's invitation into a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
     /// Its id.
@@ -182,12 +182,12 @@ pub struct Founding {
     pub members: BTreeMap<u64, Node>,
 }
 
-/// Who a node is.
+/// A node's identity and cluster status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discovered {
     /// Its id.
     pub node_id: u64,
-    /// Drawn when its process started: tells a node from another one with the same id.
+    /// A random id of its process. Distinguishes two processes with the same node id.
     pub process: [u8; 16],
     /// Its addresses.
     pub node: Node,
@@ -206,22 +206,22 @@ pub enum Standing {
     Invited([u8; 16]),
     /// It has the log of this cluster, with these members.
     Formed([u8; 16], Members),
-    /// It was removed from this cluster, and does not know its members any more.
+    /// It was removed from this cluster, so its membership is outdated.
     Removed([u8; 16]),
 }
 
-/// The members of a cluster by the newest entry about them that a node has, committed or not.
+/// A node's newest membership, whether committed or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// That entry.
+    /// The entry that set it.
     pub at: Id,
-    /// Who votes: one set, or two while they change.
+    /// The voters. There are two sets during joint consensus.
     pub voters: Vec<BTreeSet<u64>>,
-    /// All members, learners too, and where they listen for peers.
+    /// The peer addresses of all members, including learners.
     pub nodes: BTreeMap<u64, String>,
 }
 
-/// The bytes of a small message with what goes with it: `len` of the message, the message, the rest.
+/// Encodes a small message: its length as a `u32`, the message, then the attachment.
 pub fn encode<M: Serialize>(message: &M, attached: Option<Bytes>) -> Vec<Bytes> {
     let encoded = postcard::to_extend(message, vec![0; 4]).expect("a Vec takes any number of bytes");
     let mut encoded = encoded;
@@ -230,10 +230,10 @@ pub fn encode<M: Serialize>(message: &M, attached: Option<Bytes>) -> Vec<Bytes> 
     std::iter::once(Bytes::from(encoded)).chain(attached).collect()
 }
 
-/// The message of [`encode`] and what went with it.
+/// Decodes what [`encode`] wrote, and returns the message and the attachment.
 ///
 /// # Errors
-/// If the bytes are not one.
+/// If the bytes are not such a message.
 pub fn decode<M: DeserializeOwned>(mut body: Bytes) -> Result<(M, Bytes), EntryError> {
     let len = body.try_get_u32_le().map_err(|_| EntryError::Truncated)? as usize;
     if len > body.len() {
@@ -243,8 +243,8 @@ pub fn decode<M: DeserializeOwned>(mut body: Bytes) -> Result<(M, Bytes), EntryE
     Ok((message, body))
 }
 
-/// An append as its frame's body: the head, then the entries' own bytes. `in_sync` tells the follower who follows
-/// closely.
+/// Encodes an append as a frame body: a header, then the stored bytes of the entries. `in_sync` reports the in-sync
+/// voters to the follower.
 pub fn encode_append(request: &AppendEntriesRequest<TypeConfig>, in_sync: &[u64]) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(128 + 20 * request.entries.len());
     head.put(raft_types::encode_vote(&request.vote));
@@ -265,13 +265,13 @@ pub fn encode_append(request: &AppendEntriesRequest<TypeConfig>, in_sync: &[u64]
     std::iter::once(head.freeze()).chain(payloads).collect()
 }
 
-/// Entries below this are copied out of their frame: copying is cheap beside what a buffer of frames would hold.
+/// Entries below this size are copied out of their frame. The copy is cheaper than keeping the read buffer alive.
 const COPIED_BELOW: usize = 32 << 10;
 
-/// The append of [`encode_append`]; its entries are slices of `body` or, where small, copies.
+/// Decodes what [`encode_append`] wrote. Large entries are slices of `body`, and small ones are copies.
 ///
 /// # Errors
-/// If the bytes are not one.
+/// If the bytes are not an append.
 pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig>, Vec<u64>), EntryError> {
     let whole = body.len();
     let vote = get_vote(&mut body)?;
@@ -291,8 +291,7 @@ pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig
             return Err(EntryError::Truncated);
         }
         let entry = body.split_to(len);
-        // Its records are kept in memory until they are in segments and in nobody's way: they must not keep a frame with all its
-        // entries, nor the buffer it was read into.
+        // The records stay in memory for a while. They must not keep the whole frame or its read buffer alive.
         let entry = if len < COPIED_BELOW || len < whole / 2 { Bytes::copy_from_slice(&entry) } else { entry };
         entries.push(raft_types::decode(index, term, entry)?);
     }
@@ -302,7 +301,7 @@ pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig
     Ok((AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }, in_sync))
 }
 
-/// A count of elements of `bytes` each, which must be there.
+/// Reads a count, and checks that `body` holds that many elements of `bytes` bytes each.
 fn count(body: &mut Bytes, bytes: usize) -> Result<usize, EntryError> {
     let count = body.try_get_u32_le().map_err(|_| EntryError::Truncated)? as usize;
     if count.checked_mul(bytes).is_none_or(|needed| needed > body.len()) {
@@ -337,7 +336,7 @@ const MATCHED: u8 = 0;
 const CONFLICT: u8 = 1;
 const HIGHER_VOTE: u8 = 2;
 
-/// What became of an append.
+/// Encodes the result of an append.
 pub fn encode_appended(result: &StreamAppendResult<TypeConfig>) -> Bytes {
     let mut body = BytesMut::with_capacity(32);
     match result {
@@ -357,10 +356,10 @@ pub fn encode_appended(result: &StreamAppendResult<TypeConfig>) -> Bytes {
     body.freeze()
 }
 
-/// The result of [`encode_appended`].
+/// Decodes what [`encode_appended`] wrote.
 ///
 /// # Errors
-/// If the bytes are not one.
+/// If the bytes are not the result of an append.
 pub fn decode_appended(mut body: Bytes) -> Result<StreamAppendResult<TypeConfig>, EntryError> {
     Ok(match body.try_get_u8().map_err(|_| EntryError::Truncated)? {
         MATCHED => Ok(get_id(&mut body)?),
@@ -370,13 +369,13 @@ pub fn decode_appended(mut body: Bytes) -> Result<StreamAppendResult<TypeConfig>
     })
 }
 
-/// Our numbers of a log id, for small messages.
+/// Converts a log id to the form that small messages use.
 pub fn id_of(id: &LogId) -> Id {
     let (index, term) = index_and_term(id);
     (term.0, index.0)
 }
 
-/// The log id of [`id_of`].
+/// Reverses [`id_of`].
 pub fn of_id((term, index): Id) -> LogId {
     log_id(LogIndex(index), Term(term))
 }

@@ -1,17 +1,18 @@
-//! The way to other nodes: our own framing over TCP.
+//! The transport between nodes: a custom framed protocol over TCP.
 //!
 //! ```text
 //!  openraft ─▶ client (one connection per class and peer) ─▶ frame ═ TCP ═ frame ─▶ server ─▶ openraft
 //! ```
 //!
-//! Files: [`frame`] (bytes on the wire), [`message`] (what they say), [`link`] (one connection), [`client`] (calls and append streams),
-//! [`server`] (accepts and answers), [`book`] (where nodes are that have moved), `handshake` (version negotiation).
+//! [`frame`] and [`message`] define the wire format, and `handshake` negotiates its version. [`link`] is one
+//! connection. [`client`] sends openraft's calls, and [`server`] handles incoming ones. [`book`] holds address
+//! overrides.
 //!
-//! - Appends are pipelined, bounded in bytes, on a connection of their own; heartbeats have another, so that they never
-//!   stand behind data; votes and transfers a third.
-//! - Every call has a deadline; a stream that is owed an answer for [`ANSWER_WITHIN`] is given up and opened anew,
-//!   with a longer deadline in case the peer's disk is slow.
-//! - The leader tells its followers in each append who follows closely, so that every node can tell its clients.
+//! - Appends are pipelined on their own connection, with a limit in bytes. Heartbeats use a second connection, so they
+//!   never wait behind data. Votes and leadership transfers use a third.
+//! - Every call has a deadline. A stream that waits longer than [`ANSWER_WITHIN`] for a response is reopened with a
+//!   longer deadline, in case the peer's disk is slow.
+//! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients.
 
 pub mod book;
 pub mod client;
@@ -47,38 +48,38 @@ use message::{Discovered, Members, Standing};
 
 /// How long a peer may take to accept a connection.
 pub const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// How long a stream of appends may be owed an answer. A slow disk answers late, a broken link never.
+/// How long to wait for a peer's response. A slow disk responds late, and a broken link never does.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// How long a peer that takes nothing is waited for.
+/// How long a write waits for a peer that accepts no data.
 pub const WRITE_WITHIN: Duration = Duration::from_secs(2);
-/// A voter that acknowledged a heartbeat within this, and whose log is close, follows closely.
+/// A voter is in sync if it acknowledged a heartbeat within this time and its lag is small.
 pub const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
-/// How many entries a voter that follows closely may be behind: what is in flight under load.
+/// The largest lag of an in-sync voter, in entries. It covers what is in flight under load.
 const IN_SYNC_ENTRIES: u64 = 8192;
 
-/// What all connections of a node share.
+/// The state that all peer connections of a node share.
 pub struct Peers {
     identity: Identity,
     me: Node,
-    /// The seeds given, sorted.
+    /// The configured seeds, sorted.
     seeds: Vec<String>,
-    /// Tells this process from another one with the same id.
+    /// A random id that distinguishes this process from another with the same node id.
     process: [u8; 16],
     raft: OnceLock<Raft>,
-    /// Says when a vote may be given.
+    /// Decides when this node may vote.
     lease: Arc<Lease>,
     catch_up: Arc<CatchUp>,
-    /// Changes members; it holds this.
+    /// A weak reference, because `Membership` holds this struct.
     membership: OnceLock<Weak<Membership>>,
-    /// Checkpoints that others pull, by node: bytes that are there, and bytes needed.
+    /// The progress of each follower's checkpoint transfer: bytes done, and total bytes.
     pulling: Mutex<BTreeMap<u64, (u64, u64)>>,
-    /// The log up to here is about to go: who is behind that and reads it gets a checkpoint.
+    /// The index of a blocked purge. A follower whose stream is before it gets a checkpoint instead.
     log_goes_to: AtomicU64,
-    /// The cluster has said that this node is no member any more.
+    /// This node has learned that it was removed from the cluster.
     removed: AtomicBool,
-    /// Who follows closely, as the leader said last.
+    /// The leader's last heartbeat.
     told: Mutex<Told>,
-    /// Where nodes are that have moved.
+    /// The address overrides of members that have moved.
     book: Book,
     features: Features,
     cross_check: CrossCheck,
@@ -89,15 +90,15 @@ pub struct Peers {
     meters: Meters,
 }
 
-/// What the leader of a term said, and when. A term without a leader's word is older than any.
+/// What the leader's last heartbeat reported, and when it arrived.
 #[derive(Debug)]
 struct Told {
     term: Term,
     at: Option<Instant>,
-    /// Since when none was heard, where none was: one that is elected and dies at once has said nothing.
+    /// When the last heartbeat arrived, or the process started. A new leader may die before it sends any.
     since: Instant,
     in_sync: Vec<u64>,
-    /// The connection of its heartbeats has ended since: its process is gone, or cannot be reached.
+    /// The heartbeat connection has closed since then, so the leader is down or unreachable.
     gone: bool,
 }
 
@@ -108,8 +109,8 @@ impl Default for Told {
 }
 
 impl Told {
-    /// The leader of `term` said who follows closely: in a heartbeat (`beat`), or in an append. An append may have waited here while
-    /// its sender died, so it does not bring back a leader that is gone.
+    /// Records the in-sync voters that the leader of `term` sent in a heartbeat (`beat`) or in an append. An append may
+    /// have been buffered while its sender died, so only a heartbeat or a new term clears `gone`.
     fn hear(&mut self, term: Term, in_sync: Vec<u64>, beat: bool) {
         // An old leader's frame may arrive after a new one's.
         if in_sync.is_empty() || term < self.term {
@@ -120,13 +121,13 @@ impl Told {
         *self = Self { term, at: Some(now), since: now, in_sync, gone };
     }
 
-    /// Whether the leader that was heard last is gone: its connection ended, or it lost power and says nothing. Raft's core names it
-    /// until somebody else is elected, which without a quorum is never.
+    /// Returns whether the last leader has disconnected or gone silent, for example after a power loss. Raft names it
+    /// as the leader until another is elected, which never happens without a quorum.
     fn is_gone(&self) -> bool {
         self.gone || self.since.elapsed() >= IN_SYNC_WITHIN
     }
 
-    /// Who follows closely, of whom `me` may only be if the leader was heard lately: a node that lost touch knows it itself.
+    /// Returns the in-sync voters. Omits `me` unless the leader was heard recently.
     fn in_sync(&self, me: u64) -> Vec<u64> {
         let heard = self.at.is_some_and(|at| at.elapsed() < IN_SYNC_WITHIN);
         self.in_sync.iter().copied().filter(|node| heard || *node != me).collect()
@@ -137,24 +138,24 @@ struct Meters {
     received: Counter,
     sent: Counter,
     errors: Counter,
-    /// From another node's heartbeat or question to its answer; what is appended is measured by the log.
+    /// The time to respond to a peer's heartbeat or request. The log store measures appends.
     latency: Histogram,
     connections: AtomicI64,
 }
 
-/// Who follows closely and how far each is, as the leader sees it.
+/// The followers' replication progress, as the leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Voters that follow closely, the leader among them, ascending.
+    /// The in-sync voters, including the leader, by ascending id.
     pub in_sync: Vec<u64>,
     /// The last index known to be durable on each follower.
     pub matched: BTreeMap<u64, LogIndex>,
-    /// How long ago each follower last acknowledged that the leader leads.
+    /// The time since each follower last acknowledged the leader.
     pub heard_ms: BTreeMap<u64, u64>,
 }
 
 impl Peers {
-    /// The connections of `me`, a node of the cluster in `identity`.
+    /// Creates the shared state for the node with this identity and the addresses `me`.
     pub fn new(
         identity: Identity,
         me: Node,
@@ -194,29 +195,29 @@ impl Peers {
         })
     }
 
-    /// Raft runs from now on: appends and votes are answered. Called once.
+    /// Connects the running Raft node, so that appends and votes are handled. Called once.
     pub fn start(&self, raft: Raft) {
         let first = self.raft.set(raft).is_ok();
         assert!(first, "raft is started once");
     }
 
-    /// The cluster and the node.
+    /// Returns this node's identity.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Members can be changed through this node from now on. Called once.
+    /// Enables membership requests from peers. Called once.
     pub fn tend(&self, membership: &Arc<Membership>) {
         let first = self.membership.set(Arc::downgrade(membership)).is_ok();
         assert!(first, "it is given once");
     }
 
-    /// How far a follower is with a checkpoint that it pulls, if it does.
+    /// Returns the progress of a follower's checkpoint transfer, if it has one.
     pub fn pulling(&self, node: u64) -> Option<(u64, u64)> {
         self.pulling.lock().get(&node).copied()
     }
 
-    /// Notes how far a follower is, None when it has ended.
+    /// Records the progress of a follower's checkpoint transfer. None means that it has ended.
     pub fn note_pulling(&self, node: u64, progress: Option<(u64, u64)>) {
         match progress {
             Some(progress) => self.pulling.lock().insert(node, progress),
@@ -224,25 +225,25 @@ impl Peers {
         };
     }
 
-    /// Ends the streams of appends to nodes that do not have this entry yet; 0 ends none.
+    /// Ends the append streams to nodes that do not have entry `index` yet. 0 ends none.
     pub fn end_streams_before(&self, index: u64) {
         self.log_goes_to.store(index, Ordering::Relaxed);
     }
 
-    /// Whether a leader was heard within this time.
+    /// Returns whether a leader was heard within `time`.
     pub fn heard_within(&self, time: Duration) -> bool {
         self.told.lock().at.is_some_and(|at| at.elapsed() < time)
     }
 
-    /// Whether the cluster has said that this node is no member any more.
+    /// Returns whether this node has learned that it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
         self.removed.load(Ordering::Relaxed)
     }
 
-    /// Notes whether this node is a member, and tells the operator when that changes.
+    /// Records whether this node was removed, and logs a warning on its removal.
     pub fn note_removed(&self, removed: bool) {
         if removed {
-            // Only what a leader says from now on is a sign of the contrary.
+            // Only a later heartbeat shows that this node is a member again.
             self.told.lock().at = None;
         }
         if self.removed.swap(removed, Ordering::Relaxed) != removed && removed {
@@ -254,7 +255,7 @@ impl Peers {
         }
     }
 
-    /// Whether a node follows without a vote, by what raft knows.
+    /// Returns whether Raft is running and does not list `node` as a voter.
     pub fn is_learner(&self, node: u64) -> bool {
         self.raft.get().is_some_and(|raft| {
             let metrics = raft.metrics();
@@ -263,27 +264,27 @@ impl Peers {
         })
     }
 
-    /// What this node pulls from others, and they from it.
+    /// Returns this node's catch-up state and throttle.
     pub fn catch_up(&self) -> &Arc<CatchUp> {
         &self.catch_up
     }
 
-    /// This node's addresses.
+    /// Returns this node's addresses.
     pub fn me(&self) -> &Node {
         &self.me
     }
 
-    /// The seeds given, sorted.
+    /// Returns the configured seeds, sorted.
     pub fn seeds(&self) -> &[String] {
         &self.seeds
     }
 
-    /// Whether it was this process that said so.
+    /// Returns whether a discovery response came from this process.
     pub fn is_me(&self, said: &Discovered) -> bool {
         said.process == self.process
     }
 
-    /// Where nodes are that have moved.
+    /// Returns the address overrides of members that have moved.
     pub fn book(&self) -> &Book {
         &self.book
     }
@@ -303,7 +304,7 @@ impl Peers {
         &self.elections
     }
 
-    /// The members as the newest entry about them names them, committed or not.
+    /// Returns the members in the newest membership entry, whether committed or not.
     pub fn named(&self) -> BTreeMap<u64, Node> {
         let Some(raft) = self.raft.get() else { return BTreeMap::new() };
         let metrics = raft.metrics();
@@ -311,7 +312,7 @@ impl Peers {
         metrics.membership_config.nodes().map(|(id, node)| (*id, node.clone())).collect()
     }
 
-    /// Where a member is now, `known` if it is none.
+    /// Returns a member's current addresses, including any override. Uses `known` if it is not a member.
     pub fn whereabouts(&self, id: u64, known: &Node) -> Node {
         let named = self.raft.get().and_then(|raft| {
             let metrics = raft.metrics();
@@ -322,7 +323,7 @@ impl Peers {
         self.book.moved(id, &named).unwrap_or(named)
     }
 
-    /// Who this node is, for whoever asks.
+    /// Returns this node's response to a discovery request.
     pub fn discovered(&self) -> Discovered {
         let members = self.raft.get().map(|raft| {
             let metrics = raft.metrics();
@@ -339,7 +340,7 @@ impl Peers {
         });
         let cluster = self.identity.cluster_id;
         let standing = match members {
-            // Its list is as old as its removal.
+            // A removed node's membership is outdated.
             _ if self.is_removed() => Standing::Removed(cluster),
             Some(members) if !members.nodes.is_empty() => Standing::Formed(cluster, members),
             Some(_) | None => Standing::Invited(cluster),
@@ -353,18 +354,18 @@ impl Peers {
         }
     }
 
-    /// A connection of heartbeats has ended, over which the leader of `term` spoke last. Its next word says that it is there again.
+    /// Records that the heartbeat connection of the leader of `term` has closed. Its next heartbeat clears this.
     fn note_gone(&self, term: Term) {
         let mut told = self.told.lock();
         told.gone |= told.term == term;
     }
 
-    /// Whether the leader that was heard last is known to be gone, which an election will only find out later.
+    /// Returns whether the last leader has disconnected or gone silent. This shows before an election does.
     pub fn is_leader_gone(&self) -> bool {
         self.told.lock().is_gone()
     }
 
-    /// Who follows closely: what this node sees if it leads, else what the leader said last.
+    /// Returns the replication progress on the leader. Other nodes return only the last reported in-sync voters.
     pub fn progress(&self, metrics: &RaftMetrics) -> Progress {
         if metrics.current_leader == Some(self.identity.node_id) && metrics.replication.is_some() {
             let mut progress = seen_by_leader(metrics);
@@ -374,13 +375,13 @@ impl Peers {
         Progress { in_sync: self.told.lock().in_sync(self.identity.node_id), ..Progress::default() }
     }
 
-    /// Open connections between nodes, in both directions.
+    /// Returns the number of open peer connections, incoming and outgoing.
     pub fn connections(&self) -> i64 {
         self.meters.connections.load(Ordering::Relaxed)
     }
 }
 
-/// What a leader's metrics say of its followers.
+/// Computes the followers' progress from the leader's Raft metrics.
 pub fn seen_by_leader(metrics: &RaftMetrics) -> Progress {
     let index = |id: &super::raft_types::LogId| LogIndex(id.index());
     let replication = metrics.replication.iter().flatten();
@@ -400,7 +401,7 @@ pub fn seen_by_leader(metrics: &RaftMetrics) -> Progress {
     Progress { in_sync, matched, heard_ms }
 }
 
-/// Counts a connection while it lives.
+/// Counts a connection until it is dropped.
 struct Counted(Arc<Peers>);
 
 impl Counted {

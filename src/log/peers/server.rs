@@ -1,7 +1,7 @@
-//! Accepts peers' connections and hands what they say to openraft.
+//! Accepts peer connections and passes their messages to openraft.
 //!
-//! A stream of appends goes to openraft as a stream: it appends the next request while the last one is being synced, and
-//! answers in order. Heartbeats and questions are answered one by one, each on its own connection.
+//! Appends are passed on as a stream: openraft appends the next request while the previous one is being synced, and
+//! responds in order. On heartbeat, control and bulk connections, requests are handled one at a time.
 
 use std::io;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::log::raft_types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::types::Term;
 
-/// How long one append may wait for the segments: less than the leader's deadline for its answer.
+/// How long an append may wait for the segment writer or for disk space. It is below the leader's response timeout.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const BEHIND_POLL: Duration = Duration::from_millis(2);
 const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(5);
-/// Appends of this size and less are taken whatever the disk has left: what frees space is an entry, too.
+/// Appends up to this size are accepted even on a full disk, because freeing space also takes an entry.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
 
 /// Accepts connections until the runtime ends.
@@ -96,7 +96,7 @@ fn log_refusal(peers: &Peers, from: u64, why: &str) {
     }
 }
 
-/// Answers the heartbeats of one leader, and notes when they can come no more.
+/// Responds to one leader's heartbeats, and records when its connection closes.
 async fn heartbeats(reader: FrameReader<OwnedReadHalf>, writer: OwnedWriteHalf, peers: &Arc<Peers>) -> io::Result<()> {
     let mut led = None;
     let ended = calls(reader, writer, peers, &mut led).await;
@@ -106,10 +106,10 @@ async fn heartbeats(reader: FrameReader<OwnedReadHalf>, writer: OwnedWriteHalf, 
     ended
 }
 
-/// The first frame of a connection.
+/// Reads the hello that opens a connection.
 ///
 /// # Errors
-/// If it does not come in time, or is something else.
+/// If the first frame does not arrive in time, or is not a hello.
 pub async fn hello(reader: &mut FrameReader<OwnedReadHalf>) -> io::Result<Hello> {
     Ok(hello_with_capabilities(reader).await?.0)
 }
@@ -126,7 +126,7 @@ pub(crate) async fn hello_with_capabilities(
             "the connection opens with something else than a hello",
         ));
     }
-    // Version 1 had another form; only its number is always there, first.
+    // Version 1 had another format. Only the leading version number is common to all.
     let (version, _) = message::decode::<u16>(first.body.clone()).map_err(io::Error::other)?;
     if version < message::VERSION {
         let hello = Hello { version, class: Class::Control, cluster_id: None, from: 0, to: None, directory: [0; 16] };
@@ -160,7 +160,7 @@ fn judge(hello: &Hello, peers: &Peers) -> Result<(), String> {
             let of = |id| uuid::Uuid::from_bytes(id);
             Err(format!("node {} belongs to cluster {}, not to {}", me.node_id, of(me.cluster_id), of(cluster)))
         }
-        // Who looks for a cluster may only ask for one.
+        // A node without a cluster may only open control connections.
         None if hello.class != Class::Control => Err("a node without a cluster may only ask for one".to_owned()),
         Some(_) | None => Ok(()),
     }
@@ -204,8 +204,8 @@ async fn next_append(
     reader: &mut FrameReader<OwnedReadHalf>,
     peers: &Peers,
 ) -> io::Result<Option<AppendEntriesRequest<TypeConfig>>> {
-    // What is applied and not written to segments yet is in memory: a node that catches up takes no more than it can write.
-    // Heartbeats have a connection of their own, and the leader's deadline for an answer is kept.
+    // Applied records stay in memory until they are written to segments, so a node that catches up waits for its
+    // segment writer. The wait ends before the leader's timeout, and heartbeats use another connection.
     let segments = peers.catch_up.segments();
     let began = Instant::now();
     while segments.is_behind() && !segments.is_out_of_space() && began.elapsed() < BEHIND_MAX {
@@ -213,7 +213,8 @@ async fn next_append(
     }
     let Some(frame) = reader.next().await? else { return Ok(None) };
     peers.meters.received.increment(frame.body.len() as u64);
-    // The leader looks at its own disk alone. A log without space stops its node, and what segments cannot write fills the memory.
+    // The leader checks only its own disk. Here a full WAL would stop the node, and unwritten segments would fill
+    // memory.
     let began = Instant::now();
     while frame.body.len() > SMALL_APPEND_BYTES && !segments.has_reserve() {
         if began.elapsed() >= BEHIND_MAX {
@@ -225,7 +226,7 @@ async fn next_append(
     append_of(frame, peers, false).map(Some)
 }
 
-/// `beat`: whether it came where heartbeats do.
+/// Decodes an append. `beat` says whether it arrived as a heartbeat, not in an append stream.
 fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     if frame.kind != message::APPEND {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("kind {} in a stream of appends", frame.kind)));
@@ -235,7 +236,7 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
     Ok(request)
 }
 
-/// Answers frame by frame. `led`: the term whose leader sent the last append.
+/// Handles frames one at a time. Sets `led` to the term of the last append's sender.
 async fn calls(
     mut reader: FrameReader<OwnedReadHalf>,
     mut writer: OwnedWriteHalf,
@@ -277,7 +278,7 @@ async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest
     Ok(message::encode_appended(&response.into_stream_result(prev, last)))
 }
 
-/// Answers a question.
+/// Handles a request, and returns the response with its attachment.
 async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Option<Bytes>) {
     let _ = attached;
     if let Ask::Piece(want) = ask {
@@ -295,7 +296,7 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
         return (answer, None);
     };
     let answer = match ask {
-        // openraft forgets over a restart what it promised the leader before it. One who was asked by the leader may ask.
+        // openraft forgets its promise not to vote on a restart. A leadership transfer overrides that promise.
         Ask::Vote(ballot) | Ask::PreVote(ballot) if !ballot.transfer && !peers.lease.may_vote() => {
             Answer::No("this node has just been started, and may have promised not to vote".to_owned())
         }
@@ -329,18 +330,18 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
     (answer, None)
 }
 
-/// What another node's operator wants of the leader. It is not passed on: leaders that point at each other would go on for
-/// ever.
+/// Handles an operator's request that another node forwarded. It is not forwarded again, because two nodes that each
+/// take the other for the leader would loop.
 async fn operate(membership: &Membership, ask: Ask) -> Answer {
     match ask {
-        // Noted by whoever hears it, and written by the leader.
+        // Followers handle this too, but only the leader writes it into the membership.
         Ask::Change(Change::Move { id, node }) => Answer::Changed(membership.moved(id, &node).await),
         Ask::Change(change) => Answer::Changed(membership.change_here(&change).await),
         _ => Answer::Overview(membership.overview_here()),
     }
 }
 
-/// A founder that was cut short invites again: the answer is the same, unless there is a cluster already.
+/// Handles a repeated invitation from a founder that was interrupted. It is accepted unless the cluster is formed.
 fn invited(peers: &Peers, cluster: &[u8; 16]) -> Answer {
     match peers.discovered().standing {
         Standing::Invited(mine) if mine == *cluster => Answer::Founded,

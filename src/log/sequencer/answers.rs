@@ -1,11 +1,10 @@
-//! Answers on their way out. What a leader says from what it knows is true only while nobody else can lead, so it is
-//! looked at here, after the decision: with a lease it goes out, without one it waits for one.
+//! Sends the leader's responses, and holds them back while it has no lease. A response based on the leader's state is
+//! valid only while no other node can be the leader, so the lease is checked after the decision.
 //!
-//! - [`Action::Reply`](crate::leader::Action): a lease. `ReplyApplied`: nothing. `ReplyConfirmed`: that a quorum accepts
-//!   something sent after the decision.
-//! - Whatever waits here is given up with the refusal when the term ends, or when no quorum has been heard for
-//!   [`LOST_MS`]. Then nothing is decided any more either, until the lease is back: the term
-//!   is still this node's, and so are its stages.
+//! - [`Action::Reply`](crate::leader::Action) needs a valid lease. `ReplyApplied` needs nothing. `ReplyConfirmed` needs
+//!   a quorum to accept a message that was sent after the decision.
+//! - A held response is replaced by `NotLeader` when the term ends, or after [`LOST_MS`] without a quorum. New requests
+//!   are then refused too, until a quorum responds again. The node keeps its term and its open transactions meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,25 +20,25 @@ use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
 use crate::types::{Now, Refusal};
 
-/// A request that has no answer yet.
+/// A request that has no response yet.
 pub(super) struct Waiting {
     pub(super) sender: oneshot::Sender<Response>,
-    /// For EndTxn: when it came, and whether it commits.
+    /// For EndTxn: when it arrived, and whether it commits.
     pub(super) end_txn: Option<(Instant, bool)>,
 }
 
 impl Waiting {
     pub(super) fn answer(self, response: Response, meters: &Meters) {
-        // A refusal, answered at once, would make commits look fast.
+        // Refusals are not recorded: they are immediate, and would make commits look fast.
         if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
             meters.end_txn[usize::from(!commit)].record(came.elapsed());
         }
-        // The receiver is gone where the client is.
+        // The receiver is gone if the client has disconnected.
         let _ = self.sender.send(response);
     }
 }
 
-/// Tells the operator what changed with an outbox worker.
+/// Logs a change of an outbox worker's mode.
 pub(super) fn log_note(note: &OutboxNote) {
     let worker = &*note.client_id;
     match note.change {
@@ -56,26 +55,26 @@ pub(super) fn log_note(note: &OutboxNote) {
     }
 }
 
-/// What an answer waits for.
+/// What a held response waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     /// A lease.
     Lease,
-    /// That a quorum has accepted something sent after this.
+    /// A quorum's acceptance of a message sent after this time.
     Since(Sent),
 }
 
-/// An answer that waits.
+/// A response that is held back.
 pub(super) struct Held {
     waiting: Waiting,
     response: Response,
     need: Need,
-    /// Given up then (monotonic ms).
+    /// When it is replaced by `NotLeader`, in monotonic milliseconds.
     until_ms: u64,
 }
 
 impl Sequencer {
-    /// Answers from what the leader knows: if nobody else can have been elected by now.
+    /// Sends a response that is based on the leader's state, or holds it until the lease is valid.
     pub(super) fn reply(&self, state: &mut State, now: Now, token: Token, response: Response) {
         let nothing = response.claims_nothing();
         if nothing || state.term.is_some_and(|term| self.lease.is_valid(term)) {
@@ -84,7 +83,7 @@ impl Sequencer {
         self.hold(state, now, token, response, Need::Lease);
     }
 
-    /// Answers once a quorum has confirmed after now that this node leads the term of the decision.
+    /// Sends a response once a quorum has confirmed, after this call, that this node is still the leader.
     pub(super) fn reply_confirmed(&self, state: &mut State, now: Now, token: Token, response: Response) {
         let since = Sent::now();
         if response.claims_nothing() || state.term.is_some_and(|term| self.lease.is_confirmed(term, since)) {
@@ -93,7 +92,7 @@ impl Sequencer {
         self.hold(state, now, token, response, Need::Since(since));
     }
 
-    /// Sends an answer that is true whoever leads.
+    /// Sends a response that is valid whichever node is the leader.
     pub(super) fn send(&self, state: &mut State, token: Token, response: Response) {
         if let Some(waiting) = take(state, token) {
             self.send_to(state, waiting, response);
@@ -101,7 +100,7 @@ impl Sequencer {
     }
 
     fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
-        // While leadership moves, «not the leader» is told when it has moved: clients ask in vain before.
+        // During a handover, `NotLeader` is delayed until there is a new leader. An earlier retry would be wasted.
         if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
             state.parked.push(waiting);
         } else {
@@ -116,7 +115,7 @@ impl Sequencer {
         self.ask_for_a_lease(state);
     }
 
-    /// Has a heartbeat sent, once for all who wait.
+    /// Triggers one heartbeat for all held responses.
     fn ask_for_a_lease(&self, state: &mut State) {
         self.lease.await_renewal();
         let Some(running) = self.running.get().filter(|_| !state.asked) else { return };
@@ -129,7 +128,7 @@ impl Sequencer {
         });
     }
 
-    /// Sends what may be sent by now, and gives up what waited too long.
+    /// Sends the held responses that are ready, and refuses those that have waited too long.
     pub(super) fn release(&self, state: &mut State, now: Now) {
         if state.held.is_empty() {
             return;
@@ -160,7 +159,7 @@ impl Sequencer {
         }
     }
 
-    /// Gives up every answer that waits.
+    /// Replaces every held response by `NotLeader`.
     pub(super) fn refuse_held(&self, state: &mut State) {
         state.asked = false;
         for held in std::mem::take(&mut state.held) {
@@ -168,15 +167,15 @@ impl Sequencer {
         }
     }
 
-    /// Notes that the quorum is gone, or back. Without one nobody is served, and whoever waits is told to ask elsewhere:
-    /// the fate of what is proposed is unknown.
+    /// Tracks the loss and return of the quorum. On a loss, the results of proposals in flight become unknown, and all
+    /// other waiting requests are refused with `NotLeader`.
     pub(super) fn follow_quorum(self: &Arc<Self>, state: &mut State) {
         let Some(term) = state.term else {
-            // One whose first entry reaches no quorum never begins to serve, and raft calls it the leader all the same.
+            // A leader whose first entry reaches no quorum never starts its term, but Raft still reports it as leader.
             let alone = state.leading.is_some_and(|term| self.lease.is_lost(term, state.elected));
             return self.alone.store(alone, Ordering::Relaxed);
         };
-        // One that lets go has given its lease up itself.
+        // During a handover, the leader revokes its lease on purpose.
         if state.handing_over {
             return;
         }
@@ -204,7 +203,7 @@ impl Sequencer {
         for ticket in tickets {
             self.event(state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
         }
-        // Members that wait for a rebalance: what the leader will say to them later goes to nobody.
+        // Refuse the rest, such as group members that wait for a rebalance. The leader's later responses are dropped.
         state.given_up = Token(state.next_token);
         for waiting in std::mem::take(&mut state.waiting).into_values() {
             self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
@@ -212,7 +211,7 @@ impl Sequencer {
     }
 }
 
-/// Who waits for that answer; nobody if it was given up.
+/// Removes and returns the request that waits for a response. None if it was refused already.
 fn take(state: &mut State, token: Token) -> Option<Waiting> {
     let waiting = state.waiting.remove(&token);
     if waiting.is_none() && token >= state.given_up {

@@ -17,7 +17,7 @@ use crate::state::command::{Command, Outcome};
 enum Pending {
     /// Names and partition counts.
     Create(Vec<(String, i64)>),
-    /// Names, which the state no longer has after the deletion.
+    /// Topic names, which are gone from the state after the deletion.
     Delete(Vec<String>),
     Retention,
 }
@@ -80,7 +80,7 @@ impl EventLog {
         self.pending.clear();
     }
 
-    /// Logs these members, and how many lines the rate limits left out.
+    /// Logs the expired members, and the number of lines that the rate limits suppressed.
     pub fn write(&mut self, now_ms: u64, expired: &[ExpiredMember]) {
         if let Some(suppressed) = self.topics.take_suppressed(now_ms) {
             tracing::info!(suppressed, "more topics were created or deleted");

@@ -16,7 +16,7 @@ use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::Term;
 
-/// How far the raise is.
+/// The progress of raising the feature level.
 #[derive(Default)]
 pub(super) struct Raise {
     /// The last term whose start waited for a check.

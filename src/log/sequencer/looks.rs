@@ -1,31 +1,31 @@
-//! What others read of the leader between two events. Nothing is decided here, and nothing confirms that it still leads.
+//! Read-only queries of the leader between two events. They do not confirm that this node is still the leader.
 
 use super::Sequencer;
 use crate::leader::request::{Client, MemberRef};
 use crate::leader::{GroupCounts, Kept, LeaderStats, OutboxStats};
 
 impl Sequencer {
-    /// What this node keeps of topics of which nobody says.
+    /// Returns the default retention limits for topics that set none.
     pub fn kept(&self) -> Kept {
         self.state.lock().leader.kept()
     }
 
-    /// The leader's counts.
+    /// Returns the leader's counters.
     pub fn stats(&self) -> LeaderStats {
         self.state.lock().leader.stats()
     }
 
-    /// The leader's counts of outbox workers.
+    /// Returns the leader's counters for outbox workers.
     pub fn outbox_stats(&self) -> OutboxStats {
         self.state.lock().leader.outbox_stats()
     }
 
-    /// Whose member that is, if this node leads and it is one.
+    /// Returns the client behind a group member, if this node is the leader and the member exists.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.state.lock().leader.client_of(member)
     }
 
-    /// The leader's groups.
+    /// Returns the counts of each group that the leader knows.
     pub fn group_counts(&self) -> Vec<GroupCounts> {
         self.state.lock().leader.group_counts().collect()
     }

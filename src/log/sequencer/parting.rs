@@ -1,7 +1,7 @@
-//! The sequencer's part of a planned transfer ([`transfer`](super::super::transfer)): drain, hand over, let go.
+//! The sequencer's steps in a planned [`transfer`](super::super::transfer) of leadership: drain, hand over, step down.
 //!
-//! From the hand-over on nothing is decided. Requests are parked, and sent elsewhere once another node leads: clients that
-//! were refused at once would retry in vain, and some give up after a few times.
+//! From the handover on, new requests are parked. They are refused with `NotLeader` once another node is the leader.
+//! Clients that were refused at once would retry too early, and some give up after a few attempts.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::leader::request::Response;
 use crate::types::{Refusal, Term};
 
 impl Sequencer {
-    /// Starts to log the transactions in memory. The result is notified when none is left, or the term ends. None if a drain
-    /// is under way, or the node does not serve that term.
+    /// Starts writing the in-memory transactions to the log. The result is notified when none is left or the term ends.
+    /// Returns None if a drain or handover is under way, or this node does not serve `term`.
     pub fn begin_drain(self: &Arc<Self>, term: Term) -> Option<Arc<Notify>> {
         let mut state = self.state.lock();
         if state.draining.is_some() || state.handing_over || state.lost || state.stopping || state.term != Some(term) {
@@ -29,7 +29,7 @@ impl Sequencer {
         Some(bell)
     }
 
-    /// Takes it back.
+    /// Cancels the drain.
     pub fn end_drain(self: &Arc<Self>) {
         let mut state = self.state.lock();
         if state.draining.take().is_some() {
@@ -37,7 +37,7 @@ impl Sequencer {
         }
     }
 
-    /// Ends the drain, and decides nothing more. False if the term is over: then nothing was done.
+    /// Ends the drain and starts parking requests. Returns false, without a handover, if `term` is over.
     pub fn hand_over(self: &Arc<Self>, term: Term) -> bool {
         let mut state = self.state.lock();
         state.draining = None;
@@ -49,12 +49,12 @@ impl Sequencer {
         true
     }
 
-    /// Answers nothing more in this term: the others are about to be told that they may elect.
+    /// Revokes the lease for the rest of `term`, because the followers are about to be allowed to elect a new leader.
     pub fn let_go(&self, term: Term) {
         self.lease.revoke(term);
     }
 
-    /// The transfer is over, one way or the other: whoever was parked is told to look for the leader.
+    /// Ends a transfer, successful or not, and refuses the parked requests with `NotLeader`.
     pub fn end_transfer(&self) {
         let mut state = self.state.lock();
         state.handing_over = false;
@@ -63,12 +63,12 @@ impl Sequencer {
         }
     }
 
-    /// Whether raft still says that this node leads that term.
+    /// Returns whether Raft still reports this node as the leader of `term`.
     pub fn leads(&self, term: Term) -> bool {
         self.state.lock().leading == Some(term)
     }
 
-    /// The leader that raft knows.
+    /// Returns the leader that Raft knows.
     pub fn leader_known(&self) -> Option<u64> {
         self.running.get().and_then(|running| running.raft.server_metrics().borrow_watched().current_leader)
     }

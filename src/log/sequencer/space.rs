@@ -1,5 +1,5 @@
-//! Which requests a disk that is nearly full refuses: the log must be written whatever comes, and a node whose log has no space
-//! stops.
+//! Decides which requests are refused on a nearly full disk. A node stops if it cannot write its log, so requests are
+//! refused before the space runs out.
 
 use std::sync::atomic::Ordering;
 
@@ -8,8 +8,8 @@ use crate::leader::request::Request;
 use crate::log::probe::DiskStatus;
 
 impl Sequencer {
-    /// Returns how full the disk is. It counts as full while a write that was refused would be refused again:
-    /// writes stop shortly before the free space reaches its minimum, so that alone would never show it.
+    /// Returns how full the disk is. It counts as full while a refused write would be refused again. Writes stop
+    /// shortly before the free space reaches its minimum, so the free space alone would never show a full disk.
     pub(crate) fn disk_status(&self) -> DiskStatus {
         let segments = self.replica.segments();
         let room = segments.room_bytes();
@@ -23,8 +23,8 @@ impl Sequencer {
         }
     }
 
-    /// Whether there may be no space left when the request is carried out. Waiting for some may take for ever, so its client is
-    /// told; what is read or frees space goes on.
+    /// Returns whether a request must be refused because its entry might not fit on the disk. It is not queued, because
+    /// space may never become free. Requests that only read or that free space are always admitted.
     pub(super) fn lacks_space(&self, request: &Request) -> bool {
         let segments = self.replica.segments();
         if uses_reserve(request) {
@@ -36,13 +36,13 @@ impl Sequencer {
         let asked = match request {
             Request::Produce(produce) => {
                 let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
-                // Once in the log and once in the segments. A large transaction is also written to its hidden partition.
+                // Written to the log and the segments. A large transaction also goes to its hidden partition.
                 bytes * if produce.transactional_id.is_some() { 3 } else { 2 }
             }
             _ => 0,
         };
-        // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The other
-        // order would miss an entry that is applied between the two reads.
+        // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The
+        // other order would miss an entry that is applied between the two reads.
         let needed = (2 * self.in_flight.bytes() + asked) as u64;
         let is_full = segments.is_out_of_space() || segments.room_bytes() < needed;
         if is_full && asked > 0 {
@@ -51,7 +51,8 @@ impl Sequencer {
         is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
     }
 
-    /// Returns whether a request ends a transaction that is on disk. Its commit has space set aside, and its abort frees space.
+    /// Returns whether a request ends a transaction that is on disk. Its commit has reserved space, and its abort frees
+    /// space.
     fn ends_spilled_stage(&self, request: &Request) -> bool {
         let transactional_id = match request {
             Request::EndTxn(end) => Some(&end.transactional_id),
@@ -64,7 +65,7 @@ impl Sequencer {
 
 /// Returns whether a request writes a small entry that consumers need in order to keep reading on a full disk.
 ///
-/// Members can still send heartbeats and leave when the reserve is used up. What that writes is bounded by the members.
+/// Members can still send heartbeats and leave when the reserve is used up. The number of members bounds those writes.
 fn uses_reserve(request: &Request) -> bool {
     match request {
         Request::OffsetCommit(_) | Request::JoinGroup(_) | Request::SyncGroup(_) => true,
@@ -73,8 +74,8 @@ fn uses_reserve(request: &Request) -> bool {
     }
 }
 
-/// Whether a request makes the log or the segments grow. Deleting topics, records or groups or shortening retention helps a full disk,
-/// and group members must be kept alive.
+/// Returns whether a request is refused on a full disk. Deletions and config changes are not, because they can free
+/// space, and neither are the requests that keep group members alive.
 fn takes_space(request: &Request) -> bool {
     match request {
         Request::Produce(_)

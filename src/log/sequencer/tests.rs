@@ -1,4 +1,4 @@
-//! The sequencer of a whole node, with ends of proposals and terms told by hand.
+//! Tests of a running node's sequencer, with injected proposal results and leadership changes.
 
 use openraft::errors::{ClientWriteError, ForwardToLeader};
 
@@ -8,13 +8,13 @@ use crate::leader::request::{EndTxn, JoinGroup, MemberRef, OffsetFetch};
 use crate::log::tests::gate::GateDisk;
 use crate::log::tests::{TestNode, acked, answer, caller, is_ack, produce, start};
 
-/// A node with a topic, which has heard all that raft has to say of its election: a late word would undo what a test tells it.
+/// Starts a node with a topic, and waits for all election notifications. A late one would undo what a test injects.
 async fn settled(disk: Arc<dyn crate::disk::Disk>) -> TestNode {
     let node = start(&disk).await;
     node.create_topic().await;
     let Running { raft, runtime } = node.sequencer().running.get().expect("it serves");
     raft.with_raft_state(|_| ()).await.expect("raft runs");
-    // Behind every task that was woken on raft's one thread.
+    // This runs after every task that was woken on Raft's only thread.
     runtime.spawn(tokio::task::yield_now()).await.expect("it only yields");
     node
 }

@@ -1,4 +1,4 @@
-//! Deadlines: of proposals, of the leader's own timers, of answers that wait for a lease.
+//! The sequencer's timer: proposal deadlines, the leader's timeouts, and responses that wait for a lease.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use super::super::lease::Sent;
 use super::{Sequencer, State};
 use crate::leader::Ticket;
 
-/// The longest sleep of the timer: its clock does not count suspension, the deadlines do.
+/// The timer's longest sleep. Its clock stops while the machine is suspended, but the deadlines' clock does not.
 const TIMER_MS_MAX: u64 = 500;
-/// Without a look for that long the node stood still (SIGSTOP, a suspended machine) or was starved: nobody asked the quorum
-/// meanwhile, so its silence says nothing.
+/// If the timer has not run for this long, the process was paused (SIGSTOP, a suspended machine) or starved. It sent no
+/// heartbeats meanwhile, so that time does not count towards losing the quorum.
 const STOOD_STILL_MS: u64 = 2 * TIMER_MS_MAX;
 
 impl Sequencer {
-    /// Returns the clock that the leader decides by.
+    /// Returns the clock that the leader uses for decisions.
     pub(crate) fn clock(&self) -> &ClusterClock {
         &self.clock
     }
@@ -36,7 +36,7 @@ impl Sequencer {
         }
     }
 
-    /// Does what is due; returns when something will be, None once stopped.
+    /// Handles all expired deadlines and returns the next one. Returns None once the sequencer has stopped.
     fn due(self: &Arc<Self>) -> Option<u64> {
         let mut state = self.state.lock();
         if state.stopping && state.term.is_none() {
@@ -62,7 +62,7 @@ impl Sequencer {
         Some(next_ms)
     }
 
-    /// Rings the timer if a deadline came in front of the one it sleeps for.
+    /// Wakes the timer if a new deadline is earlier than the one that it sleeps for.
     pub(super) fn rearm(&self, state: &State) {
         if let Some(next_ms) = next_deadline(state)
             && next_ms < self.armed_ms.load(Ordering::Relaxed)
@@ -73,7 +73,7 @@ impl Sequencer {
     }
 }
 
-/// The next proposal whose deadline has passed, marked as of unknown fate.
+/// Returns the next proposal whose deadline has passed, and marks its result as unknown.
 fn expired(state: &mut State, now_ms: u64) -> Option<Ticket> {
     while let Some((deadline_ms, ticket)) = state.deadlines.first().copied() {
         match state.proposals.get_mut(&ticket) {

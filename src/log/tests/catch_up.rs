@@ -1,4 +1,4 @@
-//! Nodes that need more than the log has, over loopback.
+//! Tests of catch-up from a checkpoint, over loopback.
 
 use super::cluster::Cluster;
 use super::*;

@@ -1,4 +1,4 @@
-//! Three nodes over loopback: real Raft, real sockets, a fault disk each.
+//! Tests of a three-node cluster over loopback, with real Raft, real sockets and a fault-injecting disk per node.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -59,8 +59,8 @@ impl Cluster {
         tokio::time::timeout(LONG, found).await.expect("a leader in time")
     }
 
-    /// Produces a record and returns the offset acknowledged. A machine that stands still for half a second may have
-    /// another leader then: whoever leads is asked again, as by a client, and stores it once.
+    /// Produces a record and returns its offset. A short stall of the machine can change the leader, so this retries on
+    /// the current leader as a client would. The record is stored once.
     pub(super) async fn produce(&self, body: &[u8]) -> i64 {
         static NEXT: AtomicI64 = AtomicI64::new(1_000);
         let (producer, began) = ((NEXT.fetch_add(1, Ordering::Relaxed), 0), Instant::now());

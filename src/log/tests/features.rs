@@ -1,4 +1,4 @@
-//! The feature level on real nodes, beside a stand-in for a build that speaks peer protocol 2.
+//! Tests of the feature level on real nodes, together with a stub for a build that speaks peer protocol 2.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! A disk whose fsyncs can be held back, to look at what happens meanwhile.
+//! A disk whose fsyncs can be blocked or delayed, so that tests can observe a write in flight.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What no peer sends, and entries that nobody wrote: bytes are read within their size, or refused.
+//! Tests with malformed peer messages and entries: decoding uses bounded memory, or refuses the input.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

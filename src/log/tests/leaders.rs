@@ -1,4 +1,4 @@
-//! Who may answer, and how leadership moves, over three real nodes.
+//! Tests of leases, elections and leadership transfers on three real nodes.
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -75,7 +75,7 @@ async fn who_waits_for_a_leader_hears_of_the_next_one_and_of_none_in_the_time_it
     })
     .await
     .expect("a killed leader is known to be gone");
-    // On a busy machine the next leader may be gone again by the time that it is looked at, and a killed one may still say its last word.
+    // On a busy machine the new leader may be gone again by now, and a killed leader's last heartbeat may still arrive.
     let next = tokio::time::timeout(LONG, async {
         loop {
             cluster.node(others[0]).log.led(LONG).await;

@@ -1,4 +1,4 @@
-//! Maintenance mode, with three nodes over loopback.
+//! Tests of maintenance mode, with three nodes over loopback.
 
 use super::cluster::Cluster;
 use super::*;

@@ -1,4 +1,4 @@
-//! Nodes that join and leave, over loopback.
+//! Tests of adding and removing nodes, over loopback.
 
 use std::net::TcpListener;
 

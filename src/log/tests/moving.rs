@@ -1,4 +1,4 @@
-//! Nodes that come back elsewhere, over loopback.
+//! Tests of nodes that restart at other addresses, over loopback.
 
 use std::net::TcpListener;
 

@@ -1,4 +1,4 @@
-//! A data directory that is rebuilt as a new cluster of one node.
+//! Tests of rebuilding a data directory as a new single-node cluster.
 
 use std::net::TcpListener;
 

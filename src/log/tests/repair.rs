@@ -1,4 +1,4 @@
-//! Three nodes over loopback, with one changed byte in the leader's segment.
+//! Tests of segment repair: three nodes over loopback, with one corrupted byte in the leader's segment.
 
 use super::cluster::Cluster;
 use super::*;

@@ -1,4 +1,4 @@
-//! What a full disk reports, and when retention runs before its interval has passed.
+//! Tests of the disk status on a full disk, and of retention checks that run before their interval has passed.
 
 use super::cluster::Cluster;
 use super::*;

@@ -1,4 +1,4 @@
-//! openraft's own tests of a log store and a state machine, over ours.
+//! Runs openraft's storage test suite on the log store and the state machine.
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
