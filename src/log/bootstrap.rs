@@ -31,9 +31,9 @@ use super::peers::{ANSWER_WITHIN, Peers, frame, server};
 use crate::disk::Disk;
 
 /// How often the seeds are polled.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How often the reason for waiting is logged.
-const TELL_EVERY: Duration = Duration::from_secs(3);
+const LOG_EVERY: Duration = Duration::from_secs(3);
 
 /// The number of connections that are served concurrently while the node has no cluster.
 const CONNECTIONS_MAX: usize = 16;
@@ -76,7 +76,7 @@ impl Seeker<'_> {
         self.seeds.sort();
         self.seeds.dedup();
         let process = uuid::Uuid::new_v4().into_bytes();
-        let answering = Answering {
+        let answering = SeedServer {
             me: Discovered {
                 node_id: self.node_id,
                 process,
@@ -87,7 +87,7 @@ impl Seeker<'_> {
             cluster_id: self.cluster_id,
             data_dir: self.data_dir,
             disk: self.disk.clone(),
-            noted: Mutex::new(None),
+            stored: Mutex::new(None),
             invited: Notify::new(),
         };
         tracing::info!(seeds = ?self.seeds, "this node's directory is empty; asking its seeds for a cluster");
@@ -99,15 +99,15 @@ impl Seeker<'_> {
 
     /// Polls the seeds until their responses allow a decision.
     async fn ask(&self, process: [u8; 16]) -> Result<Identity, IdentityError> {
-        let mut told = Instant::now();
+        let mut logged = Instant::now();
         loop {
-            match self.judge(process, self.ask_all().await) {
+            match self.decide(process, self.ask_all().await) {
                 Verdict::Wait(why) => {
-                    if told.elapsed() >= TELL_EVERY {
-                        told = Instant::now();
+                    if logged.elapsed() >= LOG_EVERY {
+                        logged = Instant::now();
                         tracing::info!(why, "waiting for the seeds");
                     }
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                 }
                 Verdict::Found(members) => {
                     let cluster_id = self.cluster_id.unwrap_or_else(|| uuid::Uuid::new_v4().into_bytes());
@@ -156,13 +156,13 @@ impl Seeker<'_> {
         }
     }
 
-    fn judge(&self, process: [u8; 16], asked: Vec<(String, io::Result<Discovered>)>) -> Verdict {
-        if let Some(verdict) = self.existing(&asked) {
+    fn decide(&self, process: [u8; 16], answers: Vec<(String, io::Result<Discovered>)>) -> Verdict {
+        if let Some(verdict) = self.existing(&answers) {
             return verdict;
         }
         let mut missing = Vec::new();
         let mut empty = Vec::new();
-        for (seed, answer) in asked {
+        for (seed, answer) in answers {
             match answer {
                 Err(error) => missing.push(format!("{seed}: {error}")),
                 Ok(Discovered { node_id, process: its, .. }) if node_id == self.node_id && its != process => {
@@ -205,10 +205,10 @@ impl Seeker<'_> {
     }
 
     /// Decides from the responses of nodes that already have a cluster. Returns None if there are none.
-    fn existing(&self, asked: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
+    fn existing(&self, answers: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
         let mut newest: Option<(&str, [u8; 16], &Members)> = None;
         let mut answered = BTreeSet::new();
-        for (seed, node, cluster, members) in formed(asked) {
+        for (seed, node, cluster, members) in formed(answers) {
             let name = uuid::Uuid::from_bytes(cluster);
             if self.cluster_id.is_some_and(|mine| mine != cluster) {
                 let why = format!("{seed} belongs to cluster {name}, which is not the one asked for");
@@ -245,8 +245,8 @@ impl Seeker<'_> {
 }
 
 /// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.
-fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
-    asked.iter().filter_map(|(seed, answer)| match answer {
+fn formed(answers: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
+    answers.iter().filter_map(|(seed, answer)| match answer {
         Ok(Discovered { node_id, standing: Standing::Formed(cluster, members), .. }) => {
             Some((seed.as_str(), *node_id, *cluster, members))
         }
@@ -255,16 +255,16 @@ fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&
 }
 
 /// Serves the other seeds' requests during bootstrap.
-struct Answering<'a> {
+struct SeedServer<'a> {
     me: Discovered,
     cluster_id: Option<[u8; 16]>,
     data_dir: &'a Path,
     disk: Arc<dyn Disk>,
-    noted: Mutex<Option<Identity>>,
+    stored: Mutex<Option<Identity>>,
     invited: Notify,
 }
 
-impl Answering<'_> {
+impl SeedServer<'_> {
     /// Serves requests until an invitation is accepted and stored.
     async fn invited(&self, listener: &TcpListener) -> Identity {
         let connections = stream::unfold((), |()| async {
@@ -272,7 +272,7 @@ impl Answering<'_> {
                 Ok((stream, _)) => Some((Some(stream), ())),
                 Err(error) => {
                     tracing::warn!(%error, "a peer's connection cannot be accepted");
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                     Some((None, ()))
                 }
             }
@@ -289,7 +289,7 @@ impl Answering<'_> {
             () = answering => unreachable!("there is always another connection"),
             () = self.invited.notified() => {}
         }
-        self.noted.lock().take().expect("noted before it is told")
+        self.stored.lock().take().expect("noted before it is told")
     }
 
     async fn talk(&self, stream: TcpStream) -> io::Result<()> {
@@ -313,7 +313,7 @@ impl Answering<'_> {
                 _ => Answer::No("this node has no cluster yet".to_owned()),
             };
             frame::write(&mut writer, message::ANSWER, frame.id, &message::encode(&answer, None)).await?;
-            if self.noted.lock().is_some() {
+            if self.stored.lock().is_some() {
                 self.invited.notify_one();
                 return Ok(());
             }
@@ -325,11 +325,11 @@ impl Answering<'_> {
     fn found(&self, founding: Founding) -> Answer {
         let me = &self.me;
         // The founder may have met an earlier process of this node, which stored nothing. Adopt its directory id.
-        let believed = founding.members.get(&me.node_id).filter(|believed| {
-            let same = Node { directory: believed.directory, ..me.node.clone() };
-            **believed == same
+        let listed = founding.members.get(&me.node_id).filter(|listed| {
+            let same = Node { directory: listed.directory, ..me.node.clone() };
+            **listed == same
         });
-        let Some(&Node { directory, .. }) = believed else {
+        let Some(&Node { directory, .. }) = listed else {
             return Answer::No(format!("node {} is not as the founder believes", me.node_id));
         };
         if self.cluster_id.is_some_and(|mine| mine != founding.cluster_id) {
@@ -339,7 +339,7 @@ impl Answering<'_> {
         let identity = Identity { cluster_id, node_id: me.node_id, directory, role };
         match Identity::create(&self.disk, self.data_dir, identity) {
             Ok(identity) => {
-                *self.noted.lock() = Some(identity);
+                *self.stored.lock() = Some(identity);
                 Answer::Founded
             }
             Err(error) => Answer::No(error.to_string()),
@@ -351,14 +351,14 @@ impl Answering<'_> {
 pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
     let founding = Founding { cluster_id: peers.identity().cluster_id, members: members.clone() };
     let me = peers.identity().node_id;
-    let mut told = Instant::now();
+    let mut logged = Instant::now();
     for (id, node) in members.iter().filter(|(id, _)| **id != me) {
         while let Err(error) = invite_one(peers, *id, &node.rpc, &founding).await {
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
+            if logged.elapsed() >= LOG_EVERY {
+                logged = Instant::now();
                 tracing::info!(node = id, address = node.rpc, %error, "waiting for a member of the new cluster");
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 }

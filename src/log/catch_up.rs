@@ -41,13 +41,13 @@ pub const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How long a peer may take to read a piece: its disk may be busy.
 const PIECE_WITHIN: Duration = Duration::from_secs(10);
 /// How long a transfer may stall before it is abandoned. The leader then offers again.
-const STILL_MAX: Duration = Duration::from_secs(15);
+const STALL_MAX: Duration = Duration::from_secs(15);
 /// If a transfer has made progress within this time, an offer of another checkpoint waits for it to finish.
 const MOVING_WITHIN: Duration = Duration::from_secs(3);
 /// Pause after a failed call.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How often progress is logged.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// A follower's response to the offer of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,9 +77,9 @@ impl Transfer {
 }
 
 /// Marks a transfer as failed if its thread panics. Otherwise no further transfer would start.
-struct Ending(Arc<Transfer>);
+struct PanicGuard(Arc<Transfer>);
 
-impl Drop for Ending {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if self.0.state.lock().ended.is_none() {
             self.0.end(Err("the thread that pulled it panicked".to_owned()));
@@ -235,12 +235,12 @@ impl CatchUp {
             if let Some(previous) = previous {
                 let _ = previous.join();
             }
-            let ending = Ending(puller.transfer.clone());
+            let guard = PanicGuard(puller.transfer.clone());
             let ended = puller.run(&runtime);
             if let Err(why) = &ended {
                 tracing::warn!(why, "catching up was interrupted; what is here stays");
             }
-            ending.0.end(ended);
+            guard.0.end(ended);
         });
         match started {
             Ok(started) => *thread = Some(started),
@@ -311,26 +311,26 @@ impl Puller {
         let mut incoming = Incoming::begin(self.segments.clone(), self.transfer.offer).map_err(failed)?;
         let source = Some(self.transfer.source.clone());
         incoming.repair_from(Box::new(PeerReplicas::new(self.peers.clone(), runtime.clone(), source)));
-        let mut pace = Pace { rate: self.rate.clone(), next: Instant::now() };
+        let mut throttle = Throttle { rate: self.rate.clone(), next: Instant::now() };
         let mut link = None;
-        let (mut still, mut told) = (Instant::now(), Instant::now());
+        let (mut still, mut logged) = (Instant::now(), Instant::now());
         let counter = metrics::counter!("katomic_raft_catch_up_bytes_total");
-        while let Some(asked) = incoming.wants() {
+        while let Some(request) = incoming.wants() {
             if self.transfer.cancelled.load(Ordering::Relaxed) {
                 return Err("this node stops, or another leader offers a checkpoint".to_owned());
             }
-            match runtime.block_on(self.ask(&mut link, &asked)) {
+            match runtime.block_on(self.ask(&mut link, &request)) {
                 Ok(Some(piece)) => {
-                    pace.take(piece.bytes.len());
+                    throttle.take(piece.bytes.len());
                     counter.increment(piece.bytes.len() as u64);
-                    incoming.got(&asked, &piece).map_err(failed)?;
+                    incoming.got(&request, &piece).map_err(failed)?;
                     still = Instant::now();
                 }
                 Ok(None) => return Err("the other node does not hold that checkpoint any more".to_owned()),
                 Err(error) => {
                     link = None;
-                    incoming.lost(asked);
-                    if still.elapsed() > STILL_MAX {
+                    incoming.lost(request);
+                    if still.elapsed() > STALL_MAX {
                         return Err(format!("node {}: {error}", self.transfer.source.0));
                     }
                     std::thread::sleep(RETRY_AFTER);
@@ -340,8 +340,8 @@ impl Puller {
             let mut state = self.transfer.state.lock();
             (state.progress, state.moved) = (progress, still);
             drop(state);
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
+            if logged.elapsed() >= LOG_EVERY {
+                logged = Instant::now();
                 tracing::info!(done = progress.done, of = progress.total, pulled = progress.pulled, "catching up");
             }
         }
@@ -350,16 +350,20 @@ impl Puller {
     }
 
     /// Requests one piece. Returns None if the source has released the checkpoint.
-    async fn ask(&self, link: &mut Option<Link>, asked: &Asked) -> io::Result<Option<Piece>> {
+    async fn ask(&self, link: &mut Option<Link>, request: &Asked) -> io::Result<Option<Piece>> {
         let (source, address) = &self.transfer.source;
         let link = match link {
             Some(link) => link,
             None => link.insert(Link::open(self.peers.clone(), Some(*source), address, Class::Bulk).await?),
         };
-        match link.ask(&Ask::Piece(asked.want), None, PIECE_WITHIN).await? {
+        match link.ask(&Ask::Piece(request.want), None, PIECE_WITHIN).await? {
             (Answer::Piece { crc }, bytes) => {
                 let piece = Piece { crc, bytes };
-                if piece.answers(&asked.want) { Ok(Some(piece)) } else { Err(io::Error::other("a piece came damaged")) }
+                if piece.answers(&request.want) {
+                    Ok(Some(piece))
+                } else {
+                    Err(io::Error::other("a piece came damaged"))
+                }
             }
             (Answer::NotHeld, _) => Ok(None),
             (Answer::No(why), _) => Err(io::Error::other(why)),
@@ -369,13 +373,13 @@ impl Puller {
 }
 
 /// Limits the rate of pulling. Idle time earns no credit.
-struct Pace {
+struct Throttle {
     /// Bytes per second.
     rate: Arc<AtomicU64>,
     next: Instant,
 }
 
-impl Pace {
+impl Throttle {
     fn take(&mut self, bytes: usize) {
         let (now, rate) = (Instant::now(), self.rate.load(Ordering::Relaxed).max(1));
         self.next = self.next.max(now) + Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -432,9 +436,9 @@ mod tests {
         let state = State { vote: Vote::new_committed(1, 1), progress, moved: Instant::now(), ended: None };
         let (source, state, cancelled) = ((1, String::new()), Mutex::new(state), AtomicBool::new(false));
         let transfer = Arc::new(Transfer { offer, source, state, cancelled });
-        let ending = Ending(transfer.clone());
+        let guard = PanicGuard(transfer.clone());
         let thread = std::thread::spawn(move || {
-            let _ending = ending;
+            let _guard = guard;
             panic!("as a bug would");
         });
         assert!(thread.join().is_err());
@@ -444,13 +448,13 @@ mod tests {
     #[test]
     fn a_pace_is_kept_and_idle_time_is_not_made_up_for() {
         let start = Instant::now();
-        let mut pace = Pace { rate: Arc::new(1_000_000.into()), next: start };
-        (0..10).for_each(|_| pace.take(10_000));
+        let mut throttle = Throttle { rate: Arc::new(1_000_000.into()), next: start };
+        (0..10).for_each(|_| throttle.take(10_000));
         let ran = start.elapsed();
         assert!(ran >= Duration::from_millis(100), "{ran:?}");
         std::thread::sleep(Duration::from_millis(50));
         let idle = Instant::now();
-        pace.take(30_000);
+        throttle.take(30_000);
         assert!(idle.elapsed() >= Duration::from_millis(30));
     }
 }

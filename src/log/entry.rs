@@ -205,10 +205,10 @@ pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
     let meta_end = PREFIX_BYTES.checked_add(meta_len).ok_or(EntryError::Truncated)?;
     let meta = bytes.get(PREFIX_BYTES..meta_end).ok_or(EntryError::Truncated)?;
     match prefix[1] {
-        KIND_BLANK => whole::<()>(meta).and_then(|()| nothing_behind(&bytes, meta_end)).map(|()| Stored::Blank),
+        KIND_BLANK => whole::<()>(meta).and_then(|()| nothing_after(&bytes, meta_end)).map(|()| Stored::Blank),
         kind @ (KIND_MEMBERSHIP | KIND_ADDRESSES) => {
             let members = if kind == KIND_MEMBERSHIP { whole(meta)? } else { whole::<Addresses>(meta)?.into() };
-            nothing_behind(&bytes, meta_end)?;
+            nothing_after(&bytes, meta_end)?;
             Ok(Stored::Members(members))
         }
         kind @ (KIND_COMMAND | KIND_KEYED) => {
@@ -226,7 +226,7 @@ pub fn decode_stored(bytes: Bytes) -> Result<Stored, EntryError> {
                 batch.records = bytes.slice(at..end);
                 at = end;
             }
-            nothing_behind(&bytes, at)?;
+            nothing_after(&bytes, at)?;
             Ok(Stored::Command(entry))
         }
         kind => Err(EntryError::Kind(kind)),
@@ -248,7 +248,7 @@ fn whole<T: for<'a> Deserialize<'a>>(meta: &[u8]) -> Result<T, EntryError> {
     if rest.is_empty() { Ok(value) } else { Err(EntryError::Lengths) }
 }
 
-fn nothing_behind(bytes: &Bytes, end: usize) -> Result<(), EntryError> {
+fn nothing_after(bytes: &Bytes, end: usize) -> Result<(), EntryError> {
     if bytes.len() == end { Ok(()) } else { Err(EntryError::Lengths) }
 }
 

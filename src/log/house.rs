@@ -59,7 +59,7 @@ impl Keeper {
     /// Runs until a fatal error is reported.
     pub async fn run(self, fatal: Fatal) {
         let (mut bytes_then, mut then) = (0, Instant::now());
-        let (mut purged, mut wrote_nothing) = (Instant::now(), Instant::now());
+        let (mut purged, mut wrote_empty) = (Instant::now(), Instant::now());
         loop {
             tokio::time::sleep(HOUSEKEEPING_EVERY).await;
             if let Some(error) = self.segments.failure() {
@@ -74,19 +74,19 @@ impl Keeper {
             // On a full disk, purge the entries kept for other members, even if no checkpoint is due.
             if purged.elapsed() >= PURGE_AGAIN_AFTER {
                 purged = Instant::now();
-                self.make_room().await;
+                self.free_space().await;
             }
             let bytes_now = self.store.appended_bytes();
             let grown = bytes_now - bytes_then;
             // A checkpoint frees space: it allows a purge of the log, and releases deleted segments.
             let scarce = self.segments.room_bytes() < FREE_BYTES_MIN;
             let every = if scarce { self.times.every.min(PURGE_AGAIN_AFTER) } else { self.times.every };
-            let due = then.elapsed() >= every && wrote_nothing.elapsed() >= every;
+            let due = then.elapsed() >= every && wrote_empty.elapsed() >= every;
             if grown == 0 && due && self.segments.is_next_checkpoint_smaller() {
                 // Without a new entry there is no new checkpoint, and a full disk would stay full. An empty entry
                 // causes a checkpoint on every node.
-                wrote_nothing = Instant::now();
-                self.write_nothing();
+                wrote_empty = Instant::now();
+                self.write_empty_entry();
             }
             if grown < self.times.log_bytes && (grown == 0 || then.elapsed() < every) {
                 continue;
@@ -102,7 +102,7 @@ impl Keeper {
                 tokio::select! {
                     done = &mut checkpoint => break done,
                     // The checkpoint may be waiting for space that a purge can free.
-                    () = tokio::time::sleep(PURGE_AGAIN_AFTER) => self.make_room().await,
+                    () = tokio::time::sleep(PURGE_AGAIN_AFTER) => self.free_space().await,
                 }
             };
             if let Err(error) = done {
@@ -112,7 +112,7 @@ impl Keeper {
     }
 
     /// Purges the log up to the last checkpoint if the disk is full, even if other members need the entries.
-    async fn make_room(&self) {
+    async fn free_space(&self) {
         if self.segments.is_out_of_space()
             && let Some(id) = self.checkpoints.current().and_then(|(meta, _)| meta.last_log_id)
             && let Err(error) = self.purge(id.index()).await
@@ -122,7 +122,7 @@ impl Keeper {
     }
 
     /// Appends an entry that changes nothing, if this node is the leader.
-    fn write_nothing(&self) {
+    fn write_empty_entry(&self) {
         let nothing = Entry { now_ms: self.peers.cross_check().now().wall_ms, command: Command::Produce(Vec::new()) };
         let write = self.raft.write(Proposal::new(nothing, None)).responder(Completer::new(Box::new(|_| ())));
         drop(tokio::task::unconstrained(write.into_future()).now_or_never());

@@ -24,7 +24,7 @@ const BEHIND_POLL: Duration = Duration::from_millis(2);
 pub struct InFlight {
     proposals: AtomicUsize,
     bytes: AtomicUsize,
-    room: Notify,
+    capacity: Notify,
     ended: AtomicU64,
     /// The total latency of the finished proposals.
     ended_micros: AtomicU64,
@@ -46,9 +46,9 @@ impl Drop for Share {
         let proposals = self.of.proposals.fetch_sub(1, Ordering::AcqRel);
         let bytes = self.of.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
         // Notify only when capacity returns or the last proposal ends. Otherwise every result would wake all waiters.
-        let had_room = proposals < PROPOSALS_ADMITTED_MAX && bytes < PROPOSED_BYTES_MAX;
-        if proposals == 1 || (!had_room && self.of.has_room()) {
-            self.of.room.notify_waiters();
+        let had_capacity = proposals < PROPOSALS_ADMITTED_MAX && bytes < PROPOSED_BYTES_MAX;
+        if proposals == 1 || (!had_capacity && self.of.has_capacity()) {
+            self.of.capacity.notify_waiters();
         }
     }
 }
@@ -80,26 +80,26 @@ impl InFlight {
         Felt { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.proposals() < PROPOSALS_ADMITTED_MAX && self.bytes() < PROPOSED_BYTES_MAX
     }
 
     /// Wakes all waiters, so that they check their conditions again.
     pub fn look_again(&self) {
-        self.room.notify_waiters();
+        self.capacity.notify_waiters();
     }
 
     /// Waits until there is capacity and `segments_behind` returns false, or until `over` returns true.
     pub async fn admitted(&self, segments_behind: impl Fn() -> bool, over: impl Fn() -> bool) {
         loop {
-            let mut room = pin!(self.room.notified());
-            room.as_mut().enable();
+            let mut capacity = pin!(self.capacity.notified());
+            capacity.as_mut().enable();
             if over() {
                 return;
             }
-            match (self.has_room(), segments_behind()) {
+            match (self.has_capacity(), segments_behind()) {
                 (true, false) => return,
-                (false, _) => room.await,
+                (false, _) => capacity.await,
                 (true, true) => tokio::time::sleep(BEHIND_POLL).await,
             }
         }
@@ -108,12 +108,12 @@ impl InFlight {
     /// Waits until nothing is in flight.
     pub async fn drained(&self) {
         loop {
-            let mut room = pin!(self.room.notified());
-            room.as_mut().enable();
+            let mut capacity = pin!(self.capacity.notified());
+            capacity.as_mut().enable();
             if self.proposals() == 0 {
                 return;
             }
-            room.await;
+            capacity.await;
         }
     }
 }

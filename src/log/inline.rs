@@ -75,7 +75,7 @@ fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     let _rest = SendHome;
     let done = work();
     // A connection's thread survives a panic, but the process must not survive one inside Raft.
-    let _whole = WholeOrDead;
+    let _guard = WholeOrDead;
     let next = || WOKEN.with_borrow_mut(|woken| woken.as_mut()?.pop_front());
     std::iter::from_fn(next).take(POLLS_MAX).for_each(|task| task.poll_here());
     done

@@ -53,7 +53,7 @@ impl Sent {
 #[derive(Debug)]
 pub struct Lease {
     me: u64,
-    book: Mutex<Book>,
+    state: Mutex<State>,
     /// The term that `sent_us` belongs to.
     term: AtomicU64,
     /// The send time of the newest request that a quorum has accepted, or 0 if there is none.
@@ -66,7 +66,7 @@ pub struct Lease {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct State {
     term: u64,
     /// The last term whose lease was revoked for a leadership transfer.
     revoked: u64,
@@ -81,7 +81,7 @@ impl Lease {
     pub fn new(me: u64, restarted: bool) -> Self {
         Self {
             me,
-            book: Mutex::default(),
+            state: Mutex::default(),
             term: AtomicU64::new(0),
             sent_us: AtomicU64::new(0),
             awaited: AtomicBool::new(false),
@@ -94,29 +94,29 @@ impl Lease {
 
     /// Sets the effective voters. A quorum needs a majority of each set.
     pub fn set_voters(&self, voters: Vec<BTreeSet<u64>>) {
-        let mut book = self.book.lock();
-        if book.voters != voters {
-            book.voters = voters;
-            self.publish(&book);
+        let mut state = self.state.lock();
+        if state.voters != voters {
+            state.voters = voters;
+            self.publish(&state);
         }
     }
 
     /// Records that this node is the leader of `term`.
     pub fn lead(&self, term: Term) {
-        self.enter(&mut self.book.lock(), term.0);
+        self.enter(&mut self.state.lock(), term.0);
     }
 
     /// Records that `peer` accepted a request of `term` that was sent at `sent`.
     pub fn accepted(&self, term: Term, peer: u64, sent: Sent) {
-        let mut book = self.book.lock();
-        self.enter(&mut book, term.0);
-        if book.term != term.0 {
+        let mut state = self.state.lock();
+        self.enter(&mut state, term.0);
+        if state.term != term.0 {
             return;
         }
-        let last = book.accepted.entry(peer).or_insert(sent);
+        let last = state.accepted.entry(peer).or_insert(sent);
         *last = sent.max(*last);
-        self.publish(&book);
-        drop(book);
+        self.publish(&state);
+        drop(state);
         if self.awaited.load(Ordering::Acquire) && self.awaited.swap(false, Ordering::AcqRel) {
             self.renewed.notify_one();
         }
@@ -124,37 +124,37 @@ impl Lease {
 
     /// Revokes the lease for the rest of `term`, because the followers are about to be released from their promise.
     pub fn revoke(&self, term: Term) {
-        let mut book = self.book.lock();
-        self.enter(&mut book, term.0);
-        book.revoked = book.revoked.max(term.0);
-        self.publish(&book);
+        let mut state = self.state.lock();
+        self.enter(&mut state, term.0);
+        state.revoked = state.revoked.max(term.0);
+        self.publish(&state);
     }
 
-    fn enter(&self, book: &mut Book, term: u64) {
-        if term > book.term {
-            book.term = term;
-            book.accepted.clear();
+    fn enter(&self, state: &mut State, term: u64) {
+        if term > state.term {
+            state.term = term;
+            state.accepted.clear();
             // Reset the time first, so that no reader pairs the old time with the new term.
             self.sent_us.store(0, Ordering::Release);
             self.term.store(term, Ordering::Release);
-            self.publish(book);
+            self.publish(state);
         }
     }
 
-    fn publish(&self, book: &Book) {
-        let sent_us = if book.revoked == book.term { 0 } else { self.quorum_sent_us(book) };
+    fn publish(&self, state: &State) {
+        let sent_us = if state.revoked == state.term { 0 } else { self.quorum_sent_us(state) };
         self.sent_us.store(sent_us, Ordering::Release);
     }
 
     /// Returns the latest time such that a majority of each voter set accepted a request sent then or later.
-    fn quorum_sent_us(&self, book: &Book) -> u64 {
-        let of_peer = |id: &u64| book.accepted.get(id).map_or(0, |sent| sent.0);
+    fn quorum_sent_us(&self, state: &State) -> u64 {
+        let of_peer = |id: &u64| state.accepted.get(id).map_or(0, |sent| sent.0);
         let of_set = |set: &BTreeSet<u64>| {
             let mut times: Vec<u64> = set.iter().map(|id| if *id == self.me { ALWAYS } else { of_peer(id) }).collect();
             times.sort_unstable_by(|one, other| other.cmp(one));
             times.get(times.len() / 2).copied().unwrap_or(0)
         };
-        book.voters.iter().map(of_set).min().unwrap_or(0)
+        state.voters.iter().map(of_set).min().unwrap_or(0)
     }
 
     // === Queries ===

@@ -56,7 +56,7 @@ impl LogHash {
 
     fn at_checkpoint(applied: Option<LogId>, raft: &[u8]) -> Self {
         let Some(last) = applied.as_ref().map(id_of) else { return Self::default() };
-        let stored = postcard::from_bytes(raft_types::behind_membership(raft)).ok();
+        let stored = postcard::from_bytes(raft_types::after_membership(raft)).ok();
         let chain = stored.unwrap_or(Chain { since: last.1 + 1, ..Chain::default() });
         Self { chain, last: Some(last), history: VecDeque::from([chain.hash]) }
     }

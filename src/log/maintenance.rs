@@ -3,7 +3,7 @@
 //!
 //! - The node's id is in the replicated state ([`Configs::maintenance`](crate::state::configs::Configs::maintenance)),
 //!   so every node knows it and a restart does not end the mode. Only one node can be in maintenance at a time.
-//! - A leader in maintenance transfers leadership as soon as another voter is in sync (`Membership::relieve`).
+//! - A leader in maintenance transfers leadership as soon as another voter is in sync (`Membership::enforce_maintenance`).
 //! - Availability takes priority. After `STANDS_AFTER` without a leader, the other nodes are down or lack acknowledged
 //!   entries. The node then stands for election like any other, and transfers leadership again when it can.
 
@@ -53,9 +53,9 @@ impl Membership {
     /// # Errors
     /// If the node is not a member, another node is in maintenance, or there is no other voter.
     pub(super) async fn maintain(&self, id: u64, begins: bool) -> Result<Changed, MembershipError> {
-        let _one = self.alone().await?;
+        let _one = self.lock_changes().await?;
         let now = self.transfer.sequencer.maintenance();
-        let (member, other, alone) = self.look(|metrics| {
+        let (member, other, alone) = self.metrics(|metrics| {
             let members = metrics.membership_config.membership();
             let other = now.filter(|now| *now != id && members.get_node(now).is_some());
             (members.get_node(&id).is_some(), other, metrics.membership_config.voter_ids().all(|voter| voter == id))
@@ -87,18 +87,18 @@ impl Membership {
 
     /// Enforces maintenance on the leader: transfers leadership if this node is in maintenance, and ends the
     /// maintenance of a removed node. `failed` is the time of the last failed attempt.
-    pub(super) async fn relieve(&self, failed: &mut Option<Instant>) {
+    pub(super) async fn enforce_maintenance(&self, failed: &mut Option<Instant>) {
         let Some(node) = self.transfer.sequencer.maintenance() else { return };
         if self.transfer.sequencer.leased().is_none() || failed.is_some_and(|at| at.elapsed() < AGAIN_AFTER) {
             return;
         }
-        let (member, relief) = self.look(|metrics| {
+        let (member, relief) = self.metrics(|metrics| {
             let member = metrics.membership_config.membership().get_node(&node).is_some();
             (member, seen_by_leader(metrics).in_sync.iter().any(|id| *id != node))
         });
         let done = match (member, node == self.me()) {
             (false, _) => self.write_maintenance(None).await.map(|()| None),
-            (true, true) if relief => self.give_away(None).await.map(Some),
+            (true, true) if relief => self.transfer_to(None).await.map(Some),
             (true, _) => return,
         };
         *failed = done.is_err().then(Instant::now);

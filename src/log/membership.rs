@@ -40,16 +40,16 @@ const BUSY_WITHIN: Duration = Duration::from_secs(5);
 /// How long a change may take to commit before its result counts as unknown.
 pub(super) const CHANGED_WITHIN: Duration = Duration::from_secs(20);
 /// How long a node waits for the leader's response to a forwarded change, which may include a leadership transfer.
-const PASSED_ON_WITHIN: Duration = Duration::from_secs(30);
+const FORWARD_WITHIN: Duration = Duration::from_secs(30);
 
 /// The interval of the periodic membership checks.
 pub(super) const TEND_EVERY: Duration = Duration::from_millis(200);
 /// A node that hears from no leader asks at this interval whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// The delay before a node first logs that it waits to be added. A founding member normally joins sooner.
-const TELL_AFTER: Duration = Duration::from_secs(2);
+const LOG_AFTER: Duration = Duration::from_secs(2);
 /// How often that line is repeated.
-const TELL_EVERY: Duration = Duration::from_secs(30);
+const LOG_EVERY: Duration = Duration::from_secs(30);
 
 /// A requested change of the membership or the leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,9 +118,9 @@ impl Membership {
     }
 
     /// Reads Raft's current metrics.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&RaftMetrics) -> T) -> T {
+    pub(super) fn metrics<T>(&self, read: impl FnOnce(&RaftMetrics) -> T) -> T {
         let metrics = self.raft.metrics();
-        look(&metrics.borrow_watched())
+        read(&metrics.borrow_watched())
     }
 
     /// Makes a change, or forwards it to the leader.
@@ -128,25 +128,25 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn change(&self, change: &Change) -> Result<Changed, MembershipError> {
-        let (leader, node) = self.look(|metrics| {
+        let (leader, node) = self.metrics(|metrics| {
             let leader = metrics.current_leader;
             (leader, leader.and_then(|id| metrics.membership_config.membership().get_node(&id).cloned()))
         });
         match (leader, node) {
             (Some(leader), _) if leader == self.me() => self.change_here(change).await,
-            (Some(leader), Some(node)) => self.pass_on(leader, &node, change).await,
+            (Some(leader), Some(node)) => self.forward(leader, &node, change).await,
             _ => Err(MembershipError::NoLeader),
         }
     }
 
-    async fn pass_on(&self, leader: u64, node: &Node, change: &Change) -> Result<Changed, MembershipError> {
-        let asked = match Link::to(self.peers.clone(), leader, node, Class::Control).await {
-            Ok(mut link) => link.ask(&Ask::Change(change.clone()), None, PASSED_ON_WITHIN).await,
+    async fn forward(&self, leader: u64, node: &Node, change: &Change) -> Result<Changed, MembershipError> {
+        let response = match Link::to(self.peers.clone(), leader, node, Class::Control).await {
+            Ok(mut link) => link.ask(&Ask::Change(change.clone()), None, FORWARD_WITHIN).await,
             // Nothing was sent. Without a majority, Raft goes on naming the last leader.
             Err(_) if self.peers.is_leader_gone() => return Err(MembershipError::NoLeader),
             Err(error) => Err(error),
         };
-        match asked {
+        match response {
             Ok((Answer::Changed(changed), _)) => changed,
             Ok((Answer::No(why), _)) => Err(MembershipError::Unknown(format!("node {leader}: {why}"))),
             Ok((other, _)) => Err(MembershipError::Unknown(format!("node {leader} answers {other:?}"))),
@@ -159,25 +159,25 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn change_here(&self, change: &Change) -> Result<Changed, MembershipError> {
-        if self.look(|metrics| metrics.current_leader) != Some(self.me()) {
+        if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
         }
         match change {
             Change::Add { id, address } => self.add(*id, address).await,
             Change::Remove(id) if *id == self.me() => self.remove_myself().await,
             Change::Remove(id) => self.remove(*id).await,
-            Change::Transfer(to) => self.give_away(*to).await.map(Changed::Leads),
+            Change::Transfer(to) => self.transfer_to(*to).await.map(Changed::Leads),
             Change::Move { id, node } => self.moved(*id, node).await,
             Change::Maintain { id, begins } => self.maintain(*id, *begins).await,
         }
     }
 
     /// Waits for any running change to finish, often the promotion of a learner, and takes the lock.
-    pub(super) async fn alone(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
+    pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
         tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)
     }
 
-    pub(super) async fn give_away(&self, to: Option<u64>) -> Result<u64, MembershipError> {
+    pub(super) async fn transfer_to(&self, to: Option<u64>) -> Result<u64, MembershipError> {
         use super::transfer::TransferError as Error;
         if to == Some(self.me()) {
             return Ok(self.me());
@@ -194,13 +194,13 @@ impl Membership {
     }
 
     /// Returns whether joint consensus is in effect. A new change could then undo part of the unfinished one.
-    pub(super) fn is_half_done(&self) -> bool {
-        self.look(|metrics| metrics.membership_config.membership().get_joint_config().len() > 1)
+    pub(super) fn is_joint(&self) -> bool {
+        self.metrics(|metrics| metrics.membership_config.membership().get_joint_config().len() > 1)
     }
 
     async fn add(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
-        let _one = self.alone().await?;
-        if self.is_half_done() {
+        let _one = self.lock_changes().await?;
+        if self.is_joint() {
             return Err(MembershipError::Busy);
         }
         let not = |why: String| MembershipError::NotAddable { address: address.to_owned(), why };
@@ -209,7 +209,7 @@ impl Membership {
         if id.is_some_and(|id| id != found_id) {
             return Err(not(format!("it is node {found_id}")));
         }
-        let (known, voter) = self.look(|metrics| {
+        let (known, voter) = self.metrics(|metrics| {
             let membership = metrics.membership_config.membership();
             (membership.get_node(&found_id).cloned(), membership.voter_ids().any(|voter| voter == found_id))
         });
@@ -238,7 +238,7 @@ impl Membership {
 
     /// Returns the change that removes a node, or None if it is not a member.
     fn removal(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
-        let (node, voters, close) = self.look(|metrics| {
+        let (node, voters, close) = self.metrics(|metrics| {
             let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
             let node = metrics.membership_config.membership().get_node(&id).cloned();
             (node, voters, seen_by_leader(metrics).in_sync)
@@ -275,59 +275,59 @@ impl Membership {
     }
 
     async fn remove(&self, id: u64) -> Result<Changed, MembershipError> {
-        let _one = self.alone().await?;
+        let _one = self.lock_changes().await?;
         let Some((node, removal)) = self.removal_soon(id).await? else { return Ok(Changed::Gone) };
         tracing::info!(node = id, "a node is removed");
         let removed = self.raft.change_membership(removal, false);
         ended(tokio::time::timeout(CHANGED_WITHIN, removed).await, id)?;
-        self.tell_removed(id, &node).await;
+        self.notify_removed(id, &node).await;
         Ok(Changed::Gone)
     }
 
     /// Transfers leadership, then asks the new leader to remove this node.
     async fn remove_myself(&self) -> Result<Changed, MembershipError> {
         self.removal_soon(self.me()).await?;
-        let leader = self.give_away(None).await?;
-        let node = self.look(|metrics| metrics.membership_config.membership().get_node(&leader).cloned());
+        let leader = self.transfer_to(None).await?;
+        let node = self.metrics(|metrics| metrics.membership_config.membership().get_node(&leader).cloned());
         let node = node.ok_or(MembershipError::NoLeader)?;
-        self.pass_on(leader, &node, &Change::Remove(self.me())).await
+        self.forward(leader, &node, &Change::Remove(self.me())).await
     }
 
     /// Notifies a removed node, which does not receive the entry that removed it. An unreachable node finds out later
     /// through `is_removed`.
-    async fn tell_removed(&self, id: u64, node: &Node) {
-        let told = async {
+    async fn notify_removed(&self, id: u64, node: &Node) {
+        let notified = async {
             let mut link = Link::to(self.peers.clone(), id, node, Class::Control).await?;
             link.ask(&Ask::Removed, None, ANSWER_WITHIN).await
         };
-        if let Err(error) = told.await {
+        if let Err(error) = notified.await {
             tracing::info!(node = id, %error, "the removed node could not be told");
         }
     }
 
     /// Runs the periodic checks. The leader maintains the membership, and other nodes check that they are members.
     pub async fn run(self: Arc<Self>) {
-        let (mut asked, mut told) = (Instant::now(), Instant::now());
-        let (mut tell_after, mut unrelieved) = (TELL_AFTER, None);
+        let (mut checked, mut logged) = (Instant::now(), Instant::now());
+        let (mut log_after, mut failed_at) = (LOG_AFTER, None);
         loop {
             tokio::time::sleep(TEND_EVERY).await;
-            let (leads, member) = self.look(|metrics| {
+            let (leads, member) = self.metrics(|metrics| {
                 let member = metrics.membership_config.membership().get_node(&self.me()).is_some();
                 (metrics.current_leader == Some(self.me()), member)
             });
             if leads {
                 self.peers.note_removed(false);
                 self.tend().await;
-                self.relieve(&mut unrelieved).await;
+                self.enforce_maintenance(&mut failed_at).await;
             } else if self.peers.heard_within(ASK_EVERY) {
                 self.peers.note_removed(false);
-            } else if member && asked.elapsed() >= ASK_EVERY {
+            } else if member && checked.elapsed() >= ASK_EVERY {
                 if self.is_removed().await {
                     self.peers.note_removed(true);
                 }
-                asked = Instant::now();
-            } else if !member && told.elapsed() >= tell_after {
-                (told, tell_after) = (Instant::now(), TELL_EVERY);
+                checked = Instant::now();
+            } else if !member && logged.elapsed() >= log_after {
+                (logged, log_after) = (Instant::now(), LOG_EVERY);
                 let command = format!("katomic cluster add {}", self.peers.me().rpc);
                 tracing::info!(command, "this node is not a member yet; it waits to be added");
             }
@@ -338,12 +338,12 @@ impl Membership {
     /// one change. The next call retries after an error.
     pub async fn tend(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
-        let Some(change) = self.look(due) else { return };
+        let Some(change) = self.metrics(due) else { return };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
             && !voters.contains(&self.me())
         {
             // Let the next leader finish the change. openraft would remove this leader without revoking its lease.
-            let given = self.give_away(None).await;
+            let given = self.transfer_to(None).await;
             return tracing::info!(?given, "this node is being removed, and gives leadership away first");
         }
         let what = format!("{change:?}");
@@ -357,7 +357,7 @@ impl Membership {
     /// Returns whether another member's newer membership omits this node. Called when no leader is heard.
     pub async fn is_removed(&self) -> bool {
         let me = self.me();
-        let (others, known): (BTreeMap<u64, Node>, _) = self.look(|metrics| {
+        let (others, known): (BTreeMap<u64, Node>, _) = self.metrics(|metrics| {
             let members = &metrics.membership_config;
             let others = members.nodes().map(|(id, node)| (*id, node.clone())).collect();
             (others, members.log_id().as_ref().map(message::id_of))

@@ -30,21 +30,21 @@ use super::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, seen_by_leader};
 /// A node searches for its peers after this long without hearing a leader. This is longer than an election.
 const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How often such a node searches, and how often a moved node announces its address.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const SEARCH_EVERY: Duration = Duration::from_millis(500);
 /// How often the leader searches for silent members, which may be down for days.
 const MISSED_EVERY: Duration = Duration::from_secs(5);
 /// How long a node waits for the response to its announcement. The peer calls back to verify it meanwhile.
-const TOLD_WITHIN: Duration = Duration::from_secs(5);
+const ANNOUNCE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The action that a node must take about addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Touch {
+enum Action {
     /// It hears no leader, or the membership has other addresses for it: search for peers and announce its own.
-    Tell,
+    Announce,
     /// It is the leader, and the membership has other addresses for it: update the membership.
     Rename,
     /// It is the leader, and a member is silent: search for that member.
-    Look,
+    Search,
     /// No action is needed.
     Settled,
 }
@@ -71,14 +71,14 @@ enum Duplicate {
 impl Membership {
     /// Keeps the addresses of this node and its peers current. Reports a fatal error if this process is a duplicate.
     pub async fn keep_in_touch(self: Arc<Self>, fatal: Fatal) {
-        let mut last: Option<(Touch, Instant)> = None;
+        let mut last: Option<(Action, Instant)> = None;
         loop {
-            let touch = self.touch();
-            let every = if touch == Touch::Look { MISSED_EVERY } else { LOOK_EVERY };
-            let due = last.is_none_or(|(what, at)| what != touch || at.elapsed() >= every);
-            if touch != Touch::Settled && due {
-                last = Some((touch, Instant::now()));
-                if let Err(duplicate) = self.get_in_touch(touch).await {
+            let action = self.action();
+            let every = if action == Action::Search { MISSED_EVERY } else { SEARCH_EVERY };
+            let due = last.is_none_or(|(what, at)| what != action || at.elapsed() >= every);
+            if action != Action::Settled && due {
+                last = Some((action, Instant::now()));
+                if let Err(duplicate) = self.act(action).await {
                     return fatal.report(duplicate.to_string());
                 }
             }
@@ -86,29 +86,29 @@ impl Membership {
         }
     }
 
-    fn touch(&self) -> Touch {
+    fn action(&self) -> Action {
         let me = self.me();
-        self.look(|metrics| {
+        self.metrics(|metrics| {
             let members = metrics.membership_config.membership();
-            let Some(mine) = members.get_node(&me).filter(|_| !self.peers.is_removed()) else { return Touch::Settled };
+            let Some(mine) = members.get_node(&me).filter(|_| !self.peers.is_removed()) else { return Action::Settled };
             let moved = mine != self.peers.me();
             if metrics.current_leader != Some(me) {
                 let lost = !self.peers.heard_within(LOST_AFTER);
-                return if moved || lost { Touch::Tell } else { Touch::Settled };
+                return if moved || lost { Action::Announce } else { Action::Settled };
             }
             let heard = seen_by_leader(metrics).heard_ms;
             let silent = |id: &u64| heard.get(id).is_none_or(|ago| u128::from(*ago) >= IN_SYNC_WITHIN.as_millis());
             match members.nodes().any(|(id, _)| *id != me && silent(id)) {
-                _ if moved => Touch::Rename,
-                true => Touch::Look,
-                false => Touch::Settled,
+                _ if moved => Action::Rename,
+                true => Action::Search,
+                false => Action::Settled,
             }
         })
     }
 
-    async fn get_in_touch(&self, touch: Touch) -> Result<(), Duplicate> {
-        if touch != Touch::Rename {
-            return self.look_around(touch == Touch::Tell).await;
+    async fn act(&self, action: Action) -> Result<(), Duplicate> {
+        if action != Action::Rename {
+            return self.search(action == Action::Announce).await;
         }
         match self.moved(self.me(), self.peers.me()).await {
             Err(MembershipError::Taken { id, address }) => return Err(Duplicate::Running { id, address }),
@@ -119,7 +119,7 @@ impl Membership {
     }
 
     /// Queries the seeds, the members, and the nodes that those list. Optionally announces this node's addresses.
-    async fn look_around(&self, tell: bool) -> Result<(), Duplicate> {
+    async fn search(&self, announce: bool) -> Result<(), Duplicate> {
         let members = self.peers.named();
         let members = members.iter().map(|(id, node)| self.peers.whereabouts(*id, node).rpc);
         let mut called = BTreeSet::from([self.peers.me().rpc.clone(), String::new()]);
@@ -127,16 +127,16 @@ impl Membership {
         // Two rounds: the addresses that this node knows, then those that the responses list.
         for _ in 0..2 {
             next.retain(|address| called.insert(address.clone()));
-            let answers = futures_util::future::join_all(next.iter().map(|address| self.call(address, tell))).await;
+            let answers = futures_util::future::join_all(next.iter().map(|address| self.call(address, announce))).await;
             next = answers.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
         }
         Ok(())
     }
 
     /// Queries one address. Returns the member addresses that the node there knows.
-    async fn call(&self, address: &str, tell: bool) -> Result<Vec<String>, Duplicate> {
-        match self.talk(address, tell).await {
-            Ok(told) => told,
+    async fn call(&self, address: &str, announce: bool) -> Result<Vec<String>, Duplicate> {
+        match self.talk(address, announce).await {
+            Ok(result) => result,
             Err(error) => {
                 tracing::debug!(address, %error, "nobody was met");
                 Ok(Vec::new())
@@ -144,7 +144,7 @@ impl Membership {
         }
     }
 
-    async fn talk(&self, address: &str, tell: bool) -> io::Result<Result<Vec<String>, Duplicate>> {
+    async fn talk(&self, address: &str, announce: bool) -> io::Result<Result<Vec<String>, Duplicate>> {
         let mut link = Link::open(self.peers.clone(), None, address, Class::Control).await?;
         let Answer::Discovered(found) = link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0 else {
             return Err(io::ErrorKind::InvalidData.into());
@@ -166,9 +166,9 @@ impl Membership {
         {
             tracing::debug!(node = id, address, %error, "a node was met where it is not named");
         }
-        if tell {
-            let told = Ask::Change(Change::Move { id: me, node: self.peers.me().clone() });
-            match link.ask(&told, None, TOLD_WITHIN).await?.0 {
+        if announce {
+            let request = Ask::Change(Change::Move { id: me, node: self.peers.me().clone() });
+            match link.ask(&request, None, ANNOUNCE_WITHIN).await?.0 {
                 Answer::Changed(Err(MembershipError::Taken { id, address }))
                     if id == me && self.yields_to(&address).await =>
                 {
@@ -213,7 +213,7 @@ impl Membership {
         let known = self.peers.whereabouts(id, named);
         if known != *node {
             // Only the leader can recognise an outdated copy. Its followers learn the addresses from the log.
-            let leader = self.look(|metrics| metrics.current_leader);
+            let leader = self.metrics(|metrics| metrics.current_leader);
             if leader.is_some_and(|leader| leader != self.me() && leader != id) && self.peers.heard_within(LOST_AFTER) {
                 return Err(MembershipError::NoLeader);
             }
@@ -223,7 +223,7 @@ impl Membership {
         if named != node {
             self.rename(id, named, node).await?;
         }
-        let voter = self.look(|metrics| metrics.membership_config.voter_ids().any(|voter| voter == id));
+        let voter = self.metrics(|metrics| metrics.membership_config.voter_ids().any(|voter| voter == id));
         Ok(if voter { Changed::Votes(id) } else { Changed::Learns(id) })
     }
 
@@ -235,7 +235,7 @@ impl Membership {
         } else {
             self.discover(Some(id), &claimed.rpc).await.map_err(|error| not(&error.to_string()))?
         };
-        judge(known, claimed, &found).map_err(not)?;
+        check_claim(known, claimed, &found).map_err(not)?;
         if known.rpc == claimed.rpc {
             return Ok(());
         }
@@ -252,13 +252,13 @@ impl Membership {
     /// Checks that a moved node has every entry that the member acknowledged to this leader. A node at the address that
     /// its own log lists passes anyway: it is the original, back after a copy had taken its place.
     async fn check_log(&self, id: u64, claimed: &Node) -> Result<(), MembershipError> {
-        let matched = self.look(|metrics| seen_by_leader(metrics).matched.get(&id).copied());
+        let matched = self.metrics(|metrics| seen_by_leader(metrics).matched.get(&id).copied());
         let Some(matched) = matched.filter(|_| id != self.me()) else { return Ok(()) };
-        let asked = async {
+        let response = async {
             let mut link = Link::open(self.peers.clone(), Some(id), &claimed.rpc, Class::Control).await?;
             link.ask(&Ask::Overview, None, ANSWER_WITHIN).await
         };
-        match asked.await {
+        match response.await {
             Ok((Answer::Overview(seen), _)) => {
                 let is_original = seen.members.iter().any(|member| member.node_id == id && member.rpc == claimed.rpc);
                 let is_current = seen.last.max(seen.checkpoint) >= Some(matched.0);
@@ -270,17 +270,17 @@ impl Membership {
 
     /// Returns whether this node is the leader and has recently heard from node `id`.
     fn hears(&self, id: u64) -> bool {
-        let ago = self.look(|metrics| seen_by_leader(metrics).heard_ms.get(&id).copied());
+        let ago = self.metrics(|metrics| seen_by_leader(metrics).heard_ms.get(&id).copied());
         ago.is_some_and(|ago| u128::from(ago) < IN_SYNC_WITHIN.as_millis())
     }
 
     /// Writes a member's addresses into the membership. Fails unless this node is the leader.
     pub(super) async fn rename(&self, id: u64, named: &Node, node: &Node) -> Result<(), MembershipError> {
-        if self.look(|metrics| metrics.current_leader) != Some(self.me()) {
+        if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
         }
-        let _one = self.alone().await?;
-        if self.is_half_done() {
+        let _one = self.lock_changes().await?;
+        if self.is_joint() {
             return Err(MembershipError::Busy);
         }
         // The node may have been removed meanwhile, and this change must not add it again.
@@ -297,7 +297,7 @@ impl Membership {
 }
 
 /// Checks that the node that responded (`found`) is the `known` member and has the `claimed` addresses.
-fn judge(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'static str> {
+fn check_claim(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'static str> {
     if !known.may_be(claimed) {
         return Err("its data directory is not the member's: that id was given to another node since");
     }
@@ -332,14 +332,18 @@ mod tests {
             standing,
         };
         let (known, moved) = (node("a:1", 5), node("b:1", 5));
-        assert_eq!(judge(&known, &moved, &says(&moved, formed())), Ok(()));
-        assert_eq!(judge(&known, &moved, &says(&moved, Standing::Invited([1; 16]))), Ok(()), "the same directory");
+        assert_eq!(check_claim(&known, &moved, &says(&moved, formed())), Ok(()));
+        assert_eq!(
+            check_claim(&known, &moved, &says(&moved, Standing::Invited([1; 16]))),
+            Ok(()),
+            "the same directory"
+        );
         let other = node("b:1", 6);
-        assert!(judge(&known, &other, &says(&other, formed())).unwrap_err().contains("given to another node"));
-        assert!(judge(&known, &moved, &says(&node("c:1", 5), formed())).unwrap_err().contains("otherwise"));
+        assert!(check_claim(&known, &other, &says(&other, formed())).unwrap_err().contains("given to another node"));
+        assert!(check_claim(&known, &moved, &says(&node("c:1", 5), formed())).unwrap_err().contains("otherwise"));
         let unknown = node("a:1", 0);
-        assert_eq!(judge(&unknown, &moved, &says(&moved, formed())), Ok(()));
-        let empty = judge(&unknown, &moved, &says(&moved, Standing::Invited([1; 16])));
+        assert_eq!(check_claim(&unknown, &moved, &says(&moved, formed())), Ok(()));
+        let empty = check_claim(&unknown, &moved, &says(&moved, Standing::Invited([1; 16])));
         assert!(empty.unwrap_err().contains("nothing of the cluster's log"));
     }
 }

@@ -24,7 +24,7 @@ use super::sequencer::Sequencer;
 /// How often the rate is adjusted. Under load, a window holds a few hundred writes.
 const WINDOW: Duration = Duration::from_millis(250);
 /// The minimum rate in bytes per second, unless the setting is lower. At this rate, 1 TiB takes a day and a half.
-const LEAST: u64 = 8 << 20;
+const RATE_MIN: u64 = 8 << 20;
 /// Writes count as slow above this multiple of the baseline latency.
 const SLOW: f64 = 2.0;
 /// The floor for the baseline latency. Changes below it are too small to matter.
@@ -35,7 +35,7 @@ const UP: f64 = 1.25;
 /// The newest window's weight in the moving averages of latency and log growth. They span about four seconds.
 const NEWEST: f64 = 1.0 / 16.0;
 /// The longest delay of a piece, when many nodes pull at a low rate. It is below the requester's timeout.
-const TURN_WITHIN: Duration = Duration::from_secs(4);
+const DELAY_MAX: Duration = Duration::from_secs(4);
 
 /// The count and total latency of finished writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Pace {
     /// Starts at the minimum rate, with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Self {
         let most = most.max(1) as f64;
-        Self { most, rate: most.min(LEAST as f64), usual_micros: None, log_rate: 0.0 }
+        Self { most, rate: most.min(RATE_MIN as f64), usual_micros: None, log_rate: 0.0 }
     }
 
     /// Returns the rate in bytes per second.
@@ -88,7 +88,7 @@ impl Pace {
     }
 
     fn least(&self) -> f64 {
-        self.most.min((2.0 * self.log_rate).max(LEAST as f64))
+        self.most.min((2.0 * self.log_rate).max(RATE_MIN as f64))
     }
 
     /// Adjusts the rate at the end of a window.
@@ -116,14 +116,14 @@ impl Pace {
 }
 
 /// Delays outgoing catch-up data to the rate that [`Pace`] computes.
-pub struct Giver(Mutex<Turns>);
+pub struct Giver(Mutex<Slots>);
 
-struct Turns {
+struct Slots {
     pace: Pace,
     /// When the next piece may be sent.
     next: Instant,
     /// A piece was requested in the current window.
-    asked: bool,
+    requested: bool,
     /// The total bytes scheduled for sending.
     given: u64,
 }
@@ -131,7 +131,7 @@ struct Turns {
 impl Giver {
     /// Creates a throttle with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Turns { pace: Pace::new(most), next: Instant::now(), asked: false, given: 0 })))
+        Arc::new(Self(Mutex::new(Slots { pace: Pace::new(most), next: Instant::now(), requested: false, given: 0 })))
     }
 
     /// Changes the maximum to `most` bytes per second.
@@ -141,21 +141,21 @@ impl Giver {
 
     /// Waits until `bytes` may be sent.
     pub async fn give(&self, bytes: usize) {
-        let wait = self.turn(bytes);
+        let wait = self.reserve(bytes);
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
     }
 
     /// Reserves a send slot for `bytes`, and returns the delay until it starts.
-    fn turn(&self, bytes: usize) -> Duration {
+    fn reserve(&self, bytes: usize) -> Duration {
         let now = Instant::now();
-        let mut turns = self.0.lock();
-        turns.asked = true;
-        turns.given += bytes as u64;
+        let mut slots = self.0.lock();
+        slots.requested = true;
+        slots.given += bytes as u64;
         // Idle time earns no credit.
-        let mine = turns.next.max(now).min(now + TURN_WITHIN);
-        turns.next = mine + Duration::from_secs_f64(bytes as f64 / turns.pace.rate());
+        let mine = slots.next.max(now).min(now + DELAY_MAX);
+        slots.next = mine + Duration::from_secs_f64(bytes as f64 / slots.pace.rate());
         mine - now
     }
 
@@ -170,10 +170,10 @@ impl Giver {
     }
 
     fn after(&self, mut window: Window) {
-        let mut turns = self.0.lock();
+        let mut slots = self.0.lock();
         // A large piece lasts longer than a window.
-        window.given = std::mem::take(&mut turns.asked) || turns.next > Instant::now();
-        turns.pace.after(&window);
+        window.given = std::mem::take(&mut slots.requested) || slots.next > Instant::now();
+        slots.pace.after(&window);
     }
 
     /// Measures this node's writes and adjusts the rate, until the runtime stops.
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn the_rate_rises_to_the_bound_and_not_beyond_while_writes_are_as_usual() {
         let mut pace = used_to_it();
-        assert_eq!(pace.rate(), LEAST as f64, "it begins with the least");
+        assert_eq!(pace.rate(), RATE_MIN as f64, "it begins with the least");
         assert!(after(&mut pace, 4, writes(true, 7)) < 30.0 * MIB, "not at once");
         assert_eq!(after(&mut pace, 12, writes(true, 7)), MOST as f64, "but within four seconds");
         assert_eq!(after(&mut pace, 50, writes(true, 7)), MOST as f64);
@@ -231,9 +231,9 @@ mod tests {
         let mut pace = used_to_it();
         after(&mut pace, 20, writes(true, 4));
         assert_eq!(after(&mut pace, 1, writes(true, 9)), 75.0 * MIB);
-        assert_eq!(after(&mut pace, 9, writes(true, 9)), LEAST as f64);
+        assert_eq!(after(&mut pace, 9, writes(true, 9)), RATE_MIN as f64);
         // Once that latency is the baseline, the rate rises again: catch-up was not the cause.
-        assert!(after(&mut pace, 60, writes(true, 9)) > LEAST as f64);
+        assert!(after(&mut pace, 60, writes(true, 9)) > RATE_MIN as f64);
     }
 
     #[test]
@@ -289,15 +289,15 @@ mod tests {
     fn turns_keep_to_the_rate_and_idle_time_is_not_made_up_for() {
         let giver = Giver::new(1_000_000);
         let began = Instant::now();
-        assert_eq!(giver.turn(500_000), Duration::ZERO, "nobody is before the first");
-        let second = giver.turn(500_000);
+        assert_eq!(giver.reserve(500_000), Duration::ZERO, "nobody is before the first");
+        let second = giver.reserve(500_000);
         let half = Duration::from_millis(500);
         assert!(second <= half && second + began.elapsed() >= half, "{second:?}");
-        (0..20).for_each(|_| _ = giver.turn(1_000_000));
-        assert!(giver.turn(1) <= TURN_WITHIN, "its asker would give up");
+        (0..20).for_each(|_| _ = giver.reserve(1_000_000));
+        assert!(giver.reserve(1) <= DELAY_MAX, "its asker would give up");
         giver.0.lock().next = Instant::now() - Duration::from_secs(9);
         let began = Instant::now();
-        assert_eq!(giver.turn(100_000), Duration::ZERO);
-        assert!(giver.turn(100_000) + began.elapsed() >= Duration::from_millis(100));
+        assert_eq!(giver.reserve(100_000), Duration::ZERO);
+        assert!(giver.reserve(100_000) + began.elapsed() >= Duration::from_millis(100));
     }
 }

@@ -267,7 +267,7 @@ pub fn decode_membership(bytes: &[u8]) -> Result<StoredMembership, EntryError> {
 }
 
 /// Returns what follows the membership in a checkpoint's Raft data.
-pub(super) fn behind_membership(bytes: &[u8]) -> &[u8] {
+pub(super) fn after_membership(bytes: &[u8]) -> &[u8] {
     let [WITH_DIRECTORIES, stored @ ..] = bytes else { return &[] };
     postcard::take_from_bytes::<(Option<(u64, u64)>, Members)>(stored).map_or(&[], |(_, rest)| rest)
 }

@@ -89,9 +89,9 @@ pub(super) fn resume(
     let end = next(stored.committed.as_ref()).min(next(stored.last.as_ref()));
     progress.entries.store(end.saturating_sub(begin), Ordering::Relaxed);
     let mut at = begin;
-    let mut told = Instant::now();
+    let mut logged = Instant::now();
     while at < end {
-        wait_for_room(replica.segments())?;
+        wait_for_segment_writer(replica.segments())?;
         let entries = store.read_blocking(at, end, LOG_READ_BYTES_MAX)?;
         let (first, last) = match (entries.first(), entries.last()) {
             (Some(first), Some(last)) => (first.log_id.index(), last.log_id.index()),
@@ -103,8 +103,8 @@ pub(super) fn resume(
         replica.apply(entries.into_iter().map(|entry| (entry, None)).collect(), |_| ());
         at = last + 1;
         progress.replayed.store(at - begin, Ordering::Relaxed);
-        if told.elapsed() >= PROGRESS_EVERY {
-            told = Instant::now();
+        if logged.elapsed() >= PROGRESS_EVERY {
+            logged = Instant::now();
             tracing::info!(at, end, "replaying the log");
         }
     }
@@ -112,7 +112,7 @@ pub(super) fn resume(
     Ok(replica)
 }
 
-fn wait_for_room(segments: &Segments) -> Result<(), LogError> {
+fn wait_for_segment_writer(segments: &Segments) -> Result<(), LogError> {
     while segments.is_behind() {
         if let Some(error) = segments.failure() {
             return Err(LogError::Io(io::Error::other(error)));

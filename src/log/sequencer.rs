@@ -102,18 +102,18 @@ struct State {
     /// When the term started, or the process resumed after a pause. Time without a quorum counts from here.
     began: Sent,
     /// When the timer last ran.
-    looked: Sent,
+    timer_ran: Sent,
     /// The quorum is lost, so requests are refused.
     lost: bool,
     next_token: u64,
     /// Requests without a response. Together with `held` and `parked`, at most [`REQUESTS_WAITING_MAX`].
     waiting: BTreeMap<Token, Waiting>,
     /// Requests with a lower token were refused when the quorum was lost.
-    given_up: Token,
+    refused_before: Token,
     /// Responses that wait for a lease, in order.
     held: VecDeque<Held>,
     /// A heartbeat was requested for the held responses.
-    asked: bool,
+    lease_requested: bool,
     /// The options of the request being decided.
     handling: Handling,
     /// This term's proposals in flight. True once the result was reported as unknown.
@@ -146,13 +146,13 @@ impl Sequencer {
             elected: Sent::now(),
             term: None,
             began: Sent::now(),
-            looked: Sent::now(),
+            timer_ran: Sent::now(),
             lost: false,
             next_token: 0,
             waiting: BTreeMap::new(),
-            given_up: Token(0),
+            refused_before: Token(0),
             held: VecDeque::new(),
-            asked: false,
+            lease_requested: false,
             handling: Handling::default(),
             proposals: BTreeMap::new(),
             deadlines: Deadlines::new(),
@@ -273,22 +273,22 @@ impl Sequencer {
         if state.term.is_some() && state.term != leading {
             self.end_term(&mut state);
         }
-        self.show_serving(&state);
+        self.publish_serving(&state);
         self.event(&mut state, |_, _, _| Vec::new());
     }
 
     /// Runs one event: delivers proposal results, starts the term if it is due, calls `decide`, executes its actions.
     fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
-        let _whole = WholeOrDead;
+        let _guard = WholeOrDead;
         let machine = self.replica.read();
         let now = self.clock.now();
         let handling = std::mem::take(&mut state.handling);
-        self.tell_ends(state, &machine, now);
+        self.deliver_results(state, &machine, now);
         self.start_term_if_due(state, &machine, now);
         // The options apply only to this event's proposals. The calls above propose for other requests.
         state.handling = handling;
         let actions = decide(&mut state.leader, &machine, now);
-        self.carry_out(state, &machine, now, actions);
+        self.execute(state, &machine, now, actions);
         state.handling = Handling::default();
         drop(machine);
         self.release(state, now);
@@ -300,7 +300,7 @@ impl Sequencer {
         self.rearm(state);
     }
 
-    fn tell_ends(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
+    fn deliver_results(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
         for Completion { term, ticket, fate } in self.completions.take() {
             if state.term != Some(term) {
                 continue;
@@ -313,7 +313,7 @@ impl Sequencer {
                 Fate::Unknown if unknown => continue,
                 Fate::Unknown => state.leader.fate_unknown(machine, now, ticket),
             };
-            self.carry_out(state, machine, now, actions);
+            self.execute(state, machine, now, actions);
         }
     }
 
@@ -329,16 +329,16 @@ impl Sequencer {
         tracing::info!(term = leading.0, "this node leads and serves");
         state.term = Some(leading);
         (state.began, state.lost) = (Sent::now(), false);
-        self.show_serving(state);
+        self.publish_serving(state);
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
         let actions = state.leader.start_term(machine, leading, now, newest);
-        self.carry_out(state, machine, now, actions);
+        self.execute(state, machine, now, actions);
     }
 
     fn end_term(self: &Arc<Self>, state: &mut State) {
         let Some(term) = state.term.take() else { return };
         tracing::info!(term = term.0, "this node no longer leads");
-        self.show_serving(state);
+        self.publish_serving(state);
         state.proposals.clear();
         state.events.end_term();
         state.deadlines.clear();
@@ -361,7 +361,7 @@ impl Sequencer {
         state.waiting.clear();
     }
 
-    fn carry_out(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now, actions: Vec<Action>) {
+    fn execute(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now, actions: Vec<Action>) {
         let mut events = VecDeque::from([actions]);
         while let Some(actions) = events.pop_front() {
             let mut unsent = Vec::new();
@@ -417,7 +417,7 @@ impl Sequencer {
         self.newest.fetch_max(connection.0, Ordering::Relaxed);
     }
 
-    fn show_serving(&self, state: &State) {
+    fn publish_serving(&self, state: &State) {
         let served = state.term.filter(|_| !state.lost);
         self.alone.store(state.term.is_some() && state.lost, Ordering::Relaxed);
         self.serving.store(served.map_or(0, |term| term.0), Ordering::Release);

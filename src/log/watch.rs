@@ -13,10 +13,10 @@ use crate::segments::Segments;
 use crate::types::{LogIndex, Term};
 
 /// How often the applied index is polled, because Raft's metrics may report it late.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
-const LISTEN_EVERY: Duration = Duration::from_millis(20);
+const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// How long a starting node waits to reach the leader's last index before it requests that index again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -30,13 +30,13 @@ impl Membership {
             if let Some(there) = there {
                 let deadline = Instant::now() + ASK_AGAIN_AFTER;
                 while segments.visible() < there.last.map(LogIndex) && Instant::now() < deadline {
-                    tokio::time::sleep(LISTEN_EVERY).await;
+                    tokio::time::sleep(LEADER_POLL).await;
                 }
                 if segments.visible() >= there.last.map(LogIndex) {
                     break;
                 }
             }
-            tokio::time::sleep(LISTEN_EVERY).await;
+            tokio::time::sleep(LEADER_POLL).await;
         }
         self.caught_up.send_replace(true);
     }
@@ -63,7 +63,7 @@ impl Log {
         let deadline = Instant::now() + within;
         let mut metrics = self.node.raft.server_metrics();
         while !self.is_led() && Instant::now() < deadline {
-            if let Ok(Err(_)) = tokio::time::timeout(LISTEN_EVERY, metrics.changed()).await {
+            if let Ok(Err(_)) = tokio::time::timeout(LEADER_POLL, metrics.changed()).await {
                 return;
             }
         }
@@ -107,7 +107,7 @@ impl Log {
         let deadline = Instant::now() + within;
         let mut metrics = self.node.raft.metrics();
         while !self.is_readable(index) {
-            let ended = matches!(tokio::time::timeout(LOOK_EVERY, metrics.changed()).await, Ok(Err(_)));
+            let ended = matches!(tokio::time::timeout(APPLY_POLL, metrics.changed()).await, Ok(Err(_)));
             if ended || Instant::now() >= deadline {
                 return self.is_readable(index);
             }

@@ -76,8 +76,8 @@ impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for Witness<N> 
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         // The requests without a response. The client's pipelining limit bounds their number.
-        let asked: Arc<Mutex<VecDeque<(Term, Sent)>>> = Arc::default();
-        let (noting, answered) = (asked.clone(), asked);
+        let pending: Arc<Mutex<VecDeque<(Term, Sent)>>> = Arc::default();
+        let (noting, answered) = (pending.clone(), pending);
         let input = input.inspect(move |request| {
             noting.lock().push_back((Term(request.vote.leader_id.term), Sent::now()));
         });
@@ -85,8 +85,8 @@ impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for Witness<N> 
         let opening = self.client.stream_append(input, option);
         Box::pin(async move {
             let answers = opening.await?.inspect(move |answer| {
-                let asked = answered.lock().pop_front();
-                if let (Some((term, sent)), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) = (asked, answer) {
+                let pending = answered.lock().pop_front();
+                if let (Some((term, sent)), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) = (pending, answer) {
                     lease.accepted(term, target, sent);
                 }
             });

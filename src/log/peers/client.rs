@@ -94,7 +94,7 @@ impl Client {
     }
 
     /// Drops the connection if `result` is an error, and converts the error for openraft.
-    fn judge<T>(&mut self, result: io::Result<T>) -> Result<T, RPCError<TypeConfig>> {
+    fn drop_on_error<T>(&mut self, result: io::Result<T>) -> Result<T, RPCError<TypeConfig>> {
         result.map_err(|error| {
             self.link = None;
             self.peers.meters.errors.increment(1);
@@ -112,11 +112,11 @@ impl Client {
 
     /// Sends a request on the control connection.
     async fn ask(&mut self, ask: Ask, within: Duration) -> Result<Answer, RPCError<TypeConfig>> {
-        let asked = match self.link(Class::Control).await {
+        let response = match self.link(Class::Control).await {
             Ok(link) => link.ask(&ask, None, within).await,
             Err(error) => Err(error),
         };
-        match self.judge(asked)?.0 {
+        match self.drop_on_error(response)?.0 {
             Answer::No(why) => Err(RPCError::Network(NetworkError::from_string(why))),
             answer => Ok(answer),
         }
@@ -132,16 +132,16 @@ impl Client {
             return Err(RPCError::Network(NetworkError::from_string("this node does not stand for election now")));
         }
         let connected = self.link(Class::Control).await.map(drop);
-        self.judge(connected)?;
+        self.drop_on_error(connected)?;
         // A voter syncs its vote before it answers. A pre-vote writes nothing.
         let (_open, within) =
             if is_pre_vote { (None, ANSWER_WITHIN) } else { (Some(elections.open_ballot()), SYNC_WITHIN) };
         match self.ask(ask, within).await? {
             Answer::Voted { vote, granted, last } => {
-                let vote = raft_types::decode_vote(&vote).ok_or_else(|| odd("a vote that cannot be decoded"))?;
+                let vote = raft_types::decode_vote(&vote).ok_or_else(|| unexpected("a vote that cannot be decoded"))?;
                 Ok(VoteResponse::new(vote, last.map(message::of_id), granted))
             }
-            other => Err(odd(&format!("{other:?} to a ballot"))),
+            other => Err(unexpected(&format!("{other:?} to a ballot"))),
         }
     }
 
@@ -157,7 +157,7 @@ impl Client {
             Err(error) => Err(error),
         };
         let appended = answered.and_then(appended);
-        self.judge(appended)
+        self.drop_on_error(appended)
     }
 
     async fn open_stream<'s, S>(&'s mut self, mut input: S) -> Result<AppendStream<'s>, RPCError<TypeConfig>>
@@ -191,7 +191,7 @@ impl Client {
         // The connection is reused only if every append got its response, so none is left for the next stream. Reuse
         // matters: a new leader probes each follower's log with many short streams, and connecting costs two round
         // trips.
-        let Some(link) = self.link.take() else { return Err(odd("no connection")) };
+        let Some(link) = self.link.take() else { return Err(unexpected("no connection")) };
         let appends = Appends::new(link, input, self.target, self.what(), &mut self.answer_within);
         Ok(Box::pin(stream::unfold(Some((appends, &mut self.link)), |state| async move {
             let (mut appends, idle) = state?;
@@ -205,7 +205,7 @@ impl Client {
     }
 }
 
-fn odd(what: &str) -> RPCError<TypeConfig> {
+fn unexpected(what: &str) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string(format!("the peer answered {what}")))
 }
 
@@ -278,12 +278,12 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     }
 
     async fn event(&mut self) -> Option<Event> {
-        let room = self.bytes < PEER_UNACKNOWLEDGED_BYTES_MAX && self.unanswered.len() < PEER_APPENDS_MAX;
+        let has_capacity = self.bytes < PEER_UNACKNOWLEDGED_BYTES_MAX && self.unanswered.len() < PEER_APPENDS_MAX;
         let owed = !self.unanswered.is_empty();
         if self.input.is_none() && !owed {
             return None;
         }
-        let input = self.input.as_mut().filter(|_| room);
+        let input = self.input.as_mut().filter(|_| has_capacity);
         let can_send = input.is_some();
         let request = async {
             match input {
@@ -320,9 +320,9 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
 
     /// Fails the stream if the peer needs entries that are about to be purged. openraft then offers it a checkpoint.
     fn within_the_log(&self, result: StreamAppendResult<TypeConfig>) -> io::Result<StreamAppendResult<TypeConfig>> {
-        let goes_to = self.link.peers.log_goes_to.load(Ordering::Relaxed);
+        let purge_index = self.link.peers.purge_index.load(Ordering::Relaxed);
         match &result {
-            Ok(matched) if matched.map_or(0, |id| id.index()) < goes_to => {
+            Ok(matched) if matched.map_or(0, |id| id.index()) < purge_index => {
                 Err(io::Error::other("needs more than the log keeps"))
             }
             _ => Ok(result),
@@ -396,7 +396,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         };
         match self.ask(ask, ANSWER_WITHIN).await? {
             Answer::TakingOver => Ok(Ok(())),
-            other => Err(odd(&format!("{other:?} to a transfer of leadership"))),
+            other => Err(unexpected(&format!("{other:?} to a transfer of leadership"))),
         }
     }
 
@@ -420,7 +420,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         };
         self.peers.note_pulling(self.target, None);
         let offered = offered?;
-        let vote = self.judge(offered).map_err(|error| {
+        let vote = self.drop_on_error(offered).map_err(|error| {
             tracing::debug!(%error, "an offered checkpoint is not installed yet");
             StreamingError::Unreachable(Unreachable::from_string(error.to_string()))
         })?;

@@ -74,11 +74,11 @@ pub struct Peers {
     /// The progress of each follower's checkpoint transfer: bytes done, and total bytes.
     pulling: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// The index of a blocked purge. A follower whose stream is before it gets a checkpoint instead.
-    log_goes_to: AtomicU64,
+    purge_index: AtomicU64,
     /// This node has learned that it was removed from the cluster.
     removed: AtomicBool,
     /// The leader's last heartbeat.
-    told: Mutex<Told>,
+    last_heard: Mutex<LastHeard>,
     /// The address overrides of members that have moved.
     book: Book,
     features: Features,
@@ -92,7 +92,7 @@ pub struct Peers {
 
 /// What the leader's last heartbeat reported, and when it arrived.
 #[derive(Debug)]
-struct Told {
+struct LastHeard {
     term: Term,
     at: Option<Instant>,
     /// When the last heartbeat arrived, or the process started. A new leader may die before it sends any.
@@ -102,13 +102,13 @@ struct Told {
     gone: bool,
 }
 
-impl Default for Told {
+impl Default for LastHeard {
     fn default() -> Self {
         Self { term: Term::default(), at: None, since: Instant::now(), in_sync: Vec::new(), gone: false }
     }
 }
 
-impl Told {
+impl LastHeard {
     /// Records the in-sync voters that the leader of `term` sent in a heartbeat (`beat`) or in an append. An append may
     /// have been buffered while its sender died, so only a heartbeat or a new term clears `gone`.
     fn hear(&mut self, term: Term, in_sync: Vec<u64>, beat: bool) {
@@ -182,9 +182,9 @@ impl Peers {
             catch_up,
             membership: OnceLock::new(),
             pulling: Mutex::default(),
-            log_goes_to: AtomicU64::new(0),
+            purge_index: AtomicU64::new(0),
             removed: AtomicBool::new(false),
-            told: Mutex::default(),
+            last_heard: Mutex::default(),
             book: Book::default(),
             features: Features::default(),
             cross_check: CrossCheck::default(),
@@ -227,12 +227,12 @@ impl Peers {
 
     /// Ends the append streams to nodes that do not have entry `index` yet. 0 ends none.
     pub fn end_streams_before(&self, index: u64) {
-        self.log_goes_to.store(index, Ordering::Relaxed);
+        self.purge_index.store(index, Ordering::Relaxed);
     }
 
     /// Returns whether a leader was heard within `time`.
     pub fn heard_within(&self, time: Duration) -> bool {
-        self.told.lock().at.is_some_and(|at| at.elapsed() < time)
+        self.last_heard.lock().at.is_some_and(|at| at.elapsed() < time)
     }
 
     /// Returns whether this node has learned that it was removed from the cluster.
@@ -244,7 +244,7 @@ impl Peers {
     pub fn note_removed(&self, removed: bool) {
         if removed {
             // Only a later heartbeat shows that this node is a member again.
-            self.told.lock().at = None;
+            self.last_heard.lock().at = None;
         }
         if self.removed.swap(removed, Ordering::Relaxed) != removed && removed {
             let node = self.identity.node_id;
@@ -356,13 +356,13 @@ impl Peers {
 
     /// Records that the heartbeat connection of the leader of `term` has closed. Its next heartbeat clears this.
     fn note_gone(&self, term: Term) {
-        let mut told = self.told.lock();
-        told.gone |= told.term == term;
+        let mut last_heard = self.last_heard.lock();
+        last_heard.gone |= last_heard.term == term;
     }
 
     /// Returns whether the last leader has disconnected or gone silent. This shows before an election does.
     pub fn is_leader_gone(&self) -> bool {
-        self.told.lock().is_gone()
+        self.last_heard.lock().is_gone()
     }
 
     /// Returns the replication progress on the leader. Other nodes return only the last reported in-sync voters.
@@ -372,7 +372,7 @@ impl Peers {
             progress.in_sync.retain(|node| !self.cross_check.is_suspect(*node));
             return progress;
         }
-        Progress { in_sync: self.told.lock().in_sync(self.identity.node_id), ..Progress::default() }
+        Progress { in_sync: self.last_heard.lock().in_sync(self.identity.node_id), ..Progress::default() }
     }
 
     /// Returns the number of open peer connections, incoming and outgoing.
@@ -423,34 +423,34 @@ mod tests {
 
     #[test]
     fn a_node_that_has_not_heard_the_leader_lately_does_not_follow_closely() {
-        let told = |ago| {
+        let last_heard = |ago| {
             let at = Instant::now().checked_sub(ago);
-            Told { term: Term(3), at, in_sync: vec![1, 2, 3], ..Told::default() }.in_sync(2)
+            LastHeard { term: Term(3), at, in_sync: vec![1, 2, 3], ..LastHeard::default() }.in_sync(2)
         };
-        assert_eq!(told(Duration::ZERO), [1, 2, 3]);
-        assert_eq!(told(IN_SYNC_WITHIN), [1, 3]);
-        assert_eq!(Told::default().in_sync(2), [0u64; 0]);
+        assert_eq!(last_heard(Duration::ZERO), [1, 2, 3]);
+        assert_eq!(last_heard(IN_SYNC_WITHIN), [1, 3]);
+        assert_eq!(LastHeard::default().in_sync(2), [0u64; 0]);
     }
 
     #[test]
     fn a_leader_that_is_gone_comes_back_by_a_heartbeat_and_not_by_an_append_that_waited() {
-        let mut told = Told::default();
-        assert!(!told.is_gone(), "none was heard yet");
-        told.since = Instant::now().checked_sub(IN_SYNC_WITHIN).unwrap();
-        assert!(told.is_gone(), "and none will be");
-        told.hear(Term(3), vec![1, 2], true);
-        assert!(!told.is_gone());
-        told.gone = true;
-        told.hear(Term(3), vec![1, 2], false);
-        assert!(told.is_gone(), "it was sent before the connection ended");
-        told.hear(Term(2), vec![1, 2], true);
-        assert!(told.is_gone(), "an older leader is not the one");
-        told.hear(Term(3), vec![1, 2], true);
-        assert!(!told.is_gone(), "it is there again");
-        told.gone = true;
-        told.hear(Term(4), vec![2, 3], false);
-        assert!(!told.is_gone(), "another leads");
-        told.since = Instant::now().checked_sub(IN_SYNC_WITHIN).unwrap();
-        assert!(told.is_gone(), "without power it closes no connection");
+        let mut last_heard = LastHeard::default();
+        assert!(!last_heard.is_gone(), "none was heard yet");
+        last_heard.since = Instant::now().checked_sub(IN_SYNC_WITHIN).unwrap();
+        assert!(last_heard.is_gone(), "and none will be");
+        last_heard.hear(Term(3), vec![1, 2], true);
+        assert!(!last_heard.is_gone());
+        last_heard.gone = true;
+        last_heard.hear(Term(3), vec![1, 2], false);
+        assert!(last_heard.is_gone(), "it was sent before the connection ended");
+        last_heard.hear(Term(2), vec![1, 2], true);
+        assert!(last_heard.is_gone(), "an older leader is not the one");
+        last_heard.hear(Term(3), vec![1, 2], true);
+        assert!(!last_heard.is_gone(), "it is there again");
+        last_heard.gone = true;
+        last_heard.hear(Term(4), vec![2, 3], false);
+        assert!(!last_heard.is_gone(), "another leads");
+        last_heard.since = Instant::now().checked_sub(IN_SYNC_WITHIN).unwrap();
+        assert!(last_heard.is_gone(), "without power it closes no connection");
     }
 }

@@ -34,7 +34,7 @@ const SMALL_APPEND_BYTES: usize = 64 << 10;
 
 /// Accepts connections until the runtime ends.
 pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
-    let room = Arc::new(tokio::sync::Semaphore::new(PEER_CONNECTIONS_MAX));
+    let permits = Arc::new(tokio::sync::Semaphore::new(PEER_CONNECTIONS_MAX));
     loop {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -44,13 +44,13 @@ pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
                 continue;
             }
         };
-        let Ok(room) = room.clone().try_acquire_owned() else {
+        let Ok(permit) = permits.clone().try_acquire_owned() else {
             tracing::warn!(%address, "too many connections between nodes; closed");
             continue;
         };
         let peers = peers.clone();
         tokio::spawn(async move {
-            let _room = room;
+            let _permit = permit;
             if let Err(error) = connection(stream, &peers).await {
                 tracing::debug!(%address, %error, "a peer's connection ended");
             }
@@ -138,14 +138,14 @@ pub(crate) async fn hello_with_capabilities(
 
 /// Accepts a caller, or returns the reason why it is refused.
 fn admit(hello: &Hello, caller: Capabilities, mine: Capabilities, peers: &Peers) -> Result<Agreement, String> {
-    judge(hello, peers)?;
+    check_hello(hello, peers)?;
     if hello.cluster_id.is_some() {
         peers.features.stop_if_unsupported(caller.current);
     }
     mine.accept(hello, caller)
 }
 
-fn judge(hello: &Hello, peers: &Peers) -> Result<(), String> {
+fn check_hello(hello: &Hello, peers: &Peers) -> Result<(), String> {
     let me = peers.identity();
     if hello.to.is_some_and(|to| to != me.node_id) {
         return Err(format!("this is node {}, not {}", me.node_id, hello.to.unwrap_or_default()));
@@ -232,7 +232,7 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("kind {} in a stream of appends", frame.kind)));
     }
     let (request, in_sync) = message::decode_append(frame.body).map_err(io::Error::other)?;
-    peers.told.lock().hear(Term(request.vote.leader_id.term), in_sync, beat);
+    peers.last_heard.lock().hear(Term(request.vote.leader_id.term), in_sync, beat);
     Ok(request)
 }
 

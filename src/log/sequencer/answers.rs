@@ -112,14 +112,14 @@ impl Sequencer {
         let Some(waiting) = take(state, token) else { return };
         let until_ms = now.mono_ms + LOST_MS;
         state.held.push_back(Held { waiting, response, need, until_ms });
-        self.ask_for_a_lease(state);
+        self.request_lease(state);
     }
 
     /// Triggers one heartbeat for all held responses.
-    fn ask_for_a_lease(&self, state: &mut State) {
+    fn request_lease(&self, state: &mut State) {
         self.lease.await_renewal();
-        let Some(running) = self.running.get().filter(|_| !state.asked) else { return };
-        state.asked = true;
+        let Some(running) = self.running.get().filter(|_| !state.lease_requested) else { return };
+        state.lease_requested = true;
         let raft = running.raft.clone();
         running.runtime.spawn(async move {
             if raft.trigger().heartbeat().await.is_err() {
@@ -153,15 +153,15 @@ impl Sequencer {
         for (waiting, response) in gone {
             self.send_to(state, waiting, response);
         }
-        state.asked = false;
+        state.lease_requested = false;
         if !state.held.is_empty() {
-            self.ask_for_a_lease(state);
+            self.request_lease(state);
         }
     }
 
     /// Replaces every held response by `NotLeader`.
     pub(super) fn refuse_held(&self, state: &mut State) {
-        state.asked = false;
+        state.lease_requested = false;
         for held in std::mem::take(&mut state.held) {
             self.send_to(state, held.waiting, Response::Refused(Refusal::NotLeader));
         }
@@ -183,9 +183,9 @@ impl Sequencer {
         if lost == state.lost {
             return;
         }
-        let _whole = WholeOrDead;
+        let _guard = WholeOrDead;
         state.lost = lost;
-        self.show_serving(state);
+        self.publish_serving(state);
         if !lost {
             return tracing::info!(term = term.0, "a quorum answers again; this node goes on serving");
         }
@@ -204,7 +204,7 @@ impl Sequencer {
             self.event(state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
         }
         // Refuse the rest, such as group members that wait for a rebalance. The leader's later responses are dropped.
-        state.given_up = Token(state.next_token);
+        state.refused_before = Token(state.next_token);
         for waiting in std::mem::take(&mut state.waiting).into_values() {
             self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
         }
@@ -214,7 +214,7 @@ impl Sequencer {
 /// Removes and returns the request that waits for a response. None if it was refused already.
 fn take(state: &mut State, token: Token) -> Option<Waiting> {
     let waiting = state.waiting.remove(&token);
-    if waiting.is_none() && token >= state.given_up {
+    if waiting.is_none() && token >= state.refused_before {
         tracing::error!(?token, "a request is answered once");
     }
     waiting

@@ -20,13 +20,13 @@ impl Sequencer {
         if state.draining.is_some() || state.handing_over || state.lost || state.stopping || state.term != Some(term) {
             return None;
         }
-        let bell = Arc::new(Notify::new());
-        state.draining = Some(bell.clone());
+        let drained = Arc::new(Notify::new());
+        state.draining = Some(drained.clone());
         self.event(&mut state, |leader, _, _| {
             leader.begin_drain();
             Vec::new()
         });
-        Some(bell)
+        Some(drained)
     }
 
     /// Cancels the drain.

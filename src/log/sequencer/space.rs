@@ -12,8 +12,8 @@ impl Sequencer {
     /// shortly before the free space reaches its minimum, so the free space alone would never show a full disk.
     pub(crate) fn disk_status(&self) -> DiskStatus {
         let segments = self.replica.segments();
-        let room = segments.room_bytes();
-        let fits = |refused| (refused <= room).then_some(0);
+        let available = segments.room_bytes();
+        let fits = |refused| (refused <= available).then_some(0);
         let still_refused = self.refused_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
         DiskStatus {
             is_full: still_refused || segments.is_out_of_space(),
@@ -33,7 +33,7 @@ impl Sequencer {
         if !takes_space(request) {
             return false;
         }
-        let asked = match request {
+        let requested = match request {
             Request::Produce(produce) => {
                 let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
                 // Written to the log and the segments. A large transaction also goes to its hidden partition.
@@ -43,10 +43,10 @@ impl Sequencer {
         };
         // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The
         // other order would miss an entry that is applied between the two reads.
-        let needed = (2 * self.in_flight.bytes() + asked) as u64;
+        let needed = (2 * self.in_flight.bytes() + requested) as u64;
         let is_full = segments.is_out_of_space() || segments.room_bytes() < needed;
-        if is_full && asked > 0 {
-            self.refused_bytes.fetch_max(asked as u64, Ordering::Relaxed);
+        if is_full && requested > 0 {
+            self.refused_bytes.fetch_max(requested as u64, Ordering::Relaxed);
         }
         is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
     }

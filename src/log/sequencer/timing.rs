@@ -15,7 +15,7 @@ use crate::leader::Ticket;
 const TIMER_MS_MAX: u64 = 500;
 /// If the timer has not run for this long, the process was paused (SIGSTOP, a suspended machine) or starved. It sent no
 /// heartbeats meanwhile, so that time does not count towards losing the quorum.
-const STOOD_STILL_MS: u64 = 2 * TIMER_MS_MAX;
+const PAUSED_AFTER_MS: u64 = 2 * TIMER_MS_MAX;
 
 impl Sequencer {
     /// Returns the clock that the leader uses for decisions.
@@ -43,9 +43,9 @@ impl Sequencer {
             return None;
         }
         self.armed_ms.store(0, Ordering::Relaxed);
-        let looked = std::mem::replace(&mut state.looked, Sent::now());
-        if looked.is_over(STOOD_STILL_MS) && !state.lost {
-            state.began = state.looked;
+        let timer_ran = std::mem::replace(&mut state.timer_ran, Sent::now());
+        if timer_ran.is_over(PAUSED_AFTER_MS) && !state.lost {
+            state.began = state.timer_ran;
         }
         self.follow_quorum(&mut state);
         while let Some(ticket) = expired(&mut state, clock::now().mono_ms) {

@@ -78,7 +78,7 @@ async fn a_survivor_serves_its_data_refuses_old_members_and_gives_new_ones_every
         }
         let voters = |node: &TestNode| node.log.status().members.iter().filter(|member| member.voter).count();
         cluster.until("three vote", |cluster| cluster.nodes.iter().flatten().all(|node| voters(node) == 3)).await;
-        let is_settled = |node: &TestNode| !node.log.node.membership.is_half_done();
+        let is_settled = |node: &TestNode| !node.log.node.membership.is_joint();
         cluster.until("the change has ended", |cluster| cluster.nodes.iter().flatten().all(is_settled)).await;
         cluster.agree(0).await;
         cluster.kill(0);
