@@ -238,7 +238,7 @@ impl CatchUp {
             let guard = PanicGuard(puller.transfer.clone());
             let ended = puller.run(&runtime);
             if let Err(why) = &ended {
-                tracing::warn!(why, "catching up was interrupted; what is here stays");
+                tracing::warn!(why, "the checkpoint transfer was interrupted; the received data is kept");
             }
             guard.0.end(ended);
         });
@@ -301,7 +301,7 @@ impl Puller {
             bytes = progress.pulled,
             pull_ms,
             install_ms,
-            "caught up with a checkpoint; the log does the rest"
+            "installed a checkpoint; replication continues from the log"
         );
         Ok(())
     }
@@ -362,12 +362,12 @@ impl Puller {
                 if piece.answers(&request.want) {
                     Ok(Some(piece))
                 } else {
-                    Err(io::Error::other("a piece came damaged"))
+                    Err(io::Error::other("a piece was damaged in transit"))
                 }
             }
             (Answer::NotHeld, _) => Ok(None),
             (Answer::No(why), _) => Err(io::Error::other(why)),
-            (other, _) => Err(io::Error::other(format!("{other:?} to a question for a piece"))),
+            (other, _) => Err(io::Error::other(format!("{other:?} in response to a piece request"))),
         }
     }
 }
@@ -398,7 +398,7 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
     };
     if offer.index.0 < least {
         // This should not happen: the manifest becomes durable before openraft learns of it.
-        return Err(io::Error::other("the newest checkpoint is older than what openraft counts on"));
+        return Err(io::Error::other("the newest checkpoint is older than openraft's snapshot"));
     }
     let ask = Ask::Offer {
         vote: super::raft_types::encode_vote(vote).to_vec(),

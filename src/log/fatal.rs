@@ -51,7 +51,7 @@ pub struct WholeOrDead;
 impl Drop for WholeOrDead {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            tracing::error!("a panic tore the leader's state; the process ends to keep what is acknowledged safe");
+            tracing::error!("a panic left the leader's state inconsistent; aborting to protect acknowledged data");
             std::process::abort();
         }
     }

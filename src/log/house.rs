@@ -141,7 +141,7 @@ impl Keeper {
             let noted =
                 raft.wait(Some(NOTED_WITHIN)).metrics(|metrics| metrics.snapshot >= Some(id), "checkpoint").await;
             if let Err(error) = noted {
-                tracing::warn!(%error, "openraft did not note the checkpoint; the log is purged with the next");
+                tracing::warn!(%error, "openraft did not register the checkpoint; the purge is postponed");
                 return Ok(());
             }
             self.purge(id.index()).await

@@ -104,8 +104,8 @@ impl Membership {
         *failed = done.is_err().then(Instant::now);
         match done {
             Ok(Some(leader)) => tracing::info!(leader, "this node is in maintenance, and gave leadership away"),
-            Ok(None) => tracing::info!(node, "the node in maintenance is no member any more"),
-            Err(error) => tracing::warn!(node, %error, "maintenance cannot be followed yet"),
+            Ok(None) => tracing::info!(node, "ended the maintenance of a removed node"),
+            Err(error) => tracing::warn!(node, %error, "maintenance mode cannot be enforced yet"),
         }
     }
 }

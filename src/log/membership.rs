@@ -230,7 +230,7 @@ impl Membership {
             (None, Standing::Invited(_) | Standing::Formed(..) | Standing::Removed(_)) => {}
         }
         self.check_joining(address, capabilities).await?;
-        tracing::info!(node = found_id, address = node.rpc, "a node is added; it learns first");
+        tracing::info!(node = found_id, address = node.rpc, "adding a node as a learner");
         let added = self.raft.add_learner(found_id, node, false);
         ended(tokio::time::timeout(CHANGED_WITHIN, added).await, found_id)?;
         Ok(Changed::Learns(found_id))
@@ -301,7 +301,7 @@ impl Membership {
             link.ask(&Ask::Removed, None, ANSWER_WITHIN).await
         };
         if let Err(error) = notified.await {
-            tracing::info!(node = id, %error, "the removed node could not be told");
+            tracing::info!(node = id, %error, "the removed node could not be notified");
         }
     }
 

@@ -475,7 +475,7 @@ impl Log {
         }
         let peers = node.peers.clone();
         if tokio::task::spawn_blocking(move || peers.catch_up().stop()).await.is_err() {
-            tracing::error!("stopping to catch up panicked");
+            tracing::error!("stopping the checkpoint transfer panicked");
         }
         node.sequencer.stop();
         if let Err(error) = node.raft.shutdown().await {

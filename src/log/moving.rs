@@ -138,7 +138,7 @@ impl Membership {
         match self.talk(address, announce).await {
             Ok(result) => result,
             Err(error) => {
-                tracing::debug!(address, %error, "nobody was met");
+                tracing::debug!(address, %error, "no node responded");
                 Ok(Vec::new())
             }
         }
@@ -164,7 +164,7 @@ impl Membership {
         if self.peers.whereabouts(id, named) != found.node
             && let Err(error) = self.moved(id, &found.node).await
         {
-            tracing::debug!(node = id, address, %error, "a node was met where it is not named");
+            tracing::debug!(node = id, address, %error, "a member's new address was not recorded");
         }
         if announce {
             let request = Ask::Change(Change::Move { id: me, node: self.peers.me().clone() });
@@ -177,7 +177,9 @@ impl Membership {
                 Answer::Changed(Err(MembershipError::NotMoved { id, why, .. })) if id == me && why == OUTDATED => {
                     return Ok(Err(Duplicate::Outdated { id }));
                 }
-                Answer::Changed(Err(error)) => tracing::debug!(address, %error, "told where this node is"),
+                Answer::Changed(Err(error)) => {
+                    tracing::debug!(address, %error, "announcing this node's address failed")
+                }
                 _ => {}
             }
         }

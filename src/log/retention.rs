@@ -57,10 +57,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
         }
         ran = Instant::now();
         if let Some(ahead_ms) = sequencer.look_at_clock() {
-            tracing::warn!(
-                ahead_ms,
-                "the system's clock went ahead at once: for an hour nothing is deleted by what it says"
-            );
+            tracing::warn!(ahead_ms, "the system clock jumped forward; deletions ignore the jump for one hour");
         }
         if sequencer.serving().is_none() {
             continue;

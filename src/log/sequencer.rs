@@ -353,7 +353,9 @@ impl Sequencer {
                     self.send(state, token, response)
                 }
                 Action::ReplyConfirmed(token, _, refusal) => self.send(state, token, Response::Refused(refusal)),
-                Action::Propose(ticket, _) => tracing::error!(?ticket, "a leader without a term proposes nothing"),
+                Action::Propose(ticket, _) => {
+                    tracing::error!(?ticket, "ignored a proposal from a leader whose term has ended")
+                }
                 Action::Note(note) => answers::log_note(&note),
             }
         }
@@ -390,7 +392,7 @@ impl Sequencer {
         let (Some(running), Some(term)) = (self.running.get(), state.term) else { return false };
         let proposal = Proposal::new(entry, state.handling.trail.clone());
         if proposal.bytes() > ENTRY_BYTES_MAX + ENTRY_METADATA_BYTES_MAX + ENTRY_REPACKED_BYTES_MAX {
-            tracing::error!(bytes = proposal.bytes(), "an entry over the cap is not proposed");
+            tracing::error!(bytes = proposal.bytes(), "an entry exceeds the size limit and is not proposed");
             return false;
         }
         let Some(share) = self.in_flight.enter(proposal.bytes()) else { return false };
@@ -407,7 +409,7 @@ impl Sequencer {
         // The channel holds more proposals than may be in flight, so sending never waits. If it does, or Raft has
         // stopped, the completer is dropped and reports an unknown result.
         if !matches!(tokio::task::unconstrained(sending).now_or_never(), Some(Ok(()))) {
-            tracing::warn!(?ticket, "raft takes no proposals");
+            tracing::warn!(?ticket, "raft did not accept a proposal");
         }
         true
     }

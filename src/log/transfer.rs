@@ -157,7 +157,7 @@ impl Transfer {
     /// Steps down and waits for the new leader. This cannot be undone.
     async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
         if tokio::time::timeout(IN_FLIGHT_WITHIN, self.sequencer.drained()).await.is_err() {
-            tracing::warn!("letting go with proposals in flight");
+            tracing::warn!("stepping down with proposals in flight");
         }
         self.sequencer.let_go(term);
         if self.sequencer.leads(term) {

@@ -250,7 +250,7 @@ impl Peers {
             let node = self.identity.node_id;
             tracing::warn!(
                 node,
-                "this node was removed from its cluster and serves nobody any more: stop it, and remove its data"
+                "this node was removed from its cluster and serves no clients: stop it, and remove its data"
             );
         }
     }

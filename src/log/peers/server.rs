@@ -218,7 +218,7 @@ async fn next_append(
     let began = Instant::now();
     while frame.body.len() > SMALL_APPEND_BYTES && !segments.has_reserve() {
         if began.elapsed() >= BEHIND_MAX {
-            tracing::debug!("the disk is full: this node follows no further until there is space");
+            tracing::debug!("the disk is full: replication to this node pauses until there is space");
             return Err(io::ErrorKind::StorageFull.into());
         }
         tokio::time::sleep(BEHIND_POLL).await;
@@ -273,7 +273,7 @@ async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);
     let response = peers.heartbeats.answer(local, request).await?;
     if matches!(response, AppendEntriesResponse::Conflict) && prev.is_none() {
-        return Err(io::Error::other("a conflict with nothing"));
+        return Err(io::Error::other("a log conflict without a previous entry"));
     }
     Ok(message::encode_appended(&response.into_stream_result(prev, last)))
 }
@@ -376,7 +376,7 @@ async fn take_over(raft: &Raft, request: TransferLeaderRequest<TypeConfig>) -> A
     let (last, to) = (request.last_log_id().map(index_and_term), *request.to_node_id());
     match raft.handle_transfer_leader(request).await {
         Ok(Ok(())) => {
-            tracing::info!(?last, to, "the leader lets go");
+            tracing::info!(?last, to, "the leader is transferring leadership");
             Answer::TakingOver
         }
         Ok(Err(error)) => Answer::No(error.to_string()),

@@ -47,11 +47,13 @@ pub(super) fn log_note(note: &OutboxNote) {
             tracing::warn!(
                 worker,
                 reason = why.name(),
-                "the outbox worker is served as any client: records, then offsets"
+                "the outbox worker falls back to separate entries for records and offsets"
             );
         }
-        Change::Tainted(why) => tracing::info!(worker, reason = ?why, "the outbox worker will be told to begin anew"),
-        Change::Evicted => tracing::info!(worker, "the outbox worker is told to begin anew, and its member is put out"),
+        Change::Tainted(why) => {
+            tracing::info!(worker, reason = ?why, "the outbox worker is tainted and will have to rejoin")
+        }
+        Change::Evicted => tracing::info!(worker, "the outbox worker is evicted from its group and must rejoin"),
     }
 }
 
@@ -123,7 +125,7 @@ impl Sequencer {
         let raft = running.raft.clone();
         running.runtime.spawn(async move {
             if raft.trigger().heartbeat().await.is_err() {
-                tracing::debug!("raft has stopped; nothing confirms its leadership");
+                tracing::debug!("raft has stopped; the lease cannot be renewed");
             }
         });
     }
@@ -187,9 +189,9 @@ impl Sequencer {
         state.lost = lost;
         self.publish_serving(state);
         if !lost {
-            return tracing::info!(term = term.0, "a quorum answers again; this node goes on serving");
+            return tracing::info!(term = term.0, "the quorum is back; this node serves requests again");
         }
-        tracing::warn!(term = term.0, "no quorum answers; clients are told to look for another leader");
+        tracing::warn!(term = term.0, "the quorum is lost; this node refuses requests");
         self.lease.await_renewal();
         self.refuse_held(state);
         let waits = state.proposals.iter_mut().filter(|(_, unknown)| !**unknown);
@@ -215,7 +217,7 @@ impl Sequencer {
 fn take(state: &mut State, token: Token) -> Option<Waiting> {
     let waiting = state.waiting.remove(&token);
     if waiting.is_none() && token >= state.refused_before {
-        tracing::error!(?token, "a request is answered once");
+        tracing::error!(?token, "dropped a second response to a request");
     }
     waiting
 }
