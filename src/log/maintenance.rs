@@ -3,7 +3,7 @@
 //!
 //! - The node's id is in the replicated state ([`Configs::maintenance`](crate::state::configs::Configs::maintenance)),
 //!   so every node knows it and a restart does not end the mode. Only one node can be in maintenance at a time.
-//! - A leader in maintenance transfers leadership as soon as another voter is in sync (`Membership::enforce_maintenance`).
+//! - A leader in maintenance transfers leadership once another voter is in sync (`Membership::enforce_maintenance`).
 //! - Availability takes priority. After `STANDS_AFTER` without a leader, the other nodes are down or lack acknowledged
 //!   entries. The node then stands for election like any other, and transfers leadership again when it can.
 
