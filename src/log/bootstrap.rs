@@ -1,14 +1,15 @@
-//! How a node with an empty directory comes to a cluster through its seeds.
+//! Bootstrap: how a node with an empty data directory forms or joins a cluster through its seeds.
 //!
-//! - All seeds must answer, be empty, have different node ids and the same list of seeds. Then the one with the lowest id
-//!   founds the cluster: it draws the cluster id, notes it durably, invites the others, and forms the cluster once all of
-//!   them have noted it durably. So a node that is alone, or was given a wrong list, founds nothing.
-//! - If a seed has a cluster already, this node takes its id and waits to be added, once a majority of the newest voters
-//!   that any answer lists have answered, those that are no seeds too. If any of them counts this node id among its
-//!   members, the directory that it voted with is lost: it must not vote again, and is refused. A single answer would not
-//!   do: it may be older than this node's membership. No newer list can have been committed without that majority.
+//! - To form a cluster, all seeds must respond, be empty, and have distinct node ids and the same seed list. The seed
+//!   with the lowest id is the founder. It generates the cluster id, stores it, and invites the others. It initializes
+//!   Raft once all of them have stored the id. So an isolated node, or one with a wrong seed list, forms no cluster.
+//! - If a seed already has a cluster, this node stores that cluster's id and waits to be added. First a majority of the
+//!   newest voter set in any response must have responded, including voters that are not seeds. If any of them lists
+//!   this node id as a member, the node has lost the directory that it voted with. It must not vote again and is
+//!   refused. One response is not enough, because it may predate this node's membership. A newer membership cannot have
+//!   been committed without that majority.
 //!
-//! The note (`node.json`) says which of these happened, so that a restart, with whatever seeds, goes on where it was.
+//! `node.json` records the outcome, so a restart continues from there whatever its seeds are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,12 +31,12 @@ use crate::disk::Disk;
 use crate::os::Instant;
 use crate::os::net::{TcpListener, TcpStream};
 
-/// How often the seeds are asked.
-const ASK_EVERY: Duration = Duration::from_millis(200);
-/// How often is told what is waited for.
-const TELL_EVERY: Duration = Duration::from_secs(3);
+/// How often the seeds are polled.
+const POLL_EVERY: Duration = Duration::from_millis(200);
+/// How often the reason for waiting is logged.
+const LOG_EVERY: Duration = Duration::from_secs(3);
 
-/// Connections answered at a time while there is no cluster.
+/// The number of connections that are served concurrently while the node has no cluster.
 const CONNECTIONS_MAX: usize = 16;
 
 /// A node that looks for its cluster.
@@ -44,39 +45,39 @@ pub struct Seeker<'a> {
     pub node_id: u64,
     /// Its addresses.
     pub me: Node,
-    /// Where the seeds listen for peers.
+    /// The seeds' peer addresses.
     pub seeds: Vec<String>,
     /// The only cluster it may join, if the operator named one.
     pub cluster_id: Option<[u8; 16]>,
-    /// Its directory.
+    /// Its data directory.
     pub data_dir: &'a Path,
-    /// Where that is.
+    /// The disk that holds the directory.
     pub disk: Arc<dyn Disk>,
 }
 
-/// What the seeds' answers mean.
+/// The decision that follows from the seeds' responses.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Ask again; why.
+    /// Poll again, for this reason.
     Wait(String),
-    /// This node founds a cluster of these.
+    /// This node forms a cluster of these members.
     Found(BTreeMap<u64, Node>),
-    /// There is this cluster; it does not know this node.
+    /// Join this cluster, which has no member with this node's id.
     Join([u8; 16]),
-    /// Never: why.
+    /// This node must not join, for this reason.
     Refuse(String),
 }
 
 impl Seeker<'_> {
-    /// Looks until there is a cluster; its note is durable then.
+    /// Polls the seeds until this node has a cluster, and stores the identity durably.
     ///
     /// # Errors
-    /// If this node must not join, or the note cannot be written.
+    /// If this node must not join, or `node.json` cannot be written.
     pub async fn seek(mut self, listener: &TcpListener) -> Result<Identity, IdentityError> {
         self.seeds.sort();
         self.seeds.dedup();
         let process = uuid::Uuid::new_v4().into_bytes();
-        let answering = Answering {
+        let answering = SeedServer {
             me: Discovered {
                 node_id: self.node_id,
                 process,
@@ -87,7 +88,7 @@ impl Seeker<'_> {
             cluster_id: self.cluster_id,
             data_dir: self.data_dir,
             disk: self.disk.clone(),
-            noted: Mutex::new(None),
+            stored: Mutex::new(None),
             invited: Notify::new(),
         };
         tracing::info!(seeds = ?self.seeds, "this node's directory is empty; asking its seeds for a cluster");
@@ -97,17 +98,17 @@ impl Seeker<'_> {
         }
     }
 
-    /// Asks the seeds until their answers mean something.
+    /// Polls the seeds until their responses allow a decision.
     async fn ask(&self, process: [u8; 16]) -> Result<Identity, IdentityError> {
-        let mut told = Instant::now();
+        let mut logged = Instant::now();
         loop {
-            match self.judge(process, self.ask_all().await) {
+            match self.decide(process, self.ask_all().await) {
                 Verdict::Wait(why) => {
-                    if told.elapsed() >= TELL_EVERY {
-                        told = Instant::now();
+                    if logged.elapsed() >= LOG_EVERY {
+                        logged = Instant::now();
                         tracing::info!(why, "waiting for the seeds");
                     }
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                 }
                 Verdict::Found(members) => {
                     let cluster_id = self.cluster_id.unwrap_or_else(|| uuid::Uuid::new_v4().into_bytes());
@@ -156,13 +157,13 @@ impl Seeker<'_> {
         }
     }
 
-    fn judge(&self, process: [u8; 16], asked: Vec<(String, io::Result<Discovered>)>) -> Verdict {
-        if let Some(verdict) = self.existing(&asked) {
+    fn decide(&self, process: [u8; 16], answers: Vec<(String, io::Result<Discovered>)>) -> Verdict {
+        if let Some(verdict) = self.existing(&answers) {
             return verdict;
         }
         let mut missing = Vec::new();
         let mut empty = Vec::new();
-        for (seed, answer) in asked {
+        for (seed, answer) in answers {
             match answer {
                 Err(error) => missing.push(format!("{seed}: {error}")),
                 Ok(Discovered { node_id, process: its, .. }) if node_id == self.node_id && its != process => {
@@ -204,11 +205,11 @@ impl Seeker<'_> {
         }
     }
 
-    /// What the nodes that have a cluster say; None if none has.
-    fn existing(&self, asked: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
+    /// Decides from the responses of nodes that already have a cluster. Returns None if there are none.
+    fn existing(&self, answers: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
         let mut newest: Option<(&str, [u8; 16], &Members)> = None;
         let mut answered = BTreeSet::new();
-        for (seed, node, cluster, members) in formed(asked) {
+        for (seed, node, cluster, members) in formed(answers) {
             let name = uuid::Uuid::from_bytes(cluster);
             if self.cluster_id.is_some_and(|mine| mine != cluster) {
                 let why = format!("{seed} belongs to cluster {name}, which is not the one asked for");
@@ -244,9 +245,9 @@ impl Seeker<'_> {
     }
 }
 
-/// Those that have a cluster's log: address, id, cluster, and its members.
-fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
-    asked.iter().filter_map(|(seed, answer)| match answer {
+/// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.
+fn formed(answers: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
+    answers.iter().filter_map(|(seed, answer)| match answer {
         Ok(Discovered { node_id, standing: Standing::Formed(cluster, members), .. }) => {
             Some((seed.as_str(), *node_id, *cluster, members))
         }
@@ -254,32 +255,32 @@ fn formed(asked: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&
     })
 }
 
-/// Answers the other seeds meanwhile.
-struct Answering<'a> {
+/// Serves the other seeds' requests during bootstrap.
+struct SeedServer<'a> {
     me: Discovered,
     cluster_id: Option<[u8; 16]>,
     data_dir: &'a Path,
     disk: Arc<dyn Disk>,
-    noted: Mutex<Option<Identity>>,
+    stored: Mutex<Option<Identity>>,
     invited: Notify,
 }
 
-impl Answering<'_> {
-    /// Answers whoever asks, until an invitation is noted.
+impl SeedServer<'_> {
+    /// Serves requests until an invitation is accepted and stored.
     async fn invited(&self, listener: &TcpListener) -> Identity {
         let connections = stream::unfold((), |()| async {
             match listener.accept().await {
                 Ok((stream, _)) => Some((Some(stream), ())),
                 Err(error) => {
                     tracing::warn!(%error, "a peer's connection cannot be accepted");
-                    tokio::time::sleep(ASK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                     Some((None, ()))
                 }
             }
         });
         let answering = connections.for_each_concurrent(CONNECTIONS_MAX, |stream| async {
             let Some(stream) = stream else { return };
-            // One that says nothing must not keep the others waiting.
+            // A silent connection must not block the others.
             match tokio::time::timeout(ANSWER_WITHIN, self.talk(stream)).await {
                 Ok(Ok(())) | Err(_) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "a seed's connection ended"),
@@ -289,7 +290,7 @@ impl Answering<'_> {
             () = answering => unreachable!("there is always another connection"),
             () = self.invited.notified() => {}
         }
-        self.noted.lock().take().expect("noted before it is told")
+        self.stored.lock().take().expect("noted before it is told")
     }
 
     async fn talk(&self, stream: TcpStream) -> io::Result<()> {
@@ -313,7 +314,7 @@ impl Answering<'_> {
                 _ => Answer::No("this node has no cluster yet".to_owned()),
             };
             frame::write(&mut writer, message::ANSWER, frame.id, &message::encode(&answer, None)).await?;
-            if self.noted.lock().is_some() {
+            if self.stored.lock().is_some() {
                 self.invited.notify_one();
                 return Ok(());
             }
@@ -321,15 +322,15 @@ impl Answering<'_> {
         Ok(())
     }
 
-    /// An invitation: noted durably before it is accepted.
+    /// Handles an invitation. The identity is stored durably before the invitation is accepted.
     fn found(&self, founding: Founding) -> Answer {
         let me = &self.me;
-        // The founder may have met an earlier process of this node, which noted nothing: its directory's id will do.
-        let believed = founding.members.get(&me.node_id).filter(|believed| {
-            let same = Node { directory: believed.directory, ..me.node.clone() };
-            **believed == same
+        // The founder may have met an earlier process of this node, which stored nothing. Adopt its directory id.
+        let listed = founding.members.get(&me.node_id).filter(|listed| {
+            let same = Node { directory: listed.directory, ..me.node.clone() };
+            **listed == same
         });
-        let Some(&Node { directory, .. }) = believed else {
+        let Some(&Node { directory, .. }) = listed else {
             return Answer::No(format!("node {} is not as the founder believes", me.node_id));
         };
         if self.cluster_id.is_some_and(|mine| mine != founding.cluster_id) {
@@ -339,7 +340,7 @@ impl Answering<'_> {
         let identity = Identity { cluster_id, node_id: me.node_id, directory, role };
         match Identity::create(&self.disk, self.data_dir, identity) {
             Ok(identity) => {
-                *self.noted.lock() = Some(identity);
+                *self.stored.lock() = Some(identity);
                 Answer::Founded
             }
             Err(error) => Answer::No(error.to_string()),
@@ -347,18 +348,18 @@ impl Answering<'_> {
     }
 }
 
-/// Invites all members of a new cluster until each has noted it.
+/// Invites each member of a new cluster, and retries until all have stored the cluster id.
 pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
     let founding = Founding { cluster_id: peers.identity().cluster_id, members: members.clone() };
     let me = peers.identity().node_id;
-    let mut told = Instant::now();
+    let mut logged = Instant::now();
     for (id, node) in members.iter().filter(|(id, _)| **id != me) {
         while let Err(error) = invite_one(peers, *id, &node.rpc, &founding).await {
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
+            if logged.elapsed() >= LOG_EVERY {
+                logged = Instant::now();
                 tracing::info!(node = id, address = node.rpc, %error, "waiting for a member of the new cluster");
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 }

@@ -1,13 +1,15 @@
-//! Catching up through a checkpoint: a node that needs more than the leader's log has pulls the leader's newest one.
+//! Catch-up from a checkpoint: a follower that needs entries which the leader has purged pulls the leader's newest
+//! checkpoint.
 //!
 //! ```text
-//!  leader: openraft ─ full_snapshot ─▶ Offer ───────────────▶ follower: a thread pulls pieces (Incoming), at a bounded
-//!          asks again and again until it is installed              rate, then raft.install_full_snapshot: milliseconds
+//!  leader:    openraft ─▶ full_snapshot ─▶ repeats its Offer until the checkpoint is installed
+//!  follower:  a thread pulls pieces at a bounded rate (Incoming) ─▶ raft.install_full_snapshot
 //! ```
 //!
-//! The leader only asks how it goes, so every call is short; the follower pulls at its own pace, over a connection of its
-//! own. What was pulled stays in `incoming/`: a broken connection, another leader or a restart goes on with it. One
-//! checkpoint is pulled at a time, and only the one that was offered is reported as installed, since openraft counts on it.
+//! The leader only polls for progress, so each call is short. The follower pulls over a separate connection. Pulled
+//! data stays in `incoming/`, so a transfer resumes after a broken connection, a leader change or a restart. One
+//! checkpoint is pulled at a time. An offer is never reported as installed because an older checkpoint was, since
+//! openraft relies on the offered index.
 
 use std::io;
 use std::sync::Arc;
@@ -35,31 +37,31 @@ use crate::segments::{
     Asked, Incoming, Offer, Piece, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
 };
 
-/// How often the leader asks how it goes.
+/// How often the leader polls for progress.
 pub const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How long a peer may take to read a piece: its disk may be busy.
 const PIECE_WITHIN: Duration = Duration::from_secs(10);
-/// How long a transfer may stand still before it is given up; the leader offers again.
-const STILL_MAX: Duration = Duration::from_secs(15);
-/// While a transfer has moved within this, an offer of another checkpoint waits for its end.
+/// How long a transfer may stall before it is abandoned. The leader then offers again.
+const STALL_MAX: Duration = Duration::from_secs(15);
+/// If a transfer has made progress within this time, an offer of another checkpoint waits for it to finish.
 const MOVING_WITHIN: Duration = Duration::from_secs(3);
 /// Pause after a failed call.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How often progress is logged.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// What a follower says to an offer.
+/// A follower's response to the offer of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offered {
-    /// It is being pulled: so many bytes are there, of so many (0 while that is not known).
+    /// The transfer is running: bytes done, and total bytes (0 while unknown).
     Pulling(u64, u64),
-    /// It is installed, or not needed; the follower's vote, as the log stores votes.
+    /// The checkpoint is installed or not needed. Carries the follower's encoded vote.
     Installed(Vec<u8>),
-    /// It could not be pulled: offer again.
+    /// The transfer failed. The leader should offer again.
     Failed(String),
 }
 
-/// One checkpoint on its way here.
+/// The transfer of one checkpoint to this node.
 struct Transfer {
     offer: Offer,
     /// The node that offers it, and its address.
@@ -75,10 +77,10 @@ impl Transfer {
     }
 }
 
-/// Ends a transfer whose thread panics: without an end no other would begin.
-struct Ending(Arc<Transfer>);
+/// Marks a transfer as failed if its thread panics. Otherwise no further transfer would start.
+struct PanicGuard(Arc<Transfer>);
 
-impl Drop for Ending {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if self.0.state.lock().ended.is_none() {
             self.0.end(Err("the thread that pulled it panicked".to_owned()));
@@ -93,10 +95,10 @@ struct State {
     ended: Option<Result<(), String>>,
 }
 
-/// The receiving side of a node, and the pace at which it gives.
+/// This node's incoming checkpoint transfer, and the throttle for the catch-up traffic that it sends.
 pub struct CatchUp {
     segments: Segments,
-    /// Bytes a second; a transfer that runs follows it.
+    /// The limit for pulling, in bytes per second. A change also affects a running transfer.
     rate: Arc<AtomicU64>,
     giver: Arc<Giver>,
     transfer: Mutex<Option<Arc<Transfer>>>,
@@ -104,41 +106,41 @@ pub struct CatchUp {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// How far a transfer is, for operators.
+/// The progress of a transfer, for operators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CatchUpProgress {
     /// A checkpoint is being pulled.
     pub pulling: bool,
-    /// Bytes of files that differ; 0 while that is not known.
+    /// The size of the files that differ from the local ones, or 0 while unknown.
     pub total_bytes: u64,
-    /// Of these, in place.
+    /// How many of those bytes are in place.
     pub done_bytes: u64,
 }
 
 impl CatchUp {
-    /// Pulls at most `rate` bytes a second, and gives as much.
+    /// Creates the catch-up state. Pulling and sending are each limited to `rate` bytes per second.
     pub fn new(segments: Segments, rate: u64) -> Arc<Self> {
         let (giver, rate) = (Giver::new(rate), Arc::new(rate.into()));
         Arc::new(Self { segments, rate, giver, transfer: Mutex::default(), thread: Mutex::default() })
     }
 
-    /// Pulls and gives at most so many bytes a second from now on.
+    /// Changes the limit for pulling and for sending, in bytes per second.
     pub fn change_rate(&self, rate: u64) {
         self.rate.store(rate, Ordering::Relaxed);
         self.giver.change_most(rate);
     }
 
-    /// The pace at which this node gives to others.
+    /// Returns the throttle for the catch-up traffic that this node sends.
     pub fn giver(&self) -> &Arc<Giver> {
         &self.giver
     }
 
-    /// The partition logs.
+    /// Returns the partition logs.
     pub fn segments(&self) -> &Segments {
         &self.segments
     }
 
-    /// How far the transfer is, if there is one.
+    /// Returns the progress of the current transfer, if any.
     pub fn progress(&self) -> CatchUpProgress {
         let transfer = self.transfer.lock();
         transfer.as_ref().map_or_else(CatchUpProgress::default, |transfer| {
@@ -151,7 +153,7 @@ impl CatchUp {
         })
     }
 
-    /// Publishes how far it is.
+    /// Publishes the catch-up metrics.
     pub fn publish_metrics(&self) {
         let progress = self.progress();
         metrics::gauge!("katomic_raft_catch_up_active").set(f64::from(u8::from(progress.pulling)));
@@ -161,7 +163,7 @@ impl CatchUp {
         metrics::counter!("katomic_raft_catch_up_given_bytes_total").absolute(self.giver.given());
     }
 
-    /// The leader with this vote offers a checkpoint, or asks how it goes. To be called on Raft's runtime.
+    /// Handles a new or repeated offer from the leader with `vote`. Must be called on Raft's runtime.
     pub fn offered(
         self: &Arc<Self>,
         peers: &Arc<Peers>,
@@ -179,7 +181,8 @@ impl CatchUp {
             if deposed || is_there(metrics.last_applied) {
                 return installed(&metrics.vote);
             }
-            // openraft calls a checkpoint committed before its files are in place, and a leader would count on it from then on.
+            // openraft marks a checkpoint as committed before its files are in place. The leader must not rely on it
+            // yet.
             if is_there(metrics.local_committed) {
                 let done = self.progress();
                 return Offered::Pulling(done.done_bytes, done.total_bytes);
@@ -195,7 +198,7 @@ impl CatchUp {
                     return Offered::Pulling(state.progress.done, state.progress.total);
                 }
                 None => transfer.cancelled.store(true, Ordering::Relaxed),
-                // Raft's metrics, which say that it is installed, may be a moment late.
+                // Raft's metrics may show the installation slightly late.
                 Some(Ok(())) if same && state.moved.elapsed() < MOVING_WITHIN => {
                     return Offered::Pulling(state.progress.done, state.progress.total);
                 }
@@ -229,16 +232,16 @@ impl CatchUp {
         let runtime = Handle::current();
         let transfer = puller.transfer.clone();
         let started = thread::Builder::new().name("catch-up".to_owned()).spawn(move || {
-            // Two must not write the same files.
+            // Two threads must not write the same files.
             if let Some(previous) = previous {
                 let _ = previous.join();
             }
-            let ending = Ending(puller.transfer.clone());
+            let guard = PanicGuard(puller.transfer.clone());
             let ended = puller.run(&runtime);
             if let Err(why) = &ended {
-                tracing::warn!(why, "catching up was interrupted; what is here stays");
+                tracing::warn!(why, "the checkpoint transfer was interrupted; the received data is kept");
             }
-            ending.0.end(ended);
+            guard.0.end(ended);
         });
         match started {
             Ok(started) => *thread = Some(started),
@@ -259,7 +262,7 @@ impl CatchUp {
     }
 }
 
-/// Reads a piece for a peer. Blocks.
+/// Reads a piece of a checkpoint for a peer. Blocks.
 pub fn piece(segments: &Segments, want: &Want) -> (Answer, Option<bytes::Bytes>) {
     match segments.piece(want) {
         Ok(Piece { crc, bytes }) => (Answer::Piece { crc }, Some(bytes)),
@@ -268,7 +271,7 @@ pub fn piece(segments: &Segments, want: &Want) -> (Answer, Option<bytes::Bytes>)
     }
 }
 
-/// The thread's work.
+/// Pulls and installs one checkpoint, on its own thread.
 struct Puller {
     transfer: Arc<Transfer>,
     segments: Segments,
@@ -292,7 +295,7 @@ impl Puller {
         let response = block_on(runtime, self.raft.install_full_snapshot(vote, snapshot));
         let response = response.map_err(|error| error.to_string())?;
         if response.vote != vote {
-            // Openraft answers a refused snapshot with the vote that it follows, and no error.
+            // openraft refuses a snapshot by returning its own vote, not an error.
             return Err(format!("the offer's vote {vote} is not the one followed, {}", response.vote));
         }
         let (install_ms, pull_ms) = ((started.elapsed() - pulled).as_millis() as u64, pulled.as_millis() as u64);
@@ -301,7 +304,7 @@ impl Puller {
             bytes = progress.pulled,
             pull_ms,
             install_ms,
-            "caught up with a checkpoint; the log does the rest"
+            "installed a checkpoint; replication continues from the log"
         );
         Ok(())
     }
@@ -311,26 +314,26 @@ impl Puller {
         let mut incoming = Incoming::begin(self.segments.clone(), self.transfer.offer).map_err(failed)?;
         let source = Some(self.transfer.source.clone());
         incoming.repair_from(Box::new(PeerReplicas::new(self.peers.clone(), runtime.clone(), source)));
-        let mut pace = Pace { rate: self.rate.clone(), next: Instant::now() };
+        let mut throttle = Throttle { rate: self.rate.clone(), next: Instant::now() };
         let mut link = None;
-        let (mut still, mut told) = (Instant::now(), Instant::now());
+        let (mut still, mut logged) = (Instant::now(), Instant::now());
         let counter = metrics::counter!("katomic_raft_catch_up_bytes_total");
-        while let Some(asked) = incoming.wants() {
+        while let Some(request) = incoming.wants() {
             if self.transfer.cancelled.load(Ordering::Relaxed) {
                 return Err("this node stops, or another leader offers a checkpoint".to_owned());
             }
-            match block_on(runtime, self.ask(&mut link, &asked)) {
+            match block_on(runtime, self.ask(&mut link, &request)) {
                 Ok(Some(piece)) => {
-                    pace.take(piece.bytes.len());
+                    throttle.take(piece.bytes.len());
                     counter.increment(piece.bytes.len() as u64);
-                    incoming.got(&asked, &piece).map_err(failed)?;
+                    incoming.got(&request, &piece).map_err(failed)?;
                     still = Instant::now();
                 }
                 Ok(None) => return Err("the other node does not hold that checkpoint any more".to_owned()),
                 Err(error) => {
                     link = None;
-                    incoming.lost(asked);
-                    if still.elapsed() > STILL_MAX {
+                    incoming.lost(request);
+                    if still.elapsed() > STALL_MAX {
                         return Err(format!("node {}: {error}", self.transfer.source.0));
                     }
                     thread::sleep(RETRY_AFTER);
@@ -340,8 +343,8 @@ impl Puller {
             let mut state = self.transfer.state.lock();
             (state.progress, state.moved) = (progress, still);
             drop(state);
-            if told.elapsed() >= TELL_EVERY {
-                told = Instant::now();
+            if logged.elapsed() >= LOG_EVERY {
+                logged = Instant::now();
                 tracing::info!(done = progress.done, of = progress.total, pulled = progress.pulled, "catching up");
             }
         }
@@ -349,33 +352,37 @@ impl Puller {
         Ok((incoming.finish().map_err(failed)?, progress))
     }
 
-    /// A piece; None if the checkpoint is not held any more.
-    async fn ask(&self, link: &mut Option<Link>, asked: &Asked) -> io::Result<Option<Piece>> {
+    /// Requests one piece. Returns None if the source has released the checkpoint.
+    async fn ask(&self, link: &mut Option<Link>, request: &Asked) -> io::Result<Option<Piece>> {
         let (source, address) = &self.transfer.source;
         let link = match link {
             Some(link) => link,
             None => link.insert(Link::open(self.peers.clone(), Some(*source), address, Class::Bulk).await?),
         };
-        match link.ask(&Ask::Piece(asked.want), None, PIECE_WITHIN).await? {
+        match link.ask(&Ask::Piece(request.want), None, PIECE_WITHIN).await? {
             (Answer::Piece { crc }, bytes) => {
                 let piece = Piece { crc, bytes };
-                if piece.answers(&asked.want) { Ok(Some(piece)) } else { Err(io::Error::other("a piece came damaged")) }
+                if piece.answers(&request.want) {
+                    Ok(Some(piece))
+                } else {
+                    Err(io::Error::other("a piece was damaged in transit"))
+                }
             }
             (Answer::NotHeld, _) => Ok(None),
             (Answer::No(why), _) => Err(io::Error::other(why)),
-            (other, _) => Err(io::Error::other(format!("{other:?} to a question for a piece"))),
+            (other, _) => Err(io::Error::other(format!("{other:?} in response to a piece request"))),
         }
     }
 }
 
-/// Keeps to a rate, without making up for what was slower.
-struct Pace {
-    /// Bytes a second.
+/// Limits the rate of pulling. Idle time earns no credit.
+struct Throttle {
+    /// Bytes per second.
     rate: Arc<AtomicU64>,
     next: Instant,
 }
 
-impl Pace {
+impl Throttle {
     fn take(&mut self, bytes: usize) {
         let (now, rate) = (Instant::now(), self.rate.load(Ordering::Relaxed).max(1));
         self.next = self.next.max(now) + Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -383,18 +390,18 @@ impl Pace {
     }
 }
 
-/// The leader's side: offers the newest checkpoint over `link` until it is installed; the follower's vote then.
+/// Offers the leader's newest checkpoint over `link` until it is installed. Returns the follower's vote.
 ///
 /// # Errors
-/// If the follower cannot be reached, or could not pull it.
+/// If there is no checkpoint at index `least` or later, the follower cannot be reached, or its transfer fails.
 pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, least: u64) -> io::Result<Vote> {
     let segments = peers.catch_up().segments();
     let Some(offer) = segments.offer() else {
         return Err(io::Error::other("this node has no checkpoint to offer, or too many are being pulled"));
     };
     if offer.index.0 < least {
-        // The manifest becomes durable before openraft hears of it, never the other way round.
-        return Err(io::Error::other("the newest checkpoint is older than what openraft counts on"));
+        // This should not happen: the manifest becomes durable before openraft learns of it.
+        return Err(io::Error::other("the newest checkpoint is older than openraft's snapshot"));
     }
     let ask = Ask::Offer {
         vote: super::raft_types::encode_vote(vote).to_vec(),
@@ -408,7 +415,7 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
                 let vote = super::raft_types::decode_vote(&vote);
                 return vote.ok_or_else(|| io::Error::other("a vote that cannot be decoded"));
             }
-            // Held as long as somebody asks for pieces; this asks too, while a newer one waits for an older one's end.
+            // Keep the checkpoint even if no piece is requested: the follower may still be pulling an older one.
             Answer::Offered(Offered::Pulling(done, total)) => {
                 peers.note_pulling(target, Some((done, total)));
                 segments.keep(offer.index);
@@ -432,9 +439,9 @@ mod tests {
         let state = State { vote: Vote::new_committed(1, 1), progress, moved: Instant::now(), ended: None };
         let (source, state, cancelled) = ((1, String::new()), Mutex::new(state), AtomicBool::new(false));
         let transfer = Arc::new(Transfer { offer, source, state, cancelled });
-        let ending = Ending(transfer.clone());
+        let guard = PanicGuard(transfer.clone());
         let thread = std::thread::spawn(move || {
-            let _ending = ending;
+            let _guard = guard;
             panic!("as a bug would");
         });
         assert!(thread.join().is_err());
@@ -444,13 +451,13 @@ mod tests {
     #[test]
     fn a_pace_is_kept_and_idle_time_is_not_made_up_for() {
         let start = Instant::now();
-        let mut pace = Pace { rate: Arc::new(1_000_000.into()), next: start };
-        (0..10).for_each(|_| pace.take(10_000));
+        let mut throttle = Throttle { rate: Arc::new(1_000_000.into()), next: start };
+        (0..10).for_each(|_| throttle.take(10_000));
         let ran = start.elapsed();
         assert!(ran >= Duration::from_millis(100), "{ran:?}");
         std::thread::sleep(Duration::from_millis(50));
         let idle = Instant::now();
-        pace.take(30_000);
+        throttle.take(30_000);
         assert!(idle.elapsed() >= Duration::from_millis(30));
     }
 }

@@ -1,9 +1,9 @@
 //! A running hash of the applied log, which replicas compare ([`cross_check`](super::cross_check)).
 //!
-//! Each entry's hash covers the previous hash, the entry's id and its stored bytes. Checkpoints carry the hash behind the
-//! membership, where earlier releases ignore it. A node that starts from a checkpoint without one begins a new chain, and
-//! two hashes are comparable only if their chains begin at the same index. All replicas begin a new chain when the feature
-//! level first rises, so an upgraded cluster is comparable from then on.
+//! Each entry's hash covers the previous hash, the entry's id and its stored bytes. Checkpoints store the hash after
+//! the membership, where earlier releases ignore it. A node that starts from a checkpoint without a hash begins a new
+//! chain. Two hashes are comparable only if their chains begin at the same index. All replicas begin a new chain when
+//! the feature level first rises, so an upgraded cluster is comparable from then on.
 
 use std::collections::VecDeque;
 
@@ -56,7 +56,7 @@ impl LogHash {
 
     fn at_checkpoint(applied: Option<LogId>, raft: &[u8]) -> Self {
         let Some(last) = applied.as_ref().map(id_of) else { return Self::default() };
-        let stored = postcard::from_bytes(raft_types::behind_membership(raft)).ok();
+        let stored = postcard::from_bytes(raft_types::after_membership(raft)).ok();
         let chain = stored.unwrap_or(Chain { since: last.1 + 1, ..Chain::default() });
         Self { chain, last: Some(last), history: VecDeque::from([chain.hash]) }
     }

@@ -1,8 +1,8 @@
-//! Calls to a peer, and streams of appends, for openraft.
+//! openraft's network client: calls to a peer, and streams of appends.
 //!
-//! A connection is opened when it is needed, in a task of its own, so that a dropped call does not stop it from coming up.
-//! It goes to where the node is then ([`Peers::whereabouts`]): openraft
-//! keeps a client as long as it leads.
+//! A connection is opened on demand in a separate task, so that a cancelled call does not cancel the connection
+//! attempt. The address is looked up for each attempt ([`Peers::whereabouts`]), because openraft keeps a client for as
+//! long as the node is the leader.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -39,7 +39,7 @@ type AppendStream<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<AppendStream<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
-/// Makes the clients that openraft asks for.
+/// Creates the clients for openraft.
 #[derive(Clone)]
 pub struct Network(pub Arc<Peers>);
 
@@ -59,7 +59,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// openraft's way to one peer, for one class of messages.
+/// openraft's client for one peer and one class of messages.
 pub struct Client {
     peers: Arc<Peers>,
     target: u64,
@@ -67,17 +67,17 @@ pub struct Client {
     class: Class,
     link: Option<Link>,
     opening: Option<JoinHandle<io::Result<Link>>>,
-    /// How long a stream of appends may be owed an answer. Doubles when it passes, and is reset by a quick answer.
+    /// The response timeout of append streams. It doubles after each timeout, and a quick response resets it.
     answer_within: Duration,
 }
 
 impl Client {
-    /// A client of `target`, which was `node` when this was made; connects when it is used, to where it is then.
+    /// Creates a client for `target`, whose last known addresses are `node`. It connects on first use.
     pub fn new(peers: Arc<Peers>, target: u64, node: Node, class: Class) -> Self {
         Self { peers, target, node, class, link: None, opening: None, answer_within: ANSWER_WITHIN }
     }
 
-    /// The open connection; opens one if there is none. Dropping the future leaves the opening under way.
+    /// Returns the connection, and opens one if needed. Dropping the future does not cancel the attempt.
     async fn link(&mut self, class: Class) -> io::Result<&mut Link> {
         if self.link.as_ref().is_none_or(|link| !link.is_usable()) {
             self.link = None;
@@ -93,8 +93,8 @@ impl Client {
         self.link.as_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// Gives the connection up if something went wrong on it.
-    fn judge<T>(&mut self, result: io::Result<T>) -> Result<T, RPCError<TypeConfig>> {
+    /// Drops the connection if `result` is an error, and converts the error for openraft.
+    fn drop_on_error<T>(&mut self, result: io::Result<T>) -> Result<T, RPCError<TypeConfig>> {
         result.map_err(|error| {
             self.link = None;
             self.peers.meters.errors.increment(1);
@@ -110,13 +110,13 @@ impl Client {
         RPCError::Unreachable(Unreachable::from_string(format!("{}: {error}", self.what())))
     }
 
-    /// A question on the control connection.
+    /// Sends a request on the control connection.
     async fn ask(&mut self, ask: Ask, within: Duration) -> Result<Answer, RPCError<TypeConfig>> {
-        let asked = match self.link(Class::Control).await {
+        let response = match self.link(Class::Control).await {
             Ok(link) => link.ask(&ask, None, within).await,
             Err(error) => Err(error),
         };
-        match self.judge(asked)?.0 {
+        match self.drop_on_error(response)?.0 {
             Answer::No(why) => Err(RPCError::Network(NetworkError::from_string(why))),
             answer => Ok(answer),
         }
@@ -132,20 +132,20 @@ impl Client {
             return Err(RPCError::Network(NetworkError::from_string("this node does not stand for election now")));
         }
         let connected = self.link(Class::Control).await.map(drop);
-        self.judge(connected)?;
+        self.drop_on_error(connected)?;
         // A voter syncs its vote before it answers. A pre-vote writes nothing.
         let (_open, within) =
             if is_pre_vote { (None, ANSWER_WITHIN) } else { (Some(elections.open_ballot()), SYNC_WITHIN) };
         match self.ask(ask, within).await? {
             Answer::Voted { vote, granted, last } => {
-                let vote = raft_types::decode_vote(&vote).ok_or_else(|| odd("a vote that cannot be decoded"))?;
+                let vote = raft_types::decode_vote(&vote).ok_or_else(|| unexpected("a vote that cannot be decoded"))?;
                 Ok(VoteResponse::new(vote, last.map(message::of_id), granted))
             }
-            other => Err(odd(&format!("{other:?} to a ballot"))),
+            other => Err(unexpected(&format!("{other:?} to a ballot"))),
         }
     }
 
-    /// One append, answered before the next: heartbeats.
+    /// Sends one append and waits for its response. Used for heartbeats.
     async fn append_one(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
@@ -157,7 +157,7 @@ impl Client {
             Err(error) => Err(error),
         };
         let appended = answered.and_then(appended);
-        self.judge(appended)
+        self.drop_on_error(appended)
     }
 
     async fn open_stream<'s, S>(&'s mut self, mut input: S) -> Result<AppendStream<'s>, RPCError<TypeConfig>>
@@ -178,8 +178,8 @@ impl Client {
         }
         let mut first = None;
         if self.link(Class::Append).await.is_err() {
-            // openraft pauses before the next request after an error, not before the next stream: without that pause a leader
-            // asks a node that is gone thousands of times a second.
+            // After an error, openraft backs off before the next request but not before the next stream. Wait for a
+            // request here, or the leader would dial a dead node thousands of times a second.
             let Some(request) = input.next().await else { return Ok(Box::pin(stream::empty())) };
             first = Some(request);
             let opened = self.link(Class::Append).await.err();
@@ -188,9 +188,10 @@ impl Client {
             }
         }
         let input = stream::iter(first).chain(input);
-        // The connection comes back only if every append on it was answered, so that no answer is left for the next stream.
-        // A new leader searches each follower's log with many short streams, and a new connection costs two round trips.
-        let Some(link) = self.link.take() else { return Err(odd("no connection")) };
+        // The connection is reused only if every append got its response, so none is left for the next stream. Reuse
+        // matters: a new leader probes each follower's log with many short streams, and connecting costs two round
+        // trips.
+        let Some(link) = self.link.take() else { return Err(unexpected("no connection")) };
         let appends = Appends::new(link, input, self.target, self.what(), &mut self.answer_within);
         Ok(Box::pin(stream::unfold(Some((appends, &mut self.link)), |state| async move {
             let (mut appends, idle) = state?;
@@ -204,7 +205,7 @@ impl Client {
     }
 }
 
-fn odd(what: &str) -> RPCError<TypeConfig> {
+fn unexpected(what: &str) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string(format!("the peer answered {what}")))
 }
 
@@ -213,17 +214,17 @@ fn appended(frame: Frame) -> io::Result<StreamAppendResult<TypeConfig>> {
     message::decode_appended(frame.body).map_err(io::Error::other)
 }
 
-/// A stream of appends over one connection. One task sends and receives: a hand-over less on the way of every entry.
+/// A stream of appends on one connection. One task both sends and receives, which saves each entry a task switch.
 struct Appends<'s, S> {
     link: Link,
     input: Option<S>,
-    /// Bytes of each append that is not answered, in order.
+    /// The size of each append that has no response yet, in order.
     unanswered: VecDeque<usize>,
     bytes: usize,
-    /// Rings when an answer may be overdue; looked at only then.
+    /// Fires when a response may be overdue. The deadline is checked only then.
     alarm: Pin<Box<tokio::time::Sleep>>,
     heard: Instant,
-    /// Since when some append has been unanswered.
+    /// When `unanswered` last became non-empty.
     owed_since: Instant,
     /// [`Client::answer_within`]
     answer_within: &'s mut Duration,
@@ -244,7 +245,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
         Self { link, input, unanswered, bytes: 0, alarm, heard, owed_since: heard, answer_within, target, what }
     }
 
-    /// The next result; None once the input has ended and everything is answered.
+    /// Returns the next result, or None once the input has ended and all responses have arrived.
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         loop {
             match self.event().await? {
@@ -277,12 +278,12 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     }
 
     async fn event(&mut self) -> Option<Event> {
-        let room = self.bytes < PEER_UNACKNOWLEDGED_BYTES_MAX && self.unanswered.len() < PEER_APPENDS_MAX;
+        let has_capacity = self.bytes < PEER_UNACKNOWLEDGED_BYTES_MAX && self.unanswered.len() < PEER_APPENDS_MAX;
         let owed = !self.unanswered.is_empty();
         if self.input.is_none() && !owed {
             return None;
         }
-        let input = self.input.as_mut().filter(|_| room);
+        let input = self.input.as_mut().filter(|_| has_capacity);
         let can_send = input.is_some();
         let request = async {
             match input {
@@ -301,7 +302,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> io::Result<()> {
         let pieces = message::encode_append(request, &[]);
         let bytes = pieces.iter().map(Bytes::len).sum();
-        // No write waits for a learner, so its log can wait for writes.
+        // No commit waits for a learner, so its entries can be throttled.
         if self.link.peers.is_learner(self.target) {
             self.link.peers.catch_up().giver().give(bytes).await;
         }
@@ -310,18 +311,18 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
         self.bytes += bytes;
         self.link.send(message::APPEND, &pieces).await?;
         if is_first {
-            // Before it had all of it, there was nothing to answer.
+            // The timeout starts once the whole request is sent.
             self.heard = Instant::now();
             self.owed_since = self.heard;
         }
         Ok(())
     }
 
-    /// An error where the node needs what this one keeps no longer: openraft then offers it a checkpoint.
+    /// Fails the stream if the peer needs entries that are about to be purged. openraft then offers it a checkpoint.
     fn within_the_log(&self, result: StreamAppendResult<TypeConfig>) -> io::Result<StreamAppendResult<TypeConfig>> {
-        let goes_to = self.link.peers.log_goes_to.load(Ordering::Relaxed);
+        let purge_index = self.link.peers.purge_index.load(Ordering::Relaxed);
         match &result {
-            Ok(matched) if matched.map_or(0, |id| id.index()) < goes_to => {
+            Ok(matched) if matched.map_or(0, |id| id.index()) < purge_index => {
                 Err(io::Error::other("needs more than the log keeps"))
             }
             _ => Ok(result),
@@ -335,7 +336,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
 }
 
 impl Peers {
-    /// Who follows closely, to tell the followers; empty where this node does not lead.
+    /// Returns the in-sync voters to report to followers. Empty unless this node is the leader.
     fn in_sync(&self) -> Vec<u64> {
         use openraft::async_runtime::WatchReceiver;
         let Some(raft) = self.raft.get() else { return Vec::new() };
@@ -395,7 +396,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         };
         match self.ask(ask, ANSWER_WITHIN).await? {
             Answer::TakingOver => Ok(Ok(())),
-            other => Err(odd(&format!("{other:?} to a transfer of leadership"))),
+            other => Err(unexpected(&format!("{other:?} to a transfer of leadership"))),
         }
     }
 
@@ -419,7 +420,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         };
         self.peers.note_pulling(self.target, None);
         let offered = offered?;
-        let vote = self.judge(offered).map_err(|error| {
+        let vote = self.drop_on_error(offered).map_err(|error| {
             tracing::debug!(%error, "an offered checkpoint is not installed yet");
             StreamingError::Unreachable(Unreachable::from_string(error.to_string()))
         })?;
@@ -427,7 +428,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // Short at first: a restarted peer must be back in step before the next fault.
+        // Start with short delays, so that a restarted peer catches up before the next fault.
         let steps = [20, 50, 100, 200].into_iter().chain(std::iter::repeat(500));
         Some(Backoff::new(steps.map(Duration::from_millis)))
     }

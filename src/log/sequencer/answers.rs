@@ -1,11 +1,10 @@
-//! Answers on their way out. What a leader says from what it knows is true only while nobody else can lead, so it is
-//! looked at here, after the decision: with a lease it goes out, without one it waits for one.
+//! Sends the leader's responses, and holds them back while it has no lease. A response based on the leader's state is
+//! valid only while no other node can be the leader, so the lease is checked after the decision.
 //!
-//! - [`Action::Reply`](crate::leader::Action): a lease. `ReplyApplied`: nothing. `ReplyConfirmed`: that a quorum accepts
-//!   something sent after the decision.
-//! - Whatever waits here is given up with the refusal when the term ends, or when no quorum has been heard for
-//!   [`LOST_MS`]. Then nothing is decided any more either, until the lease is back: the term
-//!   is still this node's, and so are its stages.
+//! - [`Action::Reply`](crate::leader::Action) needs a valid lease. `ReplyApplied` needs nothing. `ReplyConfirmed` needs
+//!   a quorum to accept a message that was sent after the decision.
+//! - A held response is replaced by `NotLeader` when the term ends, or after [`LOST_MS`] without a quorum. New requests
+//!   are then refused too, until a quorum responds again. The node keeps its term and its open transactions meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,25 +20,25 @@ use crate::leader::request::{Response, Token};
 use crate::os::Instant;
 use crate::types::{Now, Refusal};
 
-/// A request that has no answer yet.
+/// A request that has no response yet.
 pub(super) struct Waiting {
     pub(super) sender: oneshot::Sender<Response>,
-    /// For EndTxn: when it came, and whether it commits.
+    /// For EndTxn: when it arrived, and whether it commits.
     pub(super) end_txn: Option<(Instant, bool)>,
 }
 
 impl Waiting {
     pub(super) fn answer(self, response: Response, meters: &Meters) {
-        // A refusal, answered at once, would make commits look fast.
+        // Refusals are not recorded: they are immediate, and would make commits look fast.
         if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
             meters.end_txn[usize::from(!commit)].record(came.elapsed());
         }
-        // The receiver is gone where the client is.
+        // The receiver is gone if the client has disconnected.
         let _ = self.sender.send(response);
     }
 }
 
-/// Tells the operator what changed with an outbox worker.
+/// Logs a change of an outbox worker's mode.
 pub(super) fn log_note(note: &OutboxNote) {
     let worker = &*note.client_id;
     match note.change {
@@ -48,34 +47,36 @@ pub(super) fn log_note(note: &OutboxNote) {
             tracing::warn!(
                 worker,
                 reason = why.name(),
-                "the outbox worker is served as any client: records, then offsets"
+                "the outbox worker falls back to separate entries for records and offsets"
             );
         }
-        Change::Tainted(why) => tracing::info!(worker, reason = ?why, "the outbox worker will be told to begin anew"),
-        Change::Evicted => tracing::info!(worker, "the outbox worker is told to begin anew, and its member is put out"),
+        Change::Tainted(why) => {
+            tracing::info!(worker, reason = ?why, "the outbox worker is tainted and will have to rejoin")
+        }
+        Change::Evicted => tracing::info!(worker, "the outbox worker is evicted from its group and must rejoin"),
     }
 }
 
-/// What an answer waits for.
+/// What a held response waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
     /// A lease.
     Lease,
-    /// That a quorum has accepted something sent after this.
+    /// A quorum's acceptance of a message sent after this time.
     Since(Sent),
 }
 
-/// An answer that waits.
+/// A response that is held back.
 pub(super) struct Held {
     waiting: Waiting,
     response: Response,
     need: Need,
-    /// Given up then (monotonic ms).
+    /// When it is replaced by `NotLeader`, in monotonic milliseconds.
     until_ms: u64,
 }
 
 impl Sequencer {
-    /// Answers from what the leader knows: if nobody else can have been elected by now.
+    /// Sends a response that is based on the leader's state, or holds it until the lease is valid.
     pub(super) fn reply(&self, state: &mut State, now: Now, token: Token, response: Response) {
         let nothing = response.claims_nothing();
         if nothing || state.term.is_some_and(|term| self.lease.is_valid(term)) {
@@ -84,7 +85,7 @@ impl Sequencer {
         self.hold(state, now, token, response, Need::Lease);
     }
 
-    /// Answers once a quorum has confirmed after now that this node leads the term of the decision.
+    /// Sends a response once a quorum has confirmed, after this call, that this node is still the leader.
     pub(super) fn reply_confirmed(&self, state: &mut State, now: Now, token: Token, response: Response) {
         let since = Sent::now();
         if response.claims_nothing() || state.term.is_some_and(|term| self.lease.is_confirmed(term, since)) {
@@ -93,7 +94,7 @@ impl Sequencer {
         self.hold(state, now, token, response, Need::Since(since));
     }
 
-    /// Sends an answer that is true whoever leads.
+    /// Sends a response that is valid whichever node is the leader.
     pub(super) fn send(&self, state: &mut State, token: Token, response: Response) {
         if let Some(waiting) = take(state, token) {
             self.send_to(state, waiting, response);
@@ -101,7 +102,7 @@ impl Sequencer {
     }
 
     fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
-        // While leadership moves, «not the leader» is told when it has moved: clients ask in vain before.
+        // During a handover, `NotLeader` is delayed until there is a new leader. An earlier retry would be wasted.
         if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
             state.parked.push(waiting);
         } else {
@@ -113,23 +114,23 @@ impl Sequencer {
         let Some(waiting) = take(state, token) else { return };
         let until_ms = now.mono_ms + LOST_MS;
         state.held.push_back(Held { waiting, response, need, until_ms });
-        self.ask_for_a_lease(state);
+        self.request_lease(state);
     }
 
-    /// Has a heartbeat sent, once for all who wait.
-    fn ask_for_a_lease(&self, state: &mut State) {
+    /// Triggers one heartbeat for all held responses.
+    fn request_lease(&self, state: &mut State) {
         self.lease.await_renewal();
-        let Some(running) = self.running.get().filter(|_| !state.asked) else { return };
-        state.asked = true;
+        let Some(running) = self.running.get().filter(|_| !state.lease_requested) else { return };
+        state.lease_requested = true;
         let raft = running.raft.clone();
         running.runtime.spawn(async move {
             if raft.trigger().heartbeat().await.is_err() {
-                tracing::debug!("raft has stopped; nothing confirms its leadership");
+                tracing::debug!("raft has stopped; the lease cannot be renewed");
             }
         });
     }
 
-    /// Sends what may be sent by now, and gives up what waited too long.
+    /// Sends the held responses that are ready, and refuses those that have waited too long.
     pub(super) fn release(&self, state: &mut State, now: Now) {
         if state.held.is_empty() {
             return;
@@ -154,29 +155,29 @@ impl Sequencer {
         for (waiting, response) in gone {
             self.send_to(state, waiting, response);
         }
-        state.asked = false;
+        state.lease_requested = false;
         if !state.held.is_empty() {
-            self.ask_for_a_lease(state);
+            self.request_lease(state);
         }
     }
 
-    /// Gives up every answer that waits.
+    /// Replaces every held response by `NotLeader`.
     pub(super) fn refuse_held(&self, state: &mut State) {
-        state.asked = false;
+        state.lease_requested = false;
         for held in std::mem::take(&mut state.held) {
             self.send_to(state, held.waiting, Response::Refused(Refusal::NotLeader));
         }
     }
 
-    /// Notes that the quorum is gone, or back. Without one nobody is served, and whoever waits is told to ask elsewhere:
-    /// the fate of what is proposed is unknown.
+    /// Tracks the loss and return of the quorum. On a loss, the results of proposals in flight become unknown, and all
+    /// other waiting requests are refused with `NotLeader`.
     pub(super) fn follow_quorum(self: &Arc<Self>, state: &mut State) {
         let Some(term) = state.term else {
-            // One whose first entry reaches no quorum never begins to serve, and raft calls it the leader all the same.
+            // A leader whose first entry reaches no quorum never starts its term, but Raft still reports it as leader.
             let alone = state.leading.is_some_and(|term| self.lease.is_lost(term, state.elected));
             return self.alone.store(alone, Ordering::Relaxed);
         };
-        // One that lets go has given its lease up itself.
+        // During a handover, the leader revokes its lease on purpose.
         if state.handing_over {
             return;
         }
@@ -184,13 +185,13 @@ impl Sequencer {
         if lost == state.lost {
             return;
         }
-        let _whole = WholeOrDead;
+        let _guard = WholeOrDead;
         state.lost = lost;
-        self.show_serving(state);
+        self.publish_serving(state);
         if !lost {
-            return tracing::info!(term = term.0, "a quorum answers again; this node goes on serving");
+            return tracing::info!(term = term.0, "the quorum is back; this node serves requests again");
         }
-        tracing::warn!(term = term.0, "no quorum answers; clients are told to look for another leader");
+        tracing::warn!(term = term.0, "the quorum is lost; this node refuses requests");
         self.lease.await_renewal();
         self.refuse_held(state);
         let waits = state.proposals.iter_mut().filter(|(_, unknown)| !**unknown);
@@ -204,19 +205,19 @@ impl Sequencer {
         for ticket in tickets {
             self.event(state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
         }
-        // Members that wait for a rebalance: what the leader will say to them later goes to nobody.
-        state.given_up = Token(state.next_token);
+        // Refuse the rest, such as group members that wait for a rebalance. The leader's later responses are dropped.
+        state.refused_before = Token(state.next_token);
         for waiting in std::mem::take(&mut state.waiting).into_values() {
             self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
         }
     }
 }
 
-/// Who waits for that answer; nobody if it was given up.
+/// Removes and returns the request that waits for a response. None if it was refused already.
 fn take(state: &mut State, token: Token) -> Option<Waiting> {
     let waiting = state.waiting.remove(&token);
-    if waiting.is_none() && token >= state.given_up {
-        tracing::error!(?token, "a request is answered once");
+    if waiting.is_none() && token >= state.refused_before {
+        tracing::error!(?token, "dropped a second response to a request");
     }
     waiting
 }
