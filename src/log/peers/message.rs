@@ -18,7 +18,7 @@ use super::super::cross_check::Report;
 use super::super::entry::{EntryError, Node};
 use super::super::membership::{Change, Changed, MembershipError};
 use super::super::overview::Overview;
-use super::super::raft_types::{self, LogId, TypeConfig, Vote, index_and_term, log_id};
+use super::super::raft_types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term, log_id};
 use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};
 
@@ -287,6 +287,11 @@ pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig
     }
     let mut entries = Vec::with_capacity(heads.len());
     for (term, index, len) in heads {
+        // An older leader can send a gap after it has purged its log. Raft does not check, and the WAL would fail.
+        let previous = entries.last().map_or(prev_log_id, |entry: &RaftEntry| Some(entry.log_id));
+        if Some(index.0) != previous.map_or(Some(0), |id| id.index().checked_add(1)) {
+            return Err(EntryError::Lengths);
+        }
         if len > body.len() {
             return Err(EntryError::Truncated);
         }
@@ -383,7 +388,7 @@ pub fn of_id((term, index): Id) -> LogId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::raft_types::{Proposal, RaftEntry};
+    use crate::log::raft_types::Proposal;
     use crate::state::command::{Command, Entry};
 
     fn append() -> AppendEntriesRequest<TypeConfig> {
@@ -409,6 +414,16 @@ mod tests {
         assert_eq!(bytes(&got.entries), bytes(&sent.entries));
         for cut in 0..body.len() {
             assert!(decode_append(body.slice(..cut)).is_err(), "cut at {cut}");
+        }
+    }
+
+    #[test]
+    fn an_append_with_a_gap_is_rejected() {
+        let (mut before_first, mut between) = (append(), append());
+        before_first.prev_log_id = Some(of_id((1, 4)));
+        between.entries[1].log_id = of_id((2, 11));
+        for request in [before_first, between] {
+            assert!(decode_append(encode_append(&request, &[]).concat().into()).is_err());
         }
     }
 

@@ -65,3 +65,16 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
 async fn openrafts_suite_passes() {
     Suite::test_all(Builder).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replication_read_never_starts_later_than_it_asked() {
+    use openraft::RaftLogReader;
+    use openraft::storage::RaftLogStorageExt;
+    let (_guard, mut store, _) = Builder.build().await.unwrap();
+    let id = |index| raft_types::log_id(LogIndex(index), Term(1));
+    let entries = (0..6).map(|index| RaftEntry { log_id: id(index), payload: EntryPayload::Blank });
+    store.blocking_append(entries).await.unwrap();
+    store.purge(id(2)).await.unwrap();
+    assert!(store.limited_get_log_entries(1, 6).await.unwrap().is_empty());
+    assert_eq!(store.limited_get_log_entries(3, 6).await.unwrap()[0].log_id, id(3));
+}
