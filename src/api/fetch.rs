@@ -390,7 +390,7 @@ fn read_part(
         }
         Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(context)),
         // The damage is logged once where it is found, not here: clients retry without a pause.
-        Err(SegmentError::Damaged { .. }) => Err(E::KafkaStorageError),
+        Err(SegmentError::Damaged { .. }) => Err(errors::storage_error(ApiKey::Fetch, context.version)),
         Err(error @ SegmentError::Io { .. }) => {
             tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
             Err(errors::storage_error(ApiKey::Fetch, context.version))
