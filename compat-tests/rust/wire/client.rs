@@ -193,7 +193,13 @@ impl Broker {
     /// Sends the node a signal, if this test started it.
     pub fn signal(&self, signal: &str) {
         if let Some((node, _)) = &self.started {
-            assert!(Command::new("kill").args([signal, &node.id().to_string()]).status().unwrap().success());
+            assert!(
+                Command::new("sh")
+                    .args(["-c", "kill $0 $1", signal, &node.id().to_string()])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
         }
     }
 

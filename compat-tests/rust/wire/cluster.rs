@@ -190,7 +190,7 @@ impl Cluster {
 
     fn signal(&self, node: usize, signal: &str) {
         let pid = self.nodes[node - 1].id().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        assert!(Command::new("sh").args(["-c", "kill $0 $1", signal, &pid]).status().unwrap().success());
     }
 
     /// Stops a node with SIGTERM.
