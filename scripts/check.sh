@@ -6,6 +6,7 @@ cd "$(dirname "$0")/.."
 stage() { printf '== %s (%ss)\n' "$1" "$SECONDS"; }
 stage fmt;    cargo fmt --check
 stage clippy; cargo clippy --locked --all-targets -- -D warnings
+stage clippy-simulation; cargo clippy --locked --features simulation --test sim -- -D warnings
 stage test;   cargo test --locked --lib
 # A mutant that does not apply proves nothing about the fault checker.
 stage mutants; for patch in scripts/mutants/*.patch; do git apply --check "$patch"; done

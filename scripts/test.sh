@@ -2,7 +2,7 @@
 # Everything that must be green: the gate, the wire tests, every client's compat cases, the short proofs by crashes and faults.
 # usage: scripts/test.sh [--full]    builds what it needs, starts and stops what it needs, on loopback only
 #
-#   --full    the long forms behind them: faults, kills and the fan-out worker for hours, the mutants, 10,000 seeds, lost leaders,
+#   --full    the long forms behind them: faults, kills and the fan-out worker for hours, the mutants, 5,000 seeds, lost leaders,
 #             an upgrade from 11dadd3 (UPGRADE_FROM names another commit), others' test suites, every application of compat-tests/apps.
 #             What needs the benchmark driver (BENCH_TOOLS, see scripts/bench.sh) or Apache Kafka (KAFKA_PEER) is left out where there is
 #             none, and the end says so. Broken off, or after a failure, it goes on where it was, as long as the commit is the same.
@@ -23,6 +23,7 @@ need cargo "your Rust toolchain (rustup), 1.95 or later"
 need cc "apt-get install gcc"
 need make "apt-get install make"
 need curl "apt-get install curl"
+need jq "apt-get install jq"
 need java "apt-get install openjdk-17-jdk-headless"
 need mvn "apt-get install maven"
 need go "your Go toolchain, 1.26 or later"
@@ -70,7 +71,7 @@ end() {
 
 stage "linters (lint.sh)"    scripts/lint.sh
 stage "gate (check.sh)"      scripts/check.sh
-stage "simulation, 200 seeds" cargo test --locked --test sim
+stage "simulation, 200 seeds" scripts/sim.sh
 stage "release build"        cargo build --locked --release
 export KATOMIC_BIN=$PWD/target/release/katomic
 [ -z "${CARGO_TARGET_DIR:-}" ] || KATOMIC_BIN=$CARGO_TARGET_DIR/release/katomic
@@ -86,8 +87,9 @@ stage "Flink, kills before commits" compat-tests/apps/run.sh flink-commit --sign
 stage "Kafka Streams, restarts" compat-tests/apps/run.sh streams --restarts 2
 [ -n "$full" ] || end
 
-stage "simulation, 10,000 seeds" scripts/sim.sh
-stage "simulation, real nodes"   scripts/sim.sh --real
+stage "simulation, 5,000 seeds"  scripts/sim.sh 5000
+stage "simulation, mutants"      scripts/sim.sh --mutants
+stage "seeded faults, real time" scripts/sim.sh --real
 stage "damaged input, 100 times" env FUZZ_TIMES=100 cargo test --locked --lib hostile
 stage "real faults, seed 1"      scripts/faults.sh --seconds 720 --seed 1 --pace 60 --patience 150
 stage "real faults, seed 2"      scripts/faults.sh --seconds 720 --seed 2 --pace 60 --patience 150

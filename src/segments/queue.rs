@@ -24,7 +24,7 @@ use super::staged::StagedRun;
 use super::tail::{Partition, TailBatch};
 use super::{OnInstalled, SegmentError};
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
-use crate::os::{Condvar, Instant, mpsc};
+use crate::os::{Condvar, Instant};
 use crate::types::{LogIndex, Term, TopicId};
 
 /// How long the writer waits for more jobs.
@@ -72,10 +72,10 @@ pub(super) enum Job {
     Install(InstallJob),
     /// Notify the sender when everything before this is written.
     #[cfg(test)]
-    Flush(mpsc::Sender<()>),
+    Flush(std::sync::mpsc::Sender<()>),
     /// Notify the sender when no compaction is running or waiting.
     #[cfg(test)]
-    Settle(mpsc::Sender<()>),
+    Settle(std::sync::mpsc::Sender<()>),
 }
 
 impl Job {

@@ -90,7 +90,10 @@ pub fn strike(world: &mut World, fault: Fault) {
         }
         Fault::ResetLinks(node) => world.network.reset(node),
         Fault::CutClients(node, up, down) => (world.links.cut_up[node], world.links.cut_down[node]) = (up, down),
-        Fault::Pause(node, ms) => world.places[node].paused_until_us = world.now_us + ms * 1_000,
+        Fault::Pause(node, ms) if world.places[node].node.is_some() => {
+            world.places[node].paused_until_us = world.now_us + ms * 1_000;
+        }
+        Fault::Pause(..) => {}
         Fault::Wall(node, offset_ms) => world.set_wall_offset(node, offset_ms),
         Fault::Lossy(per_mille) => world.links.loss_per_mille = per_mille,
         Fault::Transfer(node, to) => {

@@ -102,7 +102,8 @@ fn latency(world: &mut World) {
     must_keep_writing(world, WRITE_WITHIN_MS);
     let leader = roles(world)[0];
     world.crash(leader);
-    must_keep_writing(world, WRITE_WITHIN_MS);
+    // With a round trip near the spread of the election timeouts, about every second election is a split vote.
+    must_keep_writing(world, 3 * WRITE_WITHIN_MS);
 }
 
 /// Of five nodes one is dead, and the leader reaches only one follower. That one and the other two are a majority.

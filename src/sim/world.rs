@@ -238,7 +238,7 @@ impl World {
     /// Returns whether an event is for a node or a client that is paused.
     fn must_wait(&self, event: &Event) -> bool {
         match event {
-            Event::Arrive(conn) => self.places[self.conns[conn].node].paused_until_us > self.now_us,
+            Event::Arrive(conn) => self.places[self.conns[conn].node].paused_until_us > 0,
             Event::Return(conn) => self.are_clients_paused && self.conns[conn].client != PROBE,
             Event::Wake(_) => self.are_clients_paused,
             Event::Tick | Event::Gone(_) | Event::Fault(_) => false,

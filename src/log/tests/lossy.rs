@@ -1,9 +1,8 @@
-//! Level B of the simulation: real nodes, and a network and disks that fail by a seed.
+//! Seeded faults against real nodes on real threads and sockets. This covers the races that the simulator cannot play.
 //!
-//! See `src/docs/decisions/0003-the-simulator-has-two-levels.md`. From the seed come what fails, when, for how long, and what a
-//! power cut leaves; from the machine come the threads, the sockets, the clocks, and so who leads when. A failure
-//! is evidence: its report has the seed and what happened. `SIM_SEED=n cargo test --lib lossy::one_seed -- --ignored` tries a
-//! seed again, `scripts/sim.sh --real N` runs many.
+//! The seed decides what fails and when, and what a power cut leaves. The machine decides the rest, so a run does not
+//! replay. `SIM_SEED=n cargo test --lib lossy::one_seed -- --ignored` tries a seed again, and `scripts/sim.sh --real`
+//! runs many.
 
 use std::io::Write;
 use std::sync::atomic::Ordering;

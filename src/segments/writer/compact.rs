@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
-use crate::os::mpsc;
 use crate::segments::compaction::{Pending, Replaced, Step};
 use crate::segments::repair::ReplaceJob;
 use crate::segments::segment::{Kind, Segment};
@@ -29,7 +28,7 @@ pub(super) struct Compactions {
     /// Tails to evict up to an offset, because those records were compacted or their staged run is copied.
     pub tails: BTreeMap<TopicPartition, i64>,
     #[cfg(test)]
-    settling: Vec<mpsc::Sender<()>>,
+    settling: Vec<std::sync::mpsc::Sender<()>>,
 }
 
 impl Compactions {
@@ -256,7 +255,7 @@ impl Writer {
     }
 
     #[cfg(test)]
-    pub(super) fn settle(&mut self, done: mpsc::Sender<()>) {
+    pub(super) fn settle(&mut self, done: std::sync::mpsc::Sender<()>) {
         self.compactions.settling.push(done);
         self.resume_repaired();
         self.compact_next();

@@ -37,6 +37,7 @@ pub struct Place {
     /// The speed of the monotonic clock, in thousandths.
     rate: u64,
     wall_offset_ms: i64,
+    /// When a paused process continues. 0 once it has.
     pub paused_until_us: u64,
     /// A fault of its disk is pending, so the node may fail.
     pub may_fail: bool,
