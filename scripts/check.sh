@@ -9,6 +9,6 @@ stage clippy; cargo clippy --locked --all-targets -- -D warnings
 stage clippy-simulation; cargo clippy --locked --features simulation --test sim -- -D warnings
 stage test;   cargo test --locked --lib
 # A mutant that does not apply proves nothing about the fault checker.
-stage mutants; for patch in scripts/mutants/*.patch; do git apply --check "$patch"; done
+stage mutants; for patch in scripts/mutants/*.patch scripts/sim/mutants.patch; do git apply --check "$patch"; done
 stage doc;    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --document-private-items
 stage done

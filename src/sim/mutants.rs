@@ -1,6 +1,6 @@
 //! Faults that break the nodes' promises on purpose, to show that the invariants notice.
 //!
-//! These are injected around the node. Mutants of the node's own code are patches: `scripts/mutants.sh --sim`.
+//! These are injected around the node. Mutants of the node's own code are a patch: `scripts/sim.sh --mutants`.
 
 use serde::{Deserialize, Serialize};
 
