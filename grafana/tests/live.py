@@ -14,7 +14,7 @@ from prometheus import Prometheus, dashboards, filled_in
 # Panels and rules that rightly show nothing in a healthy cluster: name, and why.
 EMPTY = {}
 
-# What the nodes of a cluster under load have, with the labels of each (surface.md §4, A and B). Redpanda's names and labels
+# What the nodes of a cluster under load have, with the labels of each. Redpanda's names and labels
 # are Redpanda's, so that its dashboards and alerts work.
 TOPIC = ("redpanda_namespace", "redpanda_topic")
 PARTITION = (*TOPIC, "redpanda_partition")
