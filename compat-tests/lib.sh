@@ -140,7 +140,7 @@ end_own_cluster() {
 
 # Where Apache Kafka's launcher is; only for --target kafka.
 kafka_peer() {
-  local dir=${KAFKA_PEER:-$ROOT/../shared/peers/kafka}
+  local dir=${KAFKA_PEER:-$COMPAT/kafka}
   [ -x "$dir/up" ] ||
     die "no Apache Kafka launcher at $dir: set KAFKA_PEER to the folder that holds its 'up' and 'down' scripts"
   (cd "$dir" && pwd)

@@ -11,8 +11,10 @@
 #               (flat stores 21 GB and needs 28 GB of free disk). Three nodes: plain fsync tuned tv1 floor checks flat fused
 #   --resume    goes on with a run that was broken off, the newest or that in DIR, with its options: what gave figures stays
 #
-# Needs the benchmark driver, the Kafka launcher and the floor: BENCH_TOOLS names the folder with yardstick/, peers/kafka/ and
-# floor/ (default: shared/ beside this repository). Output: target/bench/<time>/ with each run's JSON lines; the table at
+# Uses the driver in scripts/bench/driver, the Kafka launcher in compat-tests/kafka and the minimal server in scripts/bench/floor.
+# BENCH_TOOLS can name a folder with other copies of them, as yardstick/, peers/kafka/ and floor/.
+#
+# Output: target/bench/<time>/ with each run's JSON lines; the table at
 # the end holds the worst round of each ratio, the targets, and a verdict; under a must that is missed stand its rounds, with the
 # share of the cores that a virtual machine's host took in each. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the ports,
 # KATOMIC_BIN=path does not build.

@@ -13,7 +13,7 @@
 # of which the worst counts. The nodes' own histograms have no such gaps, and say which phase (an offer, the pull of the
 # checkpoint, the log behind it) costs what: `join-series.awk`.
 #
-# Needs the benchmark driver as scripts/bench.sh does (BENCH_TOOLS). KATOMIC_BIN=path does not build. Everything runs on
+# The driver is scripts/bench/driver (for BENCH_TOOLS see scripts/bench.sh). KATOMIC_BIN=path does not build. Everything runs on
 # this machine and its one disk, so the quiet figures are those of four nodes that share it.
 #
 # The last line is `join: PASS ...` or `join: FAIL ...`; p99 of writes must stay below 3 times the quiet one, by the driver and by
@@ -36,8 +36,7 @@ while [ $# -gt 0 ]; do
 done
 # Twice the most that any node took while one joined 6.2 GiB (300 MiB). Whoever keeps in memory what is pulled takes GiB.
 memory_limit_mib=600
-tools=${BENCH_TOOLS:-$PWD/../shared}
-[ -x "$tools/yardstick/yardstick" ] || { echo "no benchmark driver in $tools (set BENCH_TOOLS)" >&2; exit 2; }
+. scripts/bench/tools.sh
 if [ -z "${KATOMIC_BIN:-}" ]; then cargo build --locked --release; fi
 bin=${KATOMIC_BIN:-${CARGO_TARGET_DIR:-target}/release/katomic}
 
@@ -66,7 +65,7 @@ start() {
   pids[$1]=$!
 }
 cluster() { "$bin" cluster --admin-addr "$(admin 1)" "$@"; }
-produce() { "$tools/yardstick/yardstick" produce --bootstrap "$(kafka 1)" --keep-topics --max-bytes 100GB "$@"; }
+produce() { "$driver" produce --bootstrap "$(kafka 1)" --keep-topics --max-bytes 100GB "$@"; }
 # Not without warming up: a driver's first second is that of code which is not compiled yet, 170 ms with everything quiet.
 measure() { produce --rate "$rate" --warmup 5 --duration "$seconds" 2>>"$dir/yardstick.log"; }
 p99() { grep -o '"ack_p99_ms":[0-9.]*' "$1" | cut -d: -f2 | sort -g | tail -1; }

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Lints what is not Rust: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go. Never writes to the tree.
+# Lints what scripts/check.sh does not: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go, and
+# rustfmt and clippy for the crate in scripts/bench/floor. Never writes to the tree.
 # usage: scripts/lint.sh
 #
 # It checks every file that git does not ignore, except those in scripts/lint/exempt.txt. mypy leaves out tests
@@ -11,6 +12,7 @@ cd "$ROOT"
 CONFIG=$ROOT/scripts/lint
 VENV=$COMPAT_CACHE/lint-venv
 
+need cargo "your Rust toolchain (rustup), 1.95 or later"
 need git "apt-get install git"
 need shellcheck "apt-get install shellcheck"
 need python3 "apt-get install python3 python3-venv"
@@ -49,6 +51,10 @@ for folder in "${!go_packages[@]}"; do
   need go "your Go toolchain, 1.26 or later"
   (cd "$folder" && go vet -mod=readonly .) || failed+=("go vet in $folder")
 done
+floor=scripts/bench/floor/Cargo.toml
+cargo fmt --check --manifest-path "$floor" || failed+=("rustfmt of the floor")
+cargo clippy --quiet --locked --manifest-path "$floor" --target-dir "$COMPAT_CACHE/lint-floor" -- -D warnings ||
+  failed+=("clippy of the floor")
 
 if [ ${#failed[@]} -gt 0 ]; then
   echo "lint: FAIL$(printf ' [%s]' "${failed[@]}")"

@@ -4,8 +4,7 @@
 #
 #   --full    the long forms behind them: faults, kills and the fan-out worker for hours, the mutants, 5,000 seeds, lost leaders,
 #             an upgrade from 11dadd3 (UPGRADE_FROM names another commit), others' test suites, every application of compat-tests/apps.
-#             What needs the benchmark driver (BENCH_TOOLS, see scripts/bench.sh) or Apache Kafka (KAFKA_PEER) is left out where there is
-#             none, and the end says so. Broken off, or after a failure, it goes on where it was, as long as the commit is the same.
+#             Broken off, or after a failure, it goes on where it was, as long as the commit is the same.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -40,7 +39,7 @@ python3 -c 'import ensurepip, venv' 2>/dev/null || { echo "missing: Python's ven
 passed=
 [ -z "$full" ] || passed=${CARGO_TARGET_DIR:-$PWD/target}/test/$(git rev-parse HEAD)-$(git diff HEAD | cksum | cut -d ' ' -f 1)
 report=() number=0
-stages=$(if [ -n "$full" ]; then cat scripts/test.sh; else sed '/ || end$/q' scripts/test.sh; fi | grep -cE '^(stage|driven|with_kafka) "')
+stages=$(if [ -n "$full" ]; then cat scripts/test.sh; else sed '/ || end$/q' scripts/test.sh; fi | grep -cE '^stage "')
 stage() { # name, command...
   local name=$1 from=$SECONDS; shift
   number=$((number + 1))
@@ -52,16 +51,6 @@ stage() { # name, command...
   "$@"
   report+=("$(printf '%-28s %5ss' "$name" $((SECONDS - from)))")
   [ -z "$full" ] || { mkdir -p "$passed" && touch "$passed/$name"; }
-}
-driven() { # likewise, with the benchmark driver, which is no part of this repository
-  if [ -x "${BENCH_TOOLS:-$PWD/../shared}/yardstick/yardstick" ]; then stage "$@"; return; fi
-  number=$((number + 1))
-  report+=("$1: LEFT OUT, there is no benchmark driver")
-}
-with_kafka() { # likewise, with Apache Kafka's launcher
-  if (. compat-tests/lib.sh && kafka_peer) >/dev/null 2>&1; then stage "$@"; return; fi
-  number=$((number + 1))
-  report+=("$1: LEFT OUT, KAFKA_PEER names no launcher of Apache Kafka")
 }
 end() {
   printf '\n=== stages\n'
@@ -109,7 +98,7 @@ stage "Debezium, 10 restarts"    compat-tests/apps/run.sh debezium --restarts 10
 stage "Spring, 10 restarts"      compat-tests/apps/run.sh spring --restarts 10
 stage "Quix Streams, 10 restarts" compat-tests/apps/run.sh quix --restarts 10
 stage "fan-out worker, 10 restarts" compat-tests/apps/run.sh fanout --restarts 10
-with_kafka "applications on Kafka" compat-tests/apps/run.sh all --target kafka --restarts 2
+stage "applications on Kafka" compat-tests/apps/run.sh all --target kafka --restarts 2
 stage "full disk"                scripts/full_disk.sh
 stage "a transaction of 4 GiB"   scripts/large_transaction.sh
 stage "little memory"            scripts/low_memory.sh
@@ -125,8 +114,8 @@ stage "upgrade"                  scripts/upgrade.sh --from "${UPGRADE_FROM:-11da
 stage "the page for people"      scripts/status_page.sh
 stage "others' suites"           compat-tests/run.sh upstream
 # Four nodes with 8 GiB each, and their logs.
-driven "a node joins"            scripts/join.sh
+stage "a node joins"             scripts/join.sh
 # Only that every run gives figures: what they must be holds for a quiet machine, and takes hours.
-driven "benchmark, quick form"   scripts/bench.sh --quick
-driven "benchmark, quick form, three nodes" scripts/bench.sh --nodes 3 --quick
+stage "benchmark, quick form"    scripts/bench.sh --quick
+stage "benchmark, quick form, three nodes" scripts/bench.sh --nodes 3 --quick
 end

@@ -8,7 +8,7 @@ recovery() {
   katomic_down
   local unbounded=(--set katomic.checkpoint.bytes=1099511627776 --set katomic.checkpoint.interval.ms=86400000)
   katomic_up recovery "${unbounded[@]}"
-  "$tools/yardstick/yardstick" produce --size 1KiB --max-bytes "$log" --warmup 0 --duration 60 --keep-topics --bootstrap "$katomic" \
+  "$driver" produce --size 1KiB --max-bytes "$log" --warmup 0 --duration 60 --keep-topics --bootstrap "$katomic" \
     >"$out/recovery-fill.jsonl" 2>"$out/recovery-fill.err"
   katomic_end KILL
   local bytes
@@ -22,7 +22,7 @@ recovery() {
 store() { # address, MB
   say "storing $2 MB in $1"
   # It ends when all is sent. The time is only for a disk that is hardly alive.
-  "$tools/yardstick/yardstick" produce --size 1MB --max-bytes "$2MB" --warmup 0 --duration 3600 --keep-topics --bootstrap "$1" \
+  "$driver" produce --size 1MB --max-bytes "$2MB" --warmup 0 --duration 3600 --keep-topics --bootstrap "$1" \
     >"$out/flat-fill-$2.jsonl" 2>"$out/flat-fill-$2.err" || { tail -3 "$out/flat-fill-$2.err" >&2; exit 1; }
 }
 stored() { # port of a node: the MB that it has. The table shows them, so a fill that fell short cannot hide.

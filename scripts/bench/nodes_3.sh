@@ -5,7 +5,7 @@ only=${only:-plain,fsync,tuned,tv1,floor,checks,flat,fused}
 
 older() {
   kafka_up tv1
-  [ -n "$counting" ] || "$tools/peers/kafka/tool" features --bootstrap-server "${kafka%%,*}" downgrade --feature transaction.version=1 >&2
+  [ -n "$counting" ] || "$kafka_launcher/tool" features --bootstrap-server "${kafka%%,*}" downgrade --feature transaction.version=1 >&2
   exercise_kafka
   pair tv1-ten "$warmup" "$kafka" kafka txn --producers 10
   pair tv1-hundred "$crowd" "$kafka" kafka txn --producers 100
@@ -28,7 +28,7 @@ flat() {
   [ -z "$quick" ] || many=490
   alone flat-few txn --rounds "$rounds"
   [ -n "$counting" ] || is_there flat-many ||
-    "$tools/peers/kafka/tool" topics --bootstrap-server "${katomic%%,*}" --create --topic flat --partitions "$many" >&2 || true
+    "$kafka_launcher/tool" topics --bootstrap-server "${katomic%%,*}" --create --topic flat --partitions "$many" >&2 || true
   alone flat-many txn --rounds "$rounds"
 }
 

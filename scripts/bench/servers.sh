@@ -1,9 +1,7 @@
 # Servers and runs of bench.sh, which sources this. A plan is gone through twice: first only to count what there is to do.
 # shellcheck shell=bash disable=SC2154
 
-tools=${BENCH_TOOLS:-$PWD/../shared}
-[ -x "$tools/yardstick/yardstick" ] || { echo "no benchmark driver in $tools (set BENCH_TOOLS)" >&2; exit 2; }
-tools=$(cd "$tools" && pwd)
+. scripts/bench/tools.sh
 
 kafka_port=${BENCH_KAFKA_PORT:-19392} katomic_port=${BENCH_KATOMIC_PORT:-19592}
 floor_port=$((katomic_port + 100)) beside_port=$((katomic_port + 40))
@@ -71,7 +69,7 @@ metrics() { # name: what each node counted, in files of their own
 
 # === The others ===
 
-kafka_down() { [ -n "$counting" ] || "$tools/peers/kafka/down" --data "$out/kafka" --wipe >/dev/null 2>&1 || true; }
+kafka_down() { [ -n "$counting" ] || "$kafka_launcher/down" --data "$out/kafka" --wipe >/dev/null 2>&1 || true; }
 kafka_up() { # name, further options of its launcher
   [ -z "$counting" ] || return 0
   local name=$1
@@ -79,17 +77,17 @@ kafka_up() { # name, further options of its launcher
   kafka_down
   [ "$nodes" = 3 ] || set -- --single "$@"
   say "Kafka starts: $name"
-  kafka=$("$tools/peers/kafka/up" --fresh --data "$out/kafka" --port "$kafka_port" "$@")
+  kafka=$("$kafka_launcher/up" --fresh --data "$out/kafka" --port "$kafka_port" "$@")
 }
 exercise_kafka() {
   [ -z "$counting" ] || return 0
   say "exercising Kafka for $exercise s: a JVM's first minute says little about its second"
-  "$tools/yardstick/yardstick" txn --bootstrap "$kafka" --producers 10 --warmup 0 --duration "$exercise" --rounds 1 >/dev/null 2>&1 || true
+  "$driver" txn --bootstrap "$kafka" --producers 10 --warmup 0 --duration "$exercise" --rounds 1 >/dev/null 2>&1 || true
 }
 floor_up() { # further options of the floor
-  [ -n "$counting" ] || floor=$("$tools/floor/floor" up "fsync$([ "$nodes" = 1 ] || echo "$nodes")" --port "$floor_port" "$@" | tail -1)
+  [ -n "$counting" ] || floor=$("$floor_launcher" up "fsync$([ "$nodes" = 1 ] || echo "$nodes")" --port "$floor_port" "$@" | tail -1)
 }
-floor_down() { [ -n "$counting" ] || "$tools/floor/floor" down >/dev/null 2>&1 || true; }
+floor_down() { [ -n "$counting" ] || "$floor_launcher" down >/dev/null 2>&1 || true; }
 cleanup() {
   [ -z "$watcher" ] || kill "$watcher" 2>/dev/null || true
   katomic_down
@@ -110,7 +108,7 @@ watch_host() {
   watcher=$!
 }
 
-y() { "$tools/yardstick/yardstick" "$@" --duration "$duration"; }
+y() { "$driver" "$@" --duration "$duration"; }
 is_there() { [ -s "$out/$1.done" ]; }
 # What is still to be measured, in seconds: each run counts when its turn comes.
 progress() { # name, seconds that it takes
