@@ -1,5 +1,5 @@
 //! Offsets and records of a transaction are committed together, and what a group consumes it consumes once: a commit starts
-//! where the one before it ended (KIP-447; Jepsen's Kafka workload with transactions; transactions.md §6).
+//! where the one before it ended (KIP-447; Jepsen's Kafka workload with transactions; docs/transactions.md).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! An OffsetFetch that was sent after a commit was acknowledged does not look behind it (linearizability of a group's offsets;
-//! Jepsen's Kafka workload: inconsistent offsets; transactions.md §6).
+//! Jepsen's Kafka workload: inconsistent offsets; docs/transactions.md).
 
 use std::sync::Arc;
 

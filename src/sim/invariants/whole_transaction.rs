@@ -1,5 +1,5 @@
 //! A transaction becomes visible whole, in one step, and only if its client asked for that (atomicity; Jepsen's Kafka
-//! workload: partial transaction, G1b; transactions.md §1).
+//! workload: partial transaction, G1b; docs/transactions.md).
 
 use std::collections::BTreeSet;
 
