@@ -1,6 +1,7 @@
-//! Style as a test: who may import whom, how long files and functions may be, and which words stand for sloppiness.
+//! Tests of the repository's rules: imports between modules, the lengths of files, functions and comments, file names,
+//! and references to documents.
 //!
-//! Reads the sources as text. A rule that fails the build needs no reviewer; an exception is a line here, with its reason.
+//! They read the sources as text. An exception is a line in this file, with its reason.
 
 use std::path::{Path, PathBuf};
 
@@ -8,10 +9,12 @@ use std::path::{Path, PathBuf};
 const FILE_LINES_MAX: usize = 500;
 /// Lines of a function.
 const FUNCTION_LINES_MAX: usize = 70;
+/// Characters of a comment line.
+const COMMENT_COLUMNS_MAX: usize = 120;
 /// Functions that may be longer, at most 2 % of all: (file, function, why).
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
-/// Room, and the rooms it may import (architecture.md, «Who may import whom»).
+/// Each module, and the modules that it may import (docs/architecture.md).
 const IMPORTS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("config", &["types"]),
@@ -32,11 +35,11 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("cli", &["config", "server", "wal", "segments", "log", "disk"]),
 ];
 
-/// Crates that only these rooms may name.
+/// Crates that only these modules may name.
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
     ("kafka_protocol", &["api", "segments", "cli"]),
-    ("tokio", &["os", "log", "read", "api", "net", "admin", "cli", "server", "traces"]),
+    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces"]),
     ("dashmap", &["segments", "read", "log", "net"]),
     ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces"]),
 ];
@@ -48,17 +51,17 @@ struct Source {
     /// Path below `src`, with `/`.
     path: String,
     /// First folder, or the file's stem.
-    room: String,
+    module: String,
     /// Lines in front of the inline tests.
     lines: Vec<String>,
 }
 
 impl Source {
     fn new(path: String, text: &str) -> Self {
-        let room = path.split('/').next().expect("not empty").trim_end_matches(".rs").to_owned();
+        let module = path.split('/').next().expect("not empty").trim_end_matches(".rs").to_owned();
         let lines: Vec<String> = text.lines().map(str::to_owned).collect();
         let tests = lines.windows(2).position(|pair| pair[0] == "#[cfg(test)]" && opens_inline_module(&pair[1]));
-        Self { path, room, lines: lines[..tests.unwrap_or(lines.len())].to_vec() }
+        Self { path, module, lines: lines[..tests.unwrap_or(lines.len())].to_vec() }
     }
 }
 
@@ -70,7 +73,7 @@ fn opens_inline_module(line: &str) -> bool {
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut files = Vec::new();
-    collect(&root, &mut files);
+    collect(&root, "rs", &mut files);
     files.sort();
     files
         .into_iter()
@@ -91,12 +94,12 @@ fn is_test(path: &str) -> bool {
         || name == "golden.rs"
 }
 
-fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
+fn collect(folder: &Path, extension: &str, files: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).expect("readable folder") {
         let path = entry.expect("readable entry").path();
         if path.is_dir() {
-            collect(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            collect(&path, extension, files);
+        } else if path.extension().is_some_and(|found| found == extension) {
             files.push(path);
         }
     }
@@ -112,16 +115,16 @@ fn assert_none(problems: &[String]) {
 }
 
 #[test]
-fn rooms_import_only_what_the_architecture_allows() {
+fn modules_import_only_what_the_architecture_allows() {
     let mut problems = Vec::new();
     for source in sources() {
-        let Some((_, allowed)) = IMPORTS.iter().find(|(room, _)| *room == source.room) else { continue };
+        let Some((_, allowed)) = IMPORTS.iter().find(|(module, _)| *module == source.module) else { continue };
         for (number, line) in source.lines.iter().enumerate() {
             for part in code(line).split("crate::").skip(1) {
-                let room: String = part.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-                let known = IMPORTS.iter().any(|(name, _)| *name == room) || room == "server";
-                if known && room != source.room && !allowed.contains(&room.as_str()) {
-                    problems.push(format!("{}:{}: {} may not import {room}", source.path, number + 1, source.room));
+                let module: String = part.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+                let known = IMPORTS.iter().any(|(name, _)| *name == module) || module == "server";
+                if known && module != source.module && !allowed.contains(&module.as_str()) {
+                    problems.push(format!("{}:{}: {} may not import {module}", source.path, number + 1, source.module));
                 }
             }
         }
@@ -130,15 +133,15 @@ fn rooms_import_only_what_the_architecture_allows() {
 }
 
 #[test]
-fn crates_are_named_only_in_their_rooms() {
+fn crates_are_named_only_in_their_modules() {
     let mut problems = Vec::new();
     for source in sources() {
         for (number, line) in source.lines.iter().enumerate() {
-            for (name, rooms) in CRATES {
+            for (name, modules) in CRATES {
                 let named = code(line).contains(&format!("{name}::")) && !code(line).contains(&format!("::{name}::"));
                 let ours = code(line).contains(&format!("_{name}::"));
-                if named && !ours && !rooms.contains(&source.room.as_str()) {
-                    problems.push(format!("{}:{}: {name} is not for {}", source.path, number + 1, source.room));
+                if named && !ours && !modules.contains(&source.module.as_str()) {
+                    problems.push(format!("{}:{}: {name} is not for {}", source.path, number + 1, source.module));
                 }
             }
         }
@@ -217,6 +220,49 @@ fn functions_stay_readable() {
     assert!(LONG_FUNCTIONS.len() * 50 <= count, "more than 2 % of {count} functions are excused");
 }
 
+/// Returns the path and text of every file with this extension in `folder` of the repository, tests included.
+fn texts(folder: &str, extension: &str) -> Vec<(String, String)> {
+    let (root, mut files) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());
+    collect(&root.join(folder), extension, &mut files);
+    let read = |file: &PathBuf| {
+        let path = file.strip_prefix(root).expect("below the root").display().to_string();
+        (path, std::fs::read_to_string(file).expect("readable text"))
+    };
+    files.iter().map(read).collect()
+}
+
+/// Returns `path:line` of every line for which `is_wrong` holds.
+fn lines_where(texts: &[(String, String)], is_wrong: impl Fn(&str, &str) -> bool) -> Vec<String> {
+    let lines = texts.iter().flat_map(|(path, text)| (1..).zip(text.lines()).map(move |line| (path, line)));
+    let wrong = lines.filter(|(path, (_, line))| is_wrong(path, line));
+    wrong.map(|(path, (number, line))| format!("{path}:{number}: {}", line.trim())).collect()
+}
+
+#[test]
+fn comments_fit_the_line() {
+    let is_long =
+        |_: &str, line: &str| line.trim_start().starts_with("//") && line.chars().count() > COMMENT_COLUMNS_MAX;
+    assert_none(&lines_where(&[texts("src", "rs"), texts("compat-tests/rust/wire", "rs")].concat(), is_long));
+}
+
+#[test]
+fn documents_that_the_source_names_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let document = regex::Regex::new(r"[A-Za-z0-9_][A-Za-z0-9_/-]*\.md").unwrap();
+    let names_missing = |path: &str, line: &str| {
+        let folders = [root.to_owned(), root.join("docs"), root.join(path).with_file_name("")];
+        document.find_iter(line).any(|name| !folders.iter().any(|folder| folder.join(name.as_str()).exists()))
+    };
+    assert_none(&lines_where(&texts("src", "rs"), names_missing));
+}
+
+#[test]
+fn only_the_benchmark_tables_have_dates() {
+    let date = regex::Regex::new(r"20[0-9]{2}-[01][0-9]-[0-3][0-9]").unwrap();
+    let is_dated = |path: &str, line: &str| path != "docs/benchmarks.md" && date.is_match(line);
+    assert_none(&lines_where(&texts("docs", "md"), is_dated));
+}
+
 #[test]
 fn the_ruler_measures() {
     let code = "pub async fn a() {\n    b();\n}\nfn c(d: u8) -> u8;\n";
@@ -230,6 +276,6 @@ fn the_ruler_measures() {
     }
     for tests in ["mod tests {", "pub(crate) mod sample {"] {
         let source = Source::new("x/y.rs".into(), &format!("{code}#[cfg(test)]\n{tests}\nfn d() {{\n}}\n"));
-        assert_eq!((functions(&source), source.room.as_str()), (all.to_vec(), "x"), "{tests}");
+        assert_eq!((functions(&source), source.module.as_str()), (all.to_vec(), "x"), "{tests}");
     }
 }
