@@ -12,97 +12,49 @@ mod os;
 #[cfg(feature = "simulation")]
 pub use os::simulated;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod config;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod disk;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod wal;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod traces;
 
 pub mod state;
 
 pub mod leader;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod segments;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod log;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod read;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod api;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod net;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod admin;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod cli;
 
-#[allow(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "an I/O room: threads, clocks and unordered maps are its trade"
-)]
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
 pub mod server;
 

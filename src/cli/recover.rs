@@ -17,11 +17,12 @@ use crate::log::offline::{DataDir, NodeFile};
 /// The commands that give a data directory a new cluster id.
 #[derive(Debug, Subcommand)]
 pub(super) enum RecoverCommand {
-    /// Makes a surviving node a new cluster of one after a majority of the disks was lost. May lose acknowledged writes.
+    /// Makes a surviving node a new cluster of one after a majority of the disks was lost. May lose acknowledged
+    /// writes.
     ///
-    /// Use it only when the other nodes cannot come back. Writes that had not reached this node are lost. The node gets a
-    /// new cluster id and refuses its old peers; add new nodes with empty directories afterwards. Without --execute it
-    /// prints what would be kept, changes nothing and exits with 1.
+    /// Use it only when the other nodes cannot come back. Writes that had not reached this node are lost. The node gets
+    /// a new cluster id and refuses its old peers; add new nodes with empty directories afterwards. Without --execute
+    /// it prints what would be kept, changes nothing and exits with 1.
     UnsafeRecover(RecoverArgs),
     /// Makes a copy of a data directory a separate cluster of one, so that it can run beside the original.
     ///

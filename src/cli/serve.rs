@@ -16,7 +16,8 @@ pub struct ServeArgs {
     /// Number of this node, unique in its cluster [default: 0]
     #[arg(long, env = "KATOMIC_NODE_ID")]
     node_id: Option<u64>,
-    /// Where Kafka clients connect [default: 127.0.0.1:9092]. Several listeners have names: internal://0.0.0.0:9092,external://0.0.0.0:19092
+    /// Where Kafka clients connect [default: 127.0.0.1:9092]. Several listeners have names:
+    /// internal://0.0.0.0:9092,external://0.0.0.0:19092
     #[arg(long, env = "KATOMIC_KAFKA_ADDR", value_name = "HOST:PORT,…")]
     kafka_addr: Option<String>,
     /// What Kafka clients are told to connect to, by the names of the listeners [default: --kafka-addr]
@@ -31,7 +32,8 @@ pub struct ServeArgs {
     /// Health, metrics and cluster views over HTTP [default: 127.0.0.1:9644]
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
-    /// Where the nodes that found the cluster listen for each other, or any of an existing one [default: none, a node alone]
+    /// Where the nodes that found the cluster listen for each other, or any of an existing one [default: none, a node
+    /// alone]
     #[arg(long, env = "KATOMIC_SEEDS", value_name = "HOST:PORT,…")]
     seeds: Option<String>,
     /// TOML file with the same keys: data_dir, kafka_addr, …, and a table `set`

@@ -1,7 +1,7 @@
 //! The threads, clocks and sockets that `log`, `wal` and `segments` use.
 //!
-//! In a normal build these are the types of std, parking_lot and tokio under another path. The `simulation` feature swaps
-//! them for stand-ins that run on one thread in virtual time, so the simulator runs the same code as production.
+//! In a normal build these are the types of std, parking_lot and tokio under another path. The `simulation` feature
+//! swaps them for stand-ins that run on one thread in virtual time, so the simulator runs the same code as production.
 
 #[cfg(not(feature = "simulation"))]
 mod real;

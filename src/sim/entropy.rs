@@ -1,7 +1,7 @@
 //! Replaces the system's random numbers with the seed's, for this test program.
 //!
-//! Hash maps, UUIDs, openraft's election timeouts and the order in which `select!` polls all start from `getrandom`. Some
-//! also use a counter of the process, so a seed replays exactly only in a process of its own.
+//! Hash maps, UUIDs, openraft's election timeouts and the order in which `select!` polls all start from `getrandom`.
+//! Some also use a counter of the process, so a seed replays exactly only in a process of its own.
 
 use std::cell::RefCell;
 

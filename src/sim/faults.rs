@@ -1,4 +1,5 @@
-//! Short, overlapping faults: power cuts, failing disks, pauses, cut and lossy links, clocks that jump, clients that die.
+//! Short, overlapping faults: power cuts, failing disks, pauses, cut and lossy links, clocks that jump, clients that
+//! die.
 //!
 //! Each fault ends after a while, and [`Fault::Peace`] ends them all. They may take the majority away, so progress is
 //! only checked afterwards. `lasting` has the faults during which writes must go on.

@@ -1,7 +1,6 @@
-//! What clients did and were told, and what was committed: the history that the invariants judge.
+//! The history that the invariants check: what clients sent and received, and what was committed.
 //!
-//! The first replica to apply an entry defines it; everyone after must agree. Each invariant is a file of its own in
-//! `invariants`, with its source; this one keeps what they need and calls them.
+//! The first replica that applies an entry defines it, and all others must agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +38,7 @@ pub struct Offsets {
     pub consumed: Vec<Consumed>,
 }
 
-/// How a transaction ended, as its client was told.
+/// How a transaction ended, as reported to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Open,
@@ -118,7 +117,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    // === What clients do and are told ===
+    // === What clients send and receive ===
 
     /// A transaction begins.
     pub fn begin(&mut self, id: &Arc<str>) -> usize {
@@ -153,7 +152,7 @@ impl Oracle {
         self.txns[txn].abort_sent |= !commit;
     }
 
-    /// A transaction ended, as its client was told.
+    /// A transaction ended, as reported to its client.
     pub fn ended(&mut self, txn: usize, end: End) {
         match end {
             End::Committed => self.counts.committed += 1,
@@ -171,7 +170,7 @@ impl Oracle {
         }
     }
 
-    /// A plain batch was acknowledged at an offset, −1 if none was told.
+    /// A plain batch was acknowledged at an offset, or at -1 if the response had none.
     pub fn acked(&mut self, number: BatchNumber, to: TopicPartition, offset: i64) {
         self.counts.acked += 1;
         invariants::lost_write::batch(self, number, to, offset);
@@ -187,7 +186,7 @@ impl Oracle {
         invariants::stale_offset::fetched(self, group, at, offset, asked);
     }
 
-    /// A producer was told that it is of no use any more; it holds what this InitProducerId gave it.
+    /// A producer got a fatal error. `born` is the result of its InitProducerId.
     pub fn fatal(&mut self, id: &str, born: Option<ProducerIdAndEpoch>, told: &str) {
         self.counts.fenced += 1;
         invariants::needless_fatal::fatal(self, id, born, told);

@@ -36,8 +36,8 @@ fn lasting_fault(seed: u64) -> Option<&'static Lasting> {
     (seed % 3 == 2).then(|| &lasting::ALL[(seed / 3) as usize % lasting::ALL.len()])
 }
 
-/// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. A fifth of
-/// those with short faults begin at feature level 0 and are upgraded node by node.
+/// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. A fifth
+/// of those with short faults begin at feature level 0 and are upgraded node by node.
 fn setup(seed: u64, mutant: Mutant) -> Setup {
     let mut rng = Rng::new(seed ^ 0x0073_6574_7570);
     let sizes = lasting_fault(seed).map_or(&[3, 3, 3, 5][..], |fault| fault.nodes);

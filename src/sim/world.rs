@@ -115,7 +115,7 @@ pub struct World {
     pub client_ids: BTreeMap<usize, Arc<str>>,
     pub oracle: Oracle,
     pub trace: Trace,
-    /// Topics by name, as any broker would tell them.
+    /// Topics by name, as Metadata would list them.
     pub topics: BTreeMap<&'static str, (TopicId, i32)>,
     /// What requests by hand were answered with; `Close` where the connection was closed.
     pub probed: BTreeMap<RequestId, Response>,
@@ -197,7 +197,7 @@ impl World {
         self.now_us = until;
     }
 
-    /// Runs until something holds, at most so long; tells whether it does.
+    /// Runs until `holds` is true, for at most `within_ms`. Returns whether it is.
     pub fn run_until(&mut self, within_ms: u64, mut holds: impl FnMut(&mut Self) -> bool) -> bool {
         let until = self.now_us + within_ms * 1_000;
         loop {

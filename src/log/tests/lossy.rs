@@ -522,7 +522,7 @@ fn one_seed() {
     writeln!(std::io::stderr(), "seed {seed}: {summary}").unwrap();
 }
 
-/// SIM_COUNT seeds from SIM_FROM, SIM_JOBS at a time. Each is told as it begins: a node that ends the process takes all.
+/// Runs SIM_COUNT seeds from SIM_FROM, SIM_JOBS at a time. Prints them first, because a node can abort the process.
 #[test]
 #[ignore = "many seeds, by scripts/sim.sh --real"]
 fn many_seeds() {

@@ -1,7 +1,7 @@
 //! TCP between simulated hosts: ordered, lossless streams whose segments travel only in [`Network::deliver`].
 //!
-//! The simulator decides the delay of each segment, and can hold one direction of a link. As with TCP's retransmissions,
-//! held segments arrive once the link works again. Send buffers have no limit.
+//! The simulator decides the delay of each segment, and can hold one direction of a link. As with TCP's
+//! retransmissions, held segments arrive once the link works again. Send buffers have no limit.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Nothing of a transaction that was aborted, or reported lost, is ever written (Jepsen's Kafka workload: aborted read, G1a).
+//! No record of a transaction that was aborted, or reported lost, is ever written (Jepsen's "aborted read", G1a).
 
 use super::super::oracle::{End, Oracle};
 

@@ -1,5 +1,4 @@
-//! Offsets of a partition are dense: each batch starts where the one before it ended (one log, no control records;
-//! Jepsen's Kafka workload: inconsistent offsets).
+//! A partition's offsets have no gaps: each batch starts where the previous one ended.
 
 use katomic::types::TopicPartition;
 

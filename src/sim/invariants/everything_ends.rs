@@ -1,4 +1,5 @@
-//! Once the faults are over, every request is answered, and all replicas reach the same state and serve the same records.
+//! Once the faults are over, every request is answered, and all replicas reach the same state and serve the same
+//! records.
 
 use katomic::log::Log;
 

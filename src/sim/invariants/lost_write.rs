@@ -1,5 +1,5 @@
-//! What was acknowledged is there, where it was told to be (Jepsen's Kafka workload: lost write). That it stays there is
-//! `replicas_agree`'s and `everything_ends`'.
+//! Every acknowledged write is in the log, at the offset that was reported (Jepsen's "lost write"). `replicas_agree`
+//! and `everything_ends` check that it stays there.
 
 use katomic::types::TopicPartition;
 

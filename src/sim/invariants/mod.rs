@@ -1,4 +1,4 @@
-//! What must hold, one file each, with where it comes from. A broken one panics: the runner tells the seed and what led to it.
+//! The invariants, one in each file. A violation panics.
 
 pub mod aborted_read;
 pub mod dense_offsets;

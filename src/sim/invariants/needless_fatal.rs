@@ -1,5 +1,4 @@
-//! A producer is fenced only by another one of its transactional id (KIP-98), and never meets another fatal answer
-//! (transactions.md, table 2: what each client does with each code).
+//! A producer gets a fatal error only after another producer has taken its transactional id (KIP-98).
 
 use katomic::types::ProducerIdAndEpoch;
 

@@ -1,5 +1,5 @@
-//! Offsets and records of a transaction are committed together, and what a group consumes it consumes once: a commit starts
-//! where the one before it ended (KIP-447; Jepsen's Kafka workload with transactions; docs/transactions.md).
+//! A transaction's offsets and records are committed together, and each commit of a group starts where the previous one
+//! ended (KIP-447).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::super::records::BatchNumber;
 
 /// A transaction's entry took effect.
 pub fn committed(oracle: &mut Oracle, commit: &TxnCommit, numbers: &[BatchNumber]) {
-    // A scenario's transactions are judged by the scenario.
+    // A scenario's transactions are checked by the scenario.
     let Some(txn) = numbers.iter().find_map(|number| oracle.batches.get(number)?.txn) else { return };
     let expected = oracle.txns[txn].offsets.clone();
     let written: usize = commit.offsets.iter().map(|staged| staged.offsets.len()).sum();

@@ -1,4 +1,4 @@
-//! Two InitProducerId requests never get the same producer id and epoch, unless one is the retry of the other (T6, T7; KIP-360).
+//! Two InitProducerId requests get the same producer id and epoch only if one is a retry of the other (KIP-360).
 
 use katomic::state::command::InitProducerId;
 use katomic::types::ProducerIdAndEpoch;

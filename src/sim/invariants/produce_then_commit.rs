@@ -1,5 +1,5 @@
-//! Whoever writes first and commits its offset when the write is acknowledged never has an offset without its records, through
-//! any leader change (outbox schedules O1, O3, O4; at least once).
+//! A worker that commits its offsets after its records are acknowledged never has an offset without its records, also
+//! across leader changes.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! An OffsetFetch that was sent after a commit was acknowledged does not look behind it (linearizability of a group's offsets;
-//! Jepsen's Kafka workload: inconsistent offsets; docs/transactions.md).
+//! An OffsetFetch that is sent after a commit was acknowledged returns that commit or a later one.
 
 use std::sync::Arc;
 

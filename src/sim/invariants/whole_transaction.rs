@@ -1,5 +1,4 @@
-//! A transaction becomes visible whole, in one step, and only if its client asked for that (atomicity; Jepsen's Kafka
-//! workload: partial transaction, G1b; docs/transactions.md).
+//! A transaction becomes visible whole, in one entry, and only if its client asked to commit it.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! O9 on a deduplicated topic: a worker that starts anew sends what the one before it has written, all of it is dropped, and its
-//! producer must go on behind it, whoever leads.
+//! Scenarios on a deduplicated topic. A restarted worker sends records again, the broker drops them all, and the
+//! worker's producer must be able to continue under any leader.
 
 use katomic::state::command::ProduceOutcome;
 use katomic::types::keys::Keys;
@@ -28,7 +28,7 @@ impl Stage {
         (request, number)
     }
 
-    /// Sends what must be acknowledged, and tells where it is written.
+    /// Sends what must be acknowledged, and returns where it is written.
     fn written(&mut self, conn: ConnId, request: &Request) -> i64 {
         match self.must(conn, request.clone()) {
             Response::Produced(parts) => match parts[..] {
@@ -41,15 +41,15 @@ impl Stage {
 }
 
 #[test]
-fn o9_a_producer_whose_whole_batches_were_dropped_goes_on_at_the_next_leader() {
+fn a_producer_whose_whole_batches_were_dropped_goes_on_at_the_next_leader() {
     let mut stage = Stage::new();
     let old = stage.open(0);
     let at = stage.deduplicated(old);
     let (dead, pair) = (stage.idempotent(old), stage.idempotent(old));
     let [(one, a), (two, b), (three, _)] = [(0, b'a'), (1, b'b'), (2, b'c')].map(|sent| stage.keyed(dead, at, sent));
     assert_eq!((stage.written(old, &one), stage.written(old, &two)), (0, 1));
-    // The next worker begins at the last commit. Its first batch is dropped and answered; with the second, and a third whose
-    // original is not written yet, the leader is cut off.
+    // The next worker begins at the last commit. Its first batch is dropped and answered; with the second, and a third
+    // whose original is not written yet, the leader is cut off.
     let sent = [(0, b'a'), (1, b'b'), (2, b'c'), (3, b'd')];
     let [(first, _), (second, _), (third, c), (fourth, d)] = sent.map(|sent| stage.keyed(pair, at, sent));
     assert_eq!(stage.written(old, &first), 0);
@@ -59,7 +59,7 @@ fn o9_a_producer_whose_whole_batches_were_dropped_goes_on_at_the_next_leader() {
     assert!(unheard.into_iter().all(|id| claims_nothing(stage.answer(id).as_ref())));
     let new = stage.open(1);
     assert_eq!([&second, &third, &fourth, &three].map(|request| stage.written(new, request)), [1, 2, 3, 2]);
-    // The window runs from the original, whoever led then.
+    // The window starts at the original, under whichever leader.
     stage.world.run_ms(WINDOW_MS);
     let (late, e) = stage.keyed(pair, at, (4, b'a'));
     assert_eq!(stage.written(new, &late), 4);

@@ -1,4 +1,4 @@
-//! T6 with epochs that run out in use: the EndTxn at the last one takes a new producer id, and leadership moves around it.
+//! Scenarios in which a producer's epochs run out. The last EndTxn takes a new producer id while leadership moves.
 
 use katomic::state::transactions::EPOCH_MAX;
 use katomic::types::Refusal;
@@ -20,13 +20,14 @@ impl Stage {
 }
 
 #[test]
-fn t06_a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone() {
+fn a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone() {
     let mut stage = Stage::new();
     let (first, last) = stage.worn_out("x");
     let (old, one, two) = (stage.open(0), stage.at(0), stage.at(1));
     let (a, b) = (stage.stage(old, "x", last, one, (0, 2), true), stage.stage(old, "x", last, two, (0, 1), true));
     stage.must(old, txn_offsets("x", last, nobody("g"), one, 7, true));
-    // It is committed, and the answer that names the next id is lost. Leadership moves as planned, which dooms no next transaction.
+    // It is committed, and the answer that names the next id is lost. Leadership moves as planned, which aborts no later
+    // transaction.
     stage.fault(Fault::CutClients(0, false, true));
     let lost = stage.send(old, end("x", last, true, true));
     stage.world.run_ms(50);
@@ -56,12 +57,12 @@ fn t06_a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_al
 }
 
 #[test]
-fn t06_what_was_lost_at_the_last_epoch_is_written_once_under_the_next_id() {
+fn what_was_lost_at_the_last_epoch_is_written_once_under_the_next_id() {
     let mut stage = Stage::new();
     let (_, last) = stage.worn_out("x");
     let (old, at) = (stage.open(0), stage.at(0));
     stage.stage(old, "x", last, at, (0, 1), true);
-    // The commit is in the log of a leader that nobody follows any more.
+    // The commit is in the log of a leader that has lost its followers.
     stage.fault(Fault::Isolate(0, true));
     let vain = stage.send(old, end("x", last, true, true));
     stage.world.run_ms(50);

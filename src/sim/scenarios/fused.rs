@@ -1,5 +1,5 @@
-//! The schedules of outboxes whose records and offsets are one entry: O1 to O6 and O8. What a worker is acknowledged is in its
-//! leader's memory alone until it commits, so each of them can lose it, or hold its producer up.
+//! Scenarios of fused outbox workers. Until a worker commits, its acknowledged records are only in the leader's memory,
+//! so each scenario could lose them or block its producer.
 
 use katomic::leader::request::SyncGroup;
 use katomic::types::Refusal;
@@ -45,7 +45,7 @@ impl Stage {
 }
 
 #[test]
-fn o1_the_old_commit_with_the_new_generation_does_not_pass() {
+fn the_old_commit_with_the_new_generation_does_not_pass() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, _) = stage.worker();
@@ -67,7 +67,7 @@ fn o1_the_old_commit_with_the_new_generation_does_not_pass() {
 }
 
 #[test]
-fn o2_who_only_produces_is_acknowledged_when_it_is_written() {
+fn who_only_produces_is_acknowledged_when_it_is_written() {
     let mut stage = Stage::new();
     let (conn, output) = (stage.open_as("outbox.x", 0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -79,7 +79,7 @@ fn o2_who_only_produces_is_acknowledged_when_it_is_written() {
 }
 
 #[test]
-fn o3_the_same_member_that_joins_again_keeps_its_stage() {
+fn the_same_member_that_joins_again_keeps_its_stage() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (conn, pair, member) = stage.worker();
@@ -102,15 +102,15 @@ fn o3_the_same_member_that_joins_again_keeps_its_stage() {
 }
 
 #[test]
-fn o4_an_offset_does_not_outlive_a_stage_that_was_written_in_vain() {
+fn an_offset_does_not_outlive_a_stage_that_was_written_in_vain() {
     let mut stage = Stage::new();
     let (input, output, admin) = (stage.at(0), stage.at(1), stage.open(0));
     stage.create(admin, "b", 1);
     let (id, gone) = (stage.world.topics["b"].0, stage.world.partition("b", 0));
     let (conn, pair, member) = stage.worker();
     let looking = stage.open_as(WORKER, 0);
-    // Nothing is applied for a moment: the topic goes, what was staged for it is written, since somebody else of the process asks where it
-    // stands, and the commit follows.
+    // Nothing is applied for a moment: the topic goes, what was staged for it is written, since another client of the
+    // process asks where it stands, and the commit follows.
     stage.fault(Fault::OneWay(0, true, true));
     stage.send(admin, Request::DeleteTopics(vec![id]));
     stage.world.run_ms(10);
@@ -125,7 +125,7 @@ fn o4_an_offset_does_not_outlive_a_stage_that_was_written_in_vain() {
 }
 
 #[test]
-fn o5_a_look_at_the_offset_is_no_new_beginning() {
+fn a_look_at_the_offset_is_no_new_beginning() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, _) = stage.worker();
@@ -139,7 +139,7 @@ fn o5_a_look_at_the_offset_is_no_new_beginning() {
 }
 
 #[test]
-fn o6_what_waited_too_long_is_written_and_repeated_and_never_skipped() {
+fn what_waited_too_long_is_written_and_repeated_and_never_skipped() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, alive) = stage.worker();
@@ -159,7 +159,7 @@ fn o6_what_waited_too_long_is_written_and_repeated_and_never_skipped() {
 }
 
 #[test]
-fn o8_a_producer_whose_records_were_dropped_twice_goes_on() {
+fn a_producer_whose_records_were_dropped_twice_goes_on() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (conn, pair, mut member) = stage.worker();

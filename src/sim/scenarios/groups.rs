@@ -1,4 +1,4 @@
-//! Schedules of groups and their offsets: T11, T12, T20, T21.
+//! Scenarios of groups and their offsets.
 
 use bytes::Bytes;
 use katomic::leader::request::{JoinGroup, LeaveGroup, SyncGroup};
@@ -47,7 +47,7 @@ pub fn join(member: MemberRef, name: &str) -> Request {
 }
 
 #[test]
-fn t11_apply_does_not_ask_who_is_a_member() {
+fn apply_does_not_ask_who_is_a_member() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -62,7 +62,7 @@ fn t11_apply_does_not_ask_who_is_a_member() {
 }
 
 #[test]
-fn t12_an_offset_fetch_waits_for_the_commit_in_flight() {
+fn an_offset_fetch_waits_for_the_commit_in_flight() {
     let mut stage = Stage::new();
     let (conn, other, at) = (stage.open(0), stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -80,7 +80,7 @@ fn t12_an_offset_fetch_waits_for_the_commit_in_flight() {
 }
 
 #[test]
-fn t20_offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() {
+fn offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -97,7 +97,7 @@ fn t20_offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() 
 }
 
 #[test]
-fn t21_a_later_plain_commit_is_not_overwritten() {
+fn a_later_plain_commit_is_not_overwritten() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);

@@ -1,6 +1,5 @@
-//! Schedules as scenarios, by name: each is a sequence of events that breaks a build without its rule (T1–T21 of the
-//! transactions, O1–O9 of outboxes: plain, fused and deduplicated). Nothing is left to chance: delays are fixed, one node may
-//! stand for election, links and connections are cut and held by hand.
+//! Scenarios: fixed schedules of events, each of which breaks a build that lacks one rule. Delays are constant, only
+//! one node may stand for election, and the scenario cuts links and holds connections itself.
 
 mod duplicates;
 mod epochs;
@@ -205,7 +204,7 @@ impl Stage {
         number
     }
 
-    /// Ends a transaction, which must succeed; tells the pair to use from now on.
+    /// Ends a transaction, which must succeed. Returns the next producer id and epoch.
     fn end(&mut self, conn: ConnId, id: &str, pair: Pair, commit: bool, tv2: bool) -> Pair {
         match self.must(conn, end(id, pair, commit, tv2)) {
             Response::Ended(pair) => pair,
@@ -270,7 +269,7 @@ fn end(id: &str, producer: Pair, commit: bool, tv2: bool) -> Request {
     Request::EndTxn(EndTxn { version, transactional_id: id.into(), producer, commit })
 }
 
-/// Somebody who is no member.
+/// Returns a reference to a group without a member.
 fn nobody(group: &str) -> MemberRef {
     MemberRef { group: group.into(), generation: -1, member_id: "".into(), instance_id: None }
 }

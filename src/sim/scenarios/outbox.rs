@@ -1,5 +1,5 @@
-//! What outboxes do on the ordinary path: write, wait for the acknowledgement, commit the offset. The schedules that break a fused
-//! outbox (`fused`) must not break this way either: O1, O3, O4, O6, O8, O9.
+//! Scenarios of ordinary outbox workers, which produce, wait for the acknowledgement and then commit offsets. They play
+//! the schedules of `fused` again.
 
 use katomic::leader::request::InitProducerId;
 use katomic::types::Refusal;
@@ -19,14 +19,15 @@ impl Stage {
 }
 
 #[test]
-fn o1_an_offset_committed_with_the_new_generation_does_not_outlive_its_records() {
+fn an_offset_committed_with_the_new_generation_does_not_outlive_its_records() {
     let mut stage = Stage::new();
     let (old, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(old);
     stage.join(old, "g", "m");
     let (request, kept) = stage.plain(pair, output, (0, 1));
     stage.must(old, request);
-    // L1 dies right after it acknowledged; the consumer joins at L2, and the old commit is sent with the new generation.
+    // L1 dies right after it acknowledged; the consumer joins at L2, and the old commit is sent with the new
+    // generation.
     stage.world.crash(0);
     stage.elect(1);
     let new = stage.open(1);
@@ -36,7 +37,7 @@ fn o1_an_offset_committed_with_the_new_generation_does_not_outlive_its_records()
 }
 
 #[test]
-fn o3_a_worker_that_is_told_to_join_again_keeps_its_position_and_loses_nothing() {
+fn a_worker_that_is_told_to_join_again_keeps_its_position_and_loses_nothing() {
     let mut stage = Stage::new();
     let (conn, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -51,7 +52,7 @@ fn o3_a_worker_that_is_told_to_join_again_keeps_its_position_and_loses_nothing()
 }
 
 #[test]
-fn o4_a_batch_for_a_topic_that_is_gone_is_refused_and_not_dropped() {
+fn a_batch_for_a_topic_that_is_gone_is_refused_and_not_dropped() {
     let mut stage = Stage::new();
     let (one, two) = (stage.open(0), stage.open(0));
     stage.create(one, "b", 1);
@@ -69,7 +70,7 @@ fn o4_a_batch_for_a_topic_that_is_gone_is_refused_and_not_dropped() {
 }
 
 #[test]
-fn o6_a_crash_between_write_and_commit_repeats_and_never_skips() {
+fn a_crash_between_write_and_commit_repeats_and_never_skips() {
     let mut stage = Stage::new();
     let (conn, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -92,7 +93,7 @@ fn o6_a_crash_between_write_and_commit_repeats_and_never_skips() {
 }
 
 #[test]
-fn o8_o9_a_batch_sent_twice_does_not_stop_the_next_one() {
+fn a_batch_sent_twice_does_not_stop_the_next_one() {
     let mut stage = Stage::new();
     let (old, output) = (stage.open(0), stage.at(1));
     let pair = stage.idempotent(old);

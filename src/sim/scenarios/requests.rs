@@ -1,4 +1,4 @@
-//! Schedules of late, repeated and racing requests: T2–T4, T6–T8, T13, T15, T17–T19.
+//! Scenarios of late, repeated and racing requests.
 
 use katomic::types::Refusal;
 
@@ -13,7 +13,7 @@ fn begun(stage: &mut Stage, conn: ConnId, pair: Pair, sequence: i32) -> BatchNum
 }
 
 #[test]
-fn t02_a_commit_that_sat_unread_does_not_commit_half_of_the_next_transaction() {
+fn a_commit_that_sat_unread_does_not_commit_half_of_the_next_transaction() {
     for late in ["commit", "abort", "add"] {
         let mut stage = Stage::new();
         let (first, at) = (stage.open(0), stage.at(0));
@@ -38,7 +38,7 @@ fn t02_a_commit_that_sat_unread_does_not_commit_half_of_the_next_transaction() {
 }
 
 #[test]
-fn t03_a_late_produce_opens_no_phantom_transaction() {
+fn a_late_produce_opens_no_phantom_transaction() {
     let mut stage = Stage::new();
     let (coordinator, records, at) = (stage.open(0), stage.open(0), stage.at(0));
     let pair = stage.init(coordinator, "x", None);
@@ -58,7 +58,7 @@ fn t03_a_late_produce_opens_no_phantom_transaction() {
 }
 
 #[test]
-fn t04_new_data_under_the_numbers_of_an_aborted_transaction_is_new() {
+fn new_data_under_the_numbers_of_an_aborted_transaction_is_new() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -75,7 +75,7 @@ fn t04_new_data_under_the_numbers_of_an_aborted_transaction_is_new() {
 }
 
 #[test]
-fn t06_two_that_race_for_an_id_get_two_epochs_and_the_first_is_fenced() {
+fn two_that_race_for_an_id_get_two_epochs_and_the_first_is_fenced() {
     let mut stage = Stage::new();
     let (one, two, at) = (stage.open(0), stage.open(0), stage.at(0));
     stage.init(one, "x", None);
@@ -96,7 +96,7 @@ fn t06_two_that_race_for_an_id_get_two_epochs_and_the_first_is_fenced() {
 }
 
 #[test]
-fn t07_an_init_asked_again_and_again_is_answered_and_bumps_once() {
+fn an_init_asked_again_and_again_is_answered_and_bumps_once() {
     let mut stage = Stage::new();
     let conn = stage.open(0);
     let pair = stage.init(conn, "x", None);
@@ -115,7 +115,7 @@ fn t07_an_init_asked_again_and_again_is_answered_and_bumps_once() {
 }
 
 #[test]
-fn t08_steps_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
+fn steps_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -129,7 +129,7 @@ fn t08_steps_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
 }
 
 #[test]
-fn t13_batches_are_committed_in_the_order_of_their_sequences() {
+fn batches_are_committed_in_the_order_of_their_sequences() {
     let mut stage = Stage::new();
     let (one, two, at) = (stage.open(0), stage.open(0), stage.at(0));
     let pair = stage.init(one, "x", None);
@@ -144,7 +144,7 @@ fn t13_batches_are_committed_in_the_order_of_their_sequences() {
 }
 
 #[test]
-fn t17_a_zombie_and_an_unknown_producer_are_told_at_once() {
+fn a_zombie_and_an_unknown_producer_are_told_at_once() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let zombie = stage.init(conn, "x", None);
@@ -158,7 +158,7 @@ fn t17_a_zombie_and_an_unknown_producer_are_told_at_once() {
 }
 
 #[test]
-fn t15_t17_ids_of_crashed_producers_are_forgotten_and_who_comes_back_is_told() {
+fn ids_of_crashed_producers_are_forgotten_and_who_comes_back_is_told() {
     let mut stage = Stage::forgetting(90_000);
     let (conn, at) = (stage.open(0), stage.at(0));
     let crashed: Vec<(String, Pair)> = (0..5)
@@ -184,7 +184,7 @@ fn t15_t17_ids_of_crashed_producers_are_forgotten_and_who_comes_back_is_told() {
 }
 
 #[test]
-fn t18_sequences_go_on_when_a_client_turns_to_tv2() {
+fn sequences_go_on_when_a_client_turns_to_tv2() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -199,7 +199,7 @@ fn t18_sequences_go_on_when_a_client_turns_to_tv2() {
 }
 
 #[test]
-fn t19_a_commit_in_flight_neither_shrinks_nor_grows() {
+fn a_commit_in_flight_neither_shrinks_nor_grows() {
     for tv2 in [false, true] {
         let mut stage = Stage::new();
         let (one, two, at) = (stage.open(0), stage.open(0), stage.at(0));

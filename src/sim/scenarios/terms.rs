@@ -1,4 +1,4 @@
-//! Schedules in which leadership moves: T1, T5, T9 (large transactions, and nodes that stage otherwise), T10, T14, T16, and what only terms tell apart.
+//! Scenarios in which leadership moves.
 
 use katomic::types::Refusal;
 
@@ -6,7 +6,7 @@ use super::super::faults::Fault;
 use super::*;
 
 #[test]
-fn t01_a_deposed_leader_does_not_answer_for_a_commit_it_never_saw() {
+fn a_deposed_leader_does_not_answer_for_a_commit_it_never_saw() {
     let mut stage = Stage::new();
     let (old, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(old, "x", None);
@@ -26,7 +26,7 @@ fn t01_a_deposed_leader_does_not_answer_for_a_commit_it_never_saw() {
 }
 
 #[test]
-fn t01_tv2_a_deposed_leader_does_not_call_the_current_epoch_unknown() {
+fn tv2_a_deposed_leader_does_not_call_the_current_epoch_unknown() {
     let mut stage = Stage::new();
     let (old, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(old, "x", None);
@@ -47,12 +47,12 @@ fn t01_tv2_a_deposed_leader_does_not_call_the_current_epoch_unknown() {
 }
 
 #[test]
-fn t05_a_commit_whose_deadline_passed_is_applied_once_and_answered_when_asked_again() {
+fn a_commit_whose_deadline_passed_is_applied_once_and_answered_when_asked_again() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
     let number = stage.stage(conn, "x", pair, at, (0, 1), true);
-    // It hears nobody, so nothing is committed; nobody misses it, so it goes on leading.
+    // The leader hears no follower, so nothing commits. The followers hear it, so it keeps leading.
     stage.fault(Fault::OneWay(0, true, true));
     let first = stage.send(conn, end("x", pair, true, true));
     stage.world.run_ms(4_000);
@@ -67,7 +67,7 @@ fn t05_a_commit_whose_deadline_passed_is_applied_once_and_answered_when_asked_ag
 }
 
 #[test]
-fn t09_a_transaction_that_outgrew_one_entry_outlives_its_leader() {
+fn a_transaction_that_outgrew_one_entry_outlives_its_leader() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -81,7 +81,7 @@ fn t09_a_transaction_that_outgrew_one_entry_outlives_its_leader() {
 }
 
 #[test]
-fn t09_a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_its_own_passes_for_that() {
+fn a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_its_own_passes_for_that() {
     // Nodes differ: 0 stages in the log, 1 in memory, 2 in the log again.
     let mut stage = Stage::staging([Staging::Replicated, Staging::Memory, Staging::Replicated]);
     let (conn, at) = (stage.open(0), stage.at(0));
@@ -134,7 +134,7 @@ fn a_replicated_tv1_transaction_survives_two_leaders_and_a_power_loss() {
 }
 
 #[test]
-fn t10_after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfer_fails() {
+fn after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfer_fails() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let (open, clean) = (stage.init(conn, "open", None), stage.init(conn, "clean", None));
@@ -165,7 +165,7 @@ fn t10_after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfe
 }
 
 #[test]
-fn t14_a_transaction_whose_begin_was_lost_can_be_aborted() {
+fn a_transaction_whose_begin_was_lost_can_be_aborted() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -179,7 +179,7 @@ fn t14_a_transaction_whose_begin_was_lost_can_be_aborted() {
 }
 
 #[test]
-fn t16_a_commit_that_was_a_no_op_stays_lost_also_at_the_next_leader() {
+fn a_commit_that_was_a_no_op_stays_lost_also_at_the_next_leader() {
     let mut stage = Stage::new();
     let (conn, other, at) = (stage.open(0), stage.open(0), stage.at(0));
     stage.create(conn, "b", 1);
@@ -206,7 +206,7 @@ fn t16_a_commit_that_was_a_no_op_stays_lost_also_at_the_next_leader() {
 }
 
 #[test]
-fn trap_03_a_deposed_leader_acknowledges_nothing() {
+fn a_deposed_leader_acknowledges_nothing() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -236,8 +236,8 @@ fn what_was_acknowledged_survives_the_power_loss_of_all_nodes() {
     assert_eq!(stage.log(at), [number]);
 }
 
-/// A voter that has promised the leader its lease crashes and comes back before the lease is over, and another node stands.
-/// Whatever the leader answers then must still be so.
+/// A voter that has promised the leader its lease crashes and comes back before the lease is over, and another node
+/// stands. Whatever the leader answers then must still be so.
 #[test]
 fn a_restarted_voter_keeps_the_promise_of_the_process_before_it() {
     let mut stage = Stage::new();

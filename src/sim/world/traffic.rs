@@ -24,8 +24,8 @@ impl World {
         id
     }
 
-    /// A client closes a connection. What it has sent arrives all the same; but before the server has accepted there is no
-    /// connection, and nothing was sent.
+    /// A client closes a connection. What it has sent arrives all the same; but before the server has accepted there is
+    /// no connection, and nothing was sent.
     pub fn close(&mut self, conn: ConnId) {
         if let Some(found) = self.conns.get_mut(&conn) {
             found.open_at_client = false;

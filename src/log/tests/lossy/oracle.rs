@@ -1,7 +1,7 @@
 //! What clients sent and were told, and what replicas show: the history that is judged.
 //!
-//! A batch has one record whose body is its name, so a log tells which batches it holds. What is wrong is collected rather
-//! than panicked over: the run goes on to its end, and the report has all of it.
+//! A batch has one record whose body is its name, so a log tells which batches it holds. What is wrong is collected
+//! rather than panicked over: the run goes on to its end, and the report has all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,9 +4,10 @@
 //!  node 1 ── connect to node 2's address ─▶ relay of 2 ── the hello says «from 1» ─▶ node 2's own port
 //! ```
 //!
-//! A node advertises its relay's address and listens elsewhere, at another port after each start. The relay reads who calls
-//! from the hello, so each direction between two nodes can be troubled by itself: bytes late, bytes held (nothing passes
-//! until it heals, as a cable that is out), connections cut within a frame, reset, or lost: open, and nothing ever arrives.
+//! A node advertises its relay's address and listens elsewhere, at another port after each start. The relay reads who
+//! calls from the hello, so each direction between two nodes can be troubled by itself: bytes late, bytes held (nothing
+//! passes until it heals, as a cable that is out), connections cut within a frame, reset, or lost: open, and nothing
+//! ever arrives.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
