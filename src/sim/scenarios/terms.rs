@@ -236,27 +236,24 @@ fn what_was_acknowledged_survives_the_power_loss_of_all_nodes() {
     assert_eq!(stage.log(at), [number]);
 }
 
-/// A voter that has promised the leader its lease crashes and comes back before the lease is over, and another node
-/// stands. Whatever the leader answers then must still be so.
+/// A voter restarts within the lease that it promised the leader, while the third node asks for votes. The invariant
+/// `stale_leader` checks that the lease has ended before that node leads.
 #[test]
 fn a_restarted_voter_keeps_the_promise_of_the_process_before_it() {
-    let mut stage = Stage::new();
-    let (conn, at) = (stage.open(0), stage.at(0));
-    let pair = stage.init(conn, "x", None);
-    // Node 1 has not heard the leader for long; node 2 has, up to now.
-    for (from, to) in [(0, 1), (1, 0)] {
-        stage.fault(Fault::Cut(from, to, true));
+    // Node 1 asks every 400 to 800 ms, so some of these restarts come just before it does.
+    for delay_ms in (3_000..3_800).step_by(100) {
+        let mut stage = Stage::new();
+        for (from, to) in [(0, 1), (1, 0)] {
+            stage.fault(Fault::Cut(from, to, true));
+        }
+        stage.world.places[1].may_stand = true;
+        stage.world.run_ms(delay_ms);
+        stage.world.kill(2);
+        stage.world.start(2);
+        // Node 2 compares logs with the others. It is cut off before the next heartbeat renews its promise.
+        stage.world.run_ms(20);
+        stage.fault(Fault::Cut(0, 2, true));
+        assert_eq!(stage.world.with(0, |log| log.leased().is_some()), Some(true));
+        stage.elect(1);
     }
-    stage.world.run_ms(3_000);
-    stage.fault(Fault::Cut(0, 2, true));
-    stage.world.kill(2);
-    stage.world.start(2);
-    stage.world.places[1].may_stand = true;
-    // Node 0 relies on node 2's promise for as long as its lease lasts.
-    let leased = |world: &mut World| world.with(0, |log| log.leased().is_some()).expect("it runs");
-    assert!(leased(&mut stage.world));
-    stage.world.run_until(1_000, |world| !leased(world) || world.serving().is_some_and(|(_, node)| node != 0));
-    let (request, _) = stage.batch("x", pair, at, (0, 1), true);
-    let answer = stage.ask(conn, request);
-    assert!(claims_nothing(answer.as_ref()), "stale leader: {answer:?}");
 }

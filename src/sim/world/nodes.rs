@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::super::disk::{self, Behaviour, DIR, SlowDisk};
 use super::super::faults::Fault;
-use super::super::invariants::{durable_majority, reads};
+use super::super::invariants::{durable_majority, reads, stale_leader};
 use super::super::mutants::Mutant;
 use super::super::network::ConnId;
 use super::super::node::{Node, NodeId};
@@ -176,6 +176,7 @@ impl World {
         trace::running(None);
         if let Some(term) = running.serving.filter(|term| Some(*term) != served) {
             self.oracle.serves(node, term, self.now_us);
+            stale_leader::serves(self, term);
         }
         self.observe(node);
         if let Some(failure) = exit {
