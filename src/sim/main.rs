@@ -2,6 +2,8 @@
 //!
 //! `docs/decisions/0003-the-simulator-runs-the-real-node.md` explains it. `scripts/sim.sh` runs it.
 
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "starts tasks and sets the nodes' clocks")]
+
 mod clients;
 mod disk;
 #[cfg(target_os = "linux")]
