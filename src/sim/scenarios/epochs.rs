@@ -26,8 +26,7 @@ fn a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone(
     let (old, one, two) = (stage.open(0), stage.at(0), stage.at(1));
     let (a, b) = (stage.stage(old, "x", last, one, (0, 2), true), stage.stage(old, "x", last, two, (0, 1), true));
     stage.must(old, txn_offsets("x", last, nobody("g"), one, 7, true));
-    // It is committed, and the answer that names the next id is lost. Leadership moves as planned, which aborts no later
-    // transaction.
+    // The commit succeeds, and the response with the next id is lost. The planned transfer aborts nothing.
     stage.fault(Fault::CutClients(0, false, true));
     let lost = stage.send(old, end("x", last, true, true));
     stage.world.run_ms(50);
