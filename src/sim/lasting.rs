@@ -209,6 +209,8 @@ fn flipped_bit(world: &mut World) {
     let path = &segments[world.rng.index(segments.len())];
     let position = world.rng.index(disk::content(&disk, path).len());
     trace::note(|| format!("a bit flips in byte {position} of {path:?} on node {node}"));
+    // Only a durable byte can be damaged, and the file may have grown since the checkpoint.
+    disk.open(path, false).and_then(|file| file.sync_data()).expect("the disk works");
     disk.damage(path, position as u64, 1 << world.rng.below(8));
     if world.rng.chance(500) {
         strike(world, Fault::Blink(node));
