@@ -42,6 +42,7 @@ mod outbox;
 mod pages;
 mod producing;
 mod public;
+mod public_paths;
 mod reloading;
 mod retention;
 mod sessions;
