@@ -59,7 +59,4 @@ pub mod cli;
 pub mod server;
 
 #[cfg(test)]
-mod fuzz;
-
-#[cfg(test)]
-mod tidy;
+mod testing;

@@ -21,8 +21,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{AdminState, Rooms};
-use crate::log::maintenance::Maintenance;
-use crate::log::membership::{Change, Changed, MembershipError};
+use crate::log::cluster::maintenance::Maintenance;
+use crate::log::cluster::membership::{Change, Changed, MembershipError};
 
 /// How long a member may take to answer before it counts as down.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ use super::cluster::{refused, starting};
 use super::{AdminState, Rooms};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
 use crate::leader::Kept;
-use crate::leader::windows::{Found, Only};
+use crate::leader::cleanup::retention_window::{Found, Only};
 
 type Reply = (StatusCode, Json<Value>);
 
@@ -160,7 +160,7 @@ fn not_leader(leader: Option<u64>) -> Reply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leader::windows::Window;
+    use crate::leader::cleanup::retention_window::Window;
     use crate::state::topics::Topic;
     use crate::types::settings::TopicSettings;
     use crate::types::{Offset, TopicId};

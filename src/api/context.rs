@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::oneshot;
 
-use super::{Api, traced};
+use super::{Api, spans};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Handling;
 pub use crate::read::{FileRange, ReadPiece};
@@ -70,7 +70,7 @@ pub struct Malformed {
 }
 
 impl Call<'_> {
-    /// Decodes the body. Trailing bytes are ignored (see [`Shape::check`](super::shape::Shape::check)).
+    /// Decodes the body. Trailing bytes are ignored (see [`Shape::check`](super::schema::Shape::check)).
     ///
     /// # Errors
     /// If the bytes are not such a request.
@@ -95,7 +95,7 @@ impl Call<'_> {
     /// Submits a request like [`Call::submit`]. `within`, if given, is the time limit for the entry that it proposes.
     pub fn submit_within(&self, request: Request, within: Option<Duration>) -> oneshot::Receiver<Response> {
         if let Some(trail) = &self.trail {
-            traced::note_request(trail, &request);
+            spans::note_request(trail, &request);
         }
         let handling = Handling { within, trail: self.trail.clone() };
         match self.elsewhere() {

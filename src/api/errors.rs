@@ -6,7 +6,7 @@
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 
-use super::{metrics, traced};
+use super::{metrics, spans};
 use crate::leader::request::Caller;
 use crate::types::Refusal;
 
@@ -27,7 +27,7 @@ pub fn code(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> i16
 /// Returns the code of an error, after counting it and recording it for the request's trace.
 pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
-    traced::note_error(error.code());
+    spans::note_error(error.code());
     error.code()
 }
 

@@ -8,40 +8,30 @@
 //! second half is a future, and `net` sends the responses in request order.
 
 pub mod acls;
-pub mod alter_configs;
 pub mod cluster;
-pub mod config_resources;
 pub mod configs;
-pub mod consumer_group;
 pub mod context;
-pub mod delete_records;
-pub mod describe_topics;
 pub mod errors;
 pub mod fetch;
-pub(crate) mod folders;
 pub mod forward;
-pub mod group_membership;
-pub mod group_offsets;
 pub mod groups;
-pub mod handshake;
-pub mod inspect;
-pub mod list_offsets;
-pub mod log_dirs;
-pub mod metadata;
 pub mod metrics;
-pub mod partitions;
 pub mod produce;
-pub mod proxy;
-pub mod quorum;
-pub mod reassignments;
-pub mod shape;
-pub mod shapes;
+pub mod schema;
+pub mod spans;
 pub mod topics;
-pub mod traced;
 pub mod transactions;
-pub mod upstream;
-pub mod view;
-pub mod voters;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use self::{
+    cluster::api_versions as handshake, cluster::log_dirs, cluster::metadata, cluster::quorum, cluster::view,
+    cluster::voters, configs::alter as alter_configs, configs::list as config_resources, forward::proxy,
+    forward::upstream, groups::classic as group_membership, groups::consumer as consumer_group,
+    groups::offsets as group_offsets, schema as shape, schema::requests as shapes, spans as traced,
+    topics::create_partitions as partitions, topics::delete_records, topics::describe as describe_topics,
+    topics::list_offsets, topics::reassignments, transactions::describe as inspect,
+};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,19 +44,19 @@ use parking_lot::RwLock;
 #[cfg(test)]
 pub use context::whole;
 pub use context::{Call, Encoded, FileRange, Malformed, ReadPiece, Reply, TopicRef, encode};
-use shape::Shape;
+use schema::Shape;
 
 pub use crate::leader::request::Caller;
 use crate::log::Log;
 use crate::read::Reader;
 use crate::traces::Trail;
+use cluster::view::Cluster;
 use fetch::backlog::Backlog;
 use fetch::lockstep::Lockstep;
-use folders::Folders;
+use forward::proxy::Link;
+use forward::upstream::RELAYED_TAG;
 use produce::gaps::Gaps;
-use proxy::Link;
-use upstream::RELAYED_TAG;
-use view::Cluster;
+use topics::folders::Folders;
 
 /// Everything a handler may use.
 #[derive(Clone)]
@@ -172,117 +162,183 @@ impl ApiRow {
 /// Do not derive the versions from `ApiKey::valid_versions()`. It includes OffsetCommit 10, OffsetFetch 10 and
 /// InitProducerId 6, which the `kafka-protocol` crate cannot decode.
 pub static APIS: &[ApiRow] = &[
-    row(ApiKey::Produce, "Produce", (0, 13), &shapes::PRODUCE, produce::handle).served_from(3).writes(),
-    row(ApiKey::Fetch, "Fetch", (4, 18), &shapes::FETCH, fetch::handle),
-    row(ApiKey::ListOffsets, "ListOffsets", (1, 10), &shapes::LIST_OFFSETS, list_offsets::handle),
-    row(ApiKey::Metadata, "Metadata", (0, 13), &shapes::METADATA, metadata::handle),
-    row(ApiKey::OffsetCommit, "OffsetCommit", (2, 9), &shapes::OFFSET_COMMIT, group_offsets::commit).writes(),
-    row(ApiKey::OffsetFetch, "OffsetFetch", (1, 9), &shapes::OFFSET_FETCH, group_offsets::fetch),
-    row(ApiKey::FindCoordinator, "FindCoordinator", (0, 6), &shapes::FIND_COORDINATOR, cluster::find_coordinator),
-    row(ApiKey::JoinGroup, "JoinGroup", (0, 9), &shapes::JOIN_GROUP, group_membership::join),
-    row(ApiKey::Heartbeat, "Heartbeat", (0, 4), &shapes::HEARTBEAT, group_membership::heartbeat),
-    row(ApiKey::LeaveGroup, "LeaveGroup", (0, 5), &shapes::LEAVE_GROUP, group_membership::leave),
-    row(ApiKey::SyncGroup, "SyncGroup", (0, 5), &shapes::SYNC_GROUP, group_membership::sync),
-    row(ApiKey::DescribeGroups, "DescribeGroups", (0, 6), &shapes::DESCRIBE_GROUPS, groups::describe),
-    row(ApiKey::ListGroups, "ListGroups", (0, 5), &shapes::LIST_GROUPS, groups::list),
-    row(ApiKey::ApiVersions, "ApiVersions", (0, 4), &shapes::API_VERSIONS, handshake::handle),
-    row(ApiKey::CreateTopics, "CreateTopics", (2, 7), &shapes::CREATE_TOPICS, topics::create).writes(),
-    row(ApiKey::DeleteTopics, "DeleteTopics", (1, 6), &shapes::DELETE_TOPICS, topics::delete).writes(),
-    row(ApiKey::DeleteRecords, "DeleteRecords", (0, 2), &shapes::DELETE_RECORDS, delete_records::handle).writes(),
-    row(ApiKey::InitProducerId, "InitProducerId", (0, 5), &shapes::INIT_PRODUCER_ID, transactions::init).writes(),
+    row(ApiKey::Produce, "Produce", (0, 13), &schema::requests::PRODUCE, produce::handle).served_from(3).writes(),
+    row(ApiKey::Fetch, "Fetch", (4, 18), &schema::requests::FETCH, fetch::handle),
+    row(ApiKey::ListOffsets, "ListOffsets", (1, 10), &schema::requests::LIST_OFFSETS, topics::list_offsets::handle),
+    row(ApiKey::Metadata, "Metadata", (0, 13), &schema::requests::METADATA, cluster::metadata::handle),
+    row(ApiKey::OffsetCommit, "OffsetCommit", (2, 9), &schema::requests::OFFSET_COMMIT, groups::offsets::commit)
+        .writes(),
+    row(ApiKey::OffsetFetch, "OffsetFetch", (1, 9), &schema::requests::OFFSET_FETCH, groups::offsets::fetch),
+    row(
+        ApiKey::FindCoordinator,
+        "FindCoordinator",
+        (0, 6),
+        &schema::requests::FIND_COORDINATOR,
+        cluster::find_coordinator,
+    ),
+    row(ApiKey::JoinGroup, "JoinGroup", (0, 9), &schema::requests::JOIN_GROUP, groups::classic::join),
+    row(ApiKey::Heartbeat, "Heartbeat", (0, 4), &schema::requests::HEARTBEAT, groups::classic::heartbeat),
+    row(ApiKey::LeaveGroup, "LeaveGroup", (0, 5), &schema::requests::LEAVE_GROUP, groups::classic::leave),
+    row(ApiKey::SyncGroup, "SyncGroup", (0, 5), &schema::requests::SYNC_GROUP, groups::classic::sync),
+    row(ApiKey::DescribeGroups, "DescribeGroups", (0, 6), &schema::requests::DESCRIBE_GROUPS, groups::admin::describe),
+    row(ApiKey::ListGroups, "ListGroups", (0, 5), &schema::requests::LIST_GROUPS, groups::admin::list),
+    row(ApiKey::ApiVersions, "ApiVersions", (0, 4), &schema::requests::API_VERSIONS, cluster::api_versions::handle),
+    row(ApiKey::CreateTopics, "CreateTopics", (2, 7), &schema::requests::CREATE_TOPICS, topics::create).writes(),
+    row(ApiKey::DeleteTopics, "DeleteTopics", (1, 6), &schema::requests::DELETE_TOPICS, topics::delete).writes(),
+    row(
+        ApiKey::DeleteRecords,
+        "DeleteRecords",
+        (0, 2),
+        &schema::requests::DELETE_RECORDS,
+        topics::delete_records::handle,
+    )
+    .writes(),
+    row(ApiKey::InitProducerId, "InitProducerId", (0, 5), &schema::requests::INIT_PRODUCER_ID, transactions::init)
+        .writes(),
     row(
         ApiKey::OffsetForLeaderEpoch,
         "OffsetForLeaderEpoch",
         (2, 4),
-        &shapes::OFFSET_FOR_LEADER_EPOCH,
-        list_offsets::handle_leader_epoch,
+        &schema::requests::OFFSET_FOR_LEADER_EPOCH,
+        topics::list_offsets::handle_leader_epoch,
     ),
     row(
         ApiKey::AddPartitionsToTxn,
         "AddPartitionsToTxn",
         (0, 5),
-        &shapes::ADD_PARTITIONS_TO_TXN,
+        &schema::requests::ADD_PARTITIONS_TO_TXN,
         transactions::add_partitions,
     )
     .writes(),
-    row(ApiKey::AddOffsetsToTxn, "AddOffsetsToTxn", (0, 4), &shapes::ADD_OFFSETS_TO_TXN, transactions::add_offsets)
+    row(
+        ApiKey::AddOffsetsToTxn,
+        "AddOffsetsToTxn",
+        (0, 4),
+        &schema::requests::ADD_OFFSETS_TO_TXN,
+        transactions::add_offsets,
+    )
+    .writes(),
+    row(ApiKey::EndTxn, "EndTxn", (0, 5), &schema::requests::END_TXN, transactions::end).writes(),
+    row(
+        ApiKey::TxnOffsetCommit,
+        "TxnOffsetCommit",
+        (0, 5),
+        &schema::requests::TXN_OFFSET_COMMIT,
+        transactions::commit_offsets,
+    )
+    .writes(),
+    row(ApiKey::DescribeAcls, "DescribeAcls", (1, 3), &schema::requests::DESCRIBE_ACLS, acls::describe),
+    row(ApiKey::CreateAcls, "CreateAcls", (1, 3), &schema::requests::CREATE_ACLS, acls::create),
+    row(ApiKey::DeleteAcls, "DeleteAcls", (1, 3), &schema::requests::DELETE_ACLS, acls::delete),
+    row(ApiKey::DescribeConfigs, "DescribeConfigs", (1, 4), &schema::requests::DESCRIBE_CONFIGS, configs::handle),
+    row(ApiKey::AlterConfigs, "AlterConfigs", (0, 2), &schema::requests::ALTER_CONFIGS, configs::alter::replace)
         .writes(),
-    row(ApiKey::EndTxn, "EndTxn", (0, 5), &shapes::END_TXN, transactions::end).writes(),
-    row(ApiKey::TxnOffsetCommit, "TxnOffsetCommit", (0, 5), &shapes::TXN_OFFSET_COMMIT, transactions::commit_offsets)
-        .writes(),
-    row(ApiKey::DescribeAcls, "DescribeAcls", (1, 3), &shapes::DESCRIBE_ACLS, acls::describe),
-    row(ApiKey::CreateAcls, "CreateAcls", (1, 3), &shapes::CREATE_ACLS, acls::create),
-    row(ApiKey::DeleteAcls, "DeleteAcls", (1, 3), &shapes::DELETE_ACLS, acls::delete),
-    row(ApiKey::DescribeConfigs, "DescribeConfigs", (1, 4), &shapes::DESCRIBE_CONFIGS, configs::handle),
-    row(ApiKey::AlterConfigs, "AlterConfigs", (0, 2), &shapes::ALTER_CONFIGS, alter_configs::replace).writes(),
-    row(ApiKey::DescribeLogDirs, "DescribeLogDirs", (1, 4), &shapes::DESCRIBE_LOG_DIRS, log_dirs::handle),
-    row(ApiKey::CreatePartitions, "CreatePartitions", (0, 3), &shapes::CREATE_PARTITIONS, partitions::handle).writes(),
-    row(ApiKey::DeleteGroups, "DeleteGroups", (0, 2), &shapes::DELETE_GROUPS, groups::delete).writes(),
-    row(ApiKey::ElectLeaders, "ElectLeaders", (0, 2), &shapes::ELECT_LEADERS, quorum::elect),
+    row(
+        ApiKey::DescribeLogDirs,
+        "DescribeLogDirs",
+        (1, 4),
+        &schema::requests::DESCRIBE_LOG_DIRS,
+        cluster::log_dirs::handle,
+    ),
+    row(
+        ApiKey::CreatePartitions,
+        "CreatePartitions",
+        (0, 3),
+        &schema::requests::CREATE_PARTITIONS,
+        topics::create_partitions::handle,
+    )
+    .writes(),
+    row(ApiKey::DeleteGroups, "DeleteGroups", (0, 2), &schema::requests::DELETE_GROUPS, groups::admin::delete).writes(),
+    row(ApiKey::ElectLeaders, "ElectLeaders", (0, 2), &schema::requests::ELECT_LEADERS, cluster::quorum::elect),
     row(
         ApiKey::IncrementalAlterConfigs,
         "IncrementalAlterConfigs",
         (0, 1),
-        &shapes::INCREMENTAL_ALTER_CONFIGS,
-        alter_configs::change,
+        &schema::requests::INCREMENTAL_ALTER_CONFIGS,
+        configs::alter::change,
     )
     .writes(),
     row(
         ApiKey::AlterPartitionReassignments,
         "AlterPartitionReassignments",
         (0, 1),
-        &shapes::ALTER_PARTITION_REASSIGNMENTS,
-        reassignments::alter,
+        &schema::requests::ALTER_PARTITION_REASSIGNMENTS,
+        topics::reassignments::alter,
     ),
     row(
         ApiKey::ListPartitionReassignments,
         "ListPartitionReassignments",
         (0, 0),
-        &shapes::LIST_PARTITION_REASSIGNMENTS,
-        reassignments::list,
+        &schema::requests::LIST_PARTITION_REASSIGNMENTS,
+        topics::reassignments::list,
     ),
-    row(ApiKey::OffsetDelete, "OffsetDelete", (0, 0), &shapes::OFFSET_DELETE, groups::delete_offsets).writes(),
-    row(ApiKey::DescribeQuorum, "DescribeQuorum", (0, 2), &shapes::DESCRIBE_QUORUM, quorum::describe),
-    row(ApiKey::DescribeCluster, "DescribeCluster", (0, 2), &shapes::DESCRIBE_CLUSTER, cluster::describe),
-    row(ApiKey::DescribeProducers, "DescribeProducers", (0, 0), &shapes::DESCRIBE_PRODUCERS, inspect::producers),
+    row(ApiKey::OffsetDelete, "OffsetDelete", (0, 0), &schema::requests::OFFSET_DELETE, groups::admin::delete_offsets)
+        .writes(),
+    row(
+        ApiKey::DescribeQuorum,
+        "DescribeQuorum",
+        (0, 2),
+        &schema::requests::DESCRIBE_QUORUM,
+        cluster::quorum::describe,
+    ),
+    row(ApiKey::DescribeCluster, "DescribeCluster", (0, 2), &schema::requests::DESCRIBE_CLUSTER, cluster::describe),
+    row(
+        ApiKey::DescribeProducers,
+        "DescribeProducers",
+        (0, 0),
+        &schema::requests::DESCRIBE_PRODUCERS,
+        transactions::describe::producers,
+    ),
     row(
         ApiKey::DescribeTransactions,
         "DescribeTransactions",
         (0, 0),
-        &shapes::DESCRIBE_TRANSACTIONS,
-        inspect::describe,
+        &schema::requests::DESCRIBE_TRANSACTIONS,
+        transactions::describe::describe,
     ),
-    row(ApiKey::ListTransactions, "ListTransactions", (0, 2), &shapes::LIST_TRANSACTIONS, inspect::list),
+    row(
+        ApiKey::ListTransactions,
+        "ListTransactions",
+        (0, 2),
+        &schema::requests::LIST_TRANSACTIONS,
+        transactions::describe::list,
+    ),
     row(
         ApiKey::ConsumerGroupHeartbeat,
         "ConsumerGroupHeartbeat",
         (0, 1),
-        &shapes::CONSUMER_GROUP_HEARTBEAT,
-        consumer_group::heartbeat,
+        &schema::requests::CONSUMER_GROUP_HEARTBEAT,
+        groups::consumer::heartbeat,
     ),
     row(
         ApiKey::ConsumerGroupDescribe,
         "ConsumerGroupDescribe",
         (0, 1),
-        &shapes::CONSUMER_GROUP_DESCRIBE,
-        consumer_group::describe,
+        &schema::requests::CONSUMER_GROUP_DESCRIBE,
+        groups::consumer::describe,
     ),
     row(
         ApiKey::ListConfigResources,
         "ListConfigResources",
         (0, 1),
-        &shapes::LIST_CONFIG_RESOURCES,
-        config_resources::list,
+        &schema::requests::LIST_CONFIG_RESOURCES,
+        configs::list::list,
     ),
     row(
         ApiKey::DescribeTopicPartitions,
         "DescribeTopicPartitions",
         (0, 0),
-        &shapes::DESCRIBE_TOPIC_PARTITIONS,
-        describe_topics::handle,
+        &schema::requests::DESCRIBE_TOPIC_PARTITIONS,
+        topics::describe::handle,
     ),
-    row(ApiKey::AddRaftVoter, "AddRaftVoter", (0, 0), &shapes::ADD_RAFT_VOTER, voters::add),
-    row(ApiKey::RemoveRaftVoter, "RemoveRaftVoter", (0, 0), &shapes::REMOVE_RAFT_VOTER, voters::remove),
+    row(ApiKey::AddRaftVoter, "AddRaftVoter", (0, 0), &schema::requests::ADD_RAFT_VOTER, cluster::voters::add),
+    row(
+        ApiKey::RemoveRaftVoter,
+        "RemoveRaftVoter",
+        (0, 0),
+        &schema::requests::REMOVE_RAFT_VOTER,
+        cluster::voters::remove,
+    ),
 ];
 
 /// Why a frame cannot be served. The connection is closed.
@@ -441,14 +497,14 @@ impl Api {
     /// If the request cannot be decoded. The connection must then be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
         self.lockstep.another_request();
-        if let Some(called) = proxy::pass_on(self, caller, &frame) {
+        if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
             return Ok(called);
         }
         let Frame { row: index, version, correlation_id, .. } = frame;
         let row = &APIS[index];
         let answer = |header_version, reply| Ok(Called { row: index, correlation_id, header_version, reply });
         if row.key == ApiKey::ApiVersions && !(row.min..=row.max).contains(&version) {
-            return answer(0, handshake::unsupported());
+            return answer(0, cluster::api_versions::unsupported());
         }
         let mut body = frame.bytes.clone();
         let header = decode_header(row, version, &mut body)?;
@@ -479,7 +535,7 @@ impl Api {
 /// Checks the lengths in the request header, then decodes it and advances `frame` past it.
 fn decode_header(row: &ApiRow, version: i16, frame: &mut Bytes) -> Result<RequestHeader, Fault> {
     let fault = |reason: String| Fault::Header { api: row.name, version, reason };
-    shape::check_header(row.key.request_header_version(version), frame).map_err(|error| fault(error.to_string()))?;
+    schema::check_header(row.key.request_header_version(version), frame).map_err(|error| fault(error.to_string()))?;
     decode_request_header_from_buffer(frame).map_err(|error| fault(error.to_string().trim().to_owned()))
 }
 

@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::shape::{Field, Kind, Misshapen};
+use super::schema::{Field, Kind, Misshapen};
 use super::*;
 
 /// Builds a request from a schema, with two elements in every array and an unknown tagged field in every struct.

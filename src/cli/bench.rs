@@ -12,7 +12,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use serde_json::json;
 
 use super::client::{Client, check, topic_name};
-use super::shown::{Shown, end};
+use super::output::{Shown, end};
 use super::{Broker, records, topic};
 
 /// What to write, and for how long.

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer};
 
-use super::shown::write_stderr;
+use super::output::write_stderr;
 
 /// How long a broker may take to accept the connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::http;
-use super::shown::{Shown, end, table as aligned, write_stderr};
+use super::output::{Shown, end, table as aligned, write_stderr};
 
 /// How often the status is polled while waiting for a change.
 const POLL_EVERY: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, refusal, text, topic_name};
-use super::shown::{Shown, end, write_stderr};
+use super::output::{Shown, end, write_stderr};
 use super::topic::{EARLIEST, LATEST, offsets};
 
 /// Where to ask, and what.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::shown::{Shown, end, write_stderr};
+use super::output::{Shown, end, write_stderr};
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};

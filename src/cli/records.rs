@@ -18,7 +18,7 @@ use kafka_protocol::records::{
 use serde_json::{Value, json};
 
 use super::client::{Client, check, topic_name};
-use super::shown::{Shown, write_stdout};
+use super::output::{Shown, write_stdout};
 use super::topic::{EARLIEST, LATEST, offsets};
 use crate::config::escape;
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use super::offline::{PROGRESS_EVERY, lock_if_used};
-use super::shown::{Shown, end, write_stderr, write_stdout};
+use super::output::{Shown, end, write_stderr, write_stdout};
 use crate::disk::{Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile};
 

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::cluster::table;
 use super::http;
-use super::shown::write_stdout;
+use super::output::write_stdout;
 use crate::config::escape;
 
 /// Clears a terminal and goes to its first line.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use super::client::{Client, check, refusal, text, topic_name};
-use super::shown::{Shown, end};
+use super::output::{Shown, end};
 use super::{Broker, records};
 
 /// How long the cluster may take for a change.

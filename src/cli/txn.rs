@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, text};
-use super::shown::{Shown, end};
+use super::output::{Shown, end};
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]

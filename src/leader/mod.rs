@@ -23,37 +23,18 @@
 //!
 //! `docs/architecture.md` has the glossary.
 
-mod aborts;
-mod admission;
-mod begin;
-mod compaction;
-mod connections;
-mod consumer_protocol;
-mod dedupe;
-mod deletion_time;
+pub mod cleanup;
 mod dispatch;
-mod end_txn;
-mod expiry;
-mod group_admin;
 pub mod groups;
-mod handover;
-mod init_producer_id;
-pub mod inspect;
-mod offsets;
 pub mod outbox;
-mod placement;
 mod produce;
-mod promotion;
 mod proposals;
-mod rebalance;
 pub mod request;
-mod retention;
-mod stage;
-mod staged_offsets;
-mod staging;
-mod steps;
-mod transactions;
-pub mod windows;
+pub mod transactions;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use self::{cleanup::retention_window as windows, transactions::describe as inspect};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,14 +42,14 @@ use std::sync::Arc;
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
-pub(crate) use aborts::AbortCause;
+pub use cleanup::retention::Kept;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
-pub use placement::StagingSettings;
-pub(crate) use placement::StagingStats;
 use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
-pub use retention::Kept;
+pub(crate) use transactions::aborts::AbortCause;
+pub use transactions::placement::StagingSettings;
+pub(crate) use transactions::placement::StagingStats;
 
 /// Identifies a proposal until its result is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -212,23 +193,23 @@ pub struct Leader {
     role: Role,
     proposals: proposals::Proposals,
     transactions: transactions::Transactions,
-    placement: placement::Placement,
-    aborts: aborts::Aborts,
-    admission: admission::Admission,
-    dedupe: dedupe::Dedupe,
+    placement: transactions::placement::Placement,
+    aborts: transactions::aborts::Aborts,
+    admission: produce::sequences::Admission,
+    dedupe: produce::dedupe::Dedupe,
     /// Plain Produce requests that wait for entries.
     calls: BTreeMap<Token, produce::ProduceCall>,
     /// Produce proposals that timed out. A retry of their batches gets `FateUnknown` at once.
     unknown_produces: BTreeSet<Ticket>,
     /// OffsetFetches that wait for an EndTxn or an OffsetCommit.
-    fetches: Vec<offsets::Fetching>,
+    fetches: Vec<groups::offsets::Fetching>,
     /// OffsetCommits in flight.
-    commits: offsets::Commits,
-    earlier_terms: connections::EarlierTerms,
+    commits: groups::offsets::Commits,
+    earlier_terms: transactions::connections::EarlierTerms,
     groups: Groups,
-    expiry: expiry::Expiry,
-    deletion_time: deletion_time::DeletionTime,
-    handover: handover::HandoverState,
+    expiry: cleanup::expiry::Expiry,
+    deletion_time: cleanup::clock_guard::DeletionTime,
+    handover: transactions::handover::HandoverState,
     outbox: outbox::Outbox,
     stats: LeaderStats,
     staging_stats: StagingStats,
@@ -244,18 +225,18 @@ impl Leader {
             role: Role::Loading,
             proposals: proposals::Proposals::default(),
             transactions: transactions::Transactions::default(),
-            placement: placement::Placement::default(),
-            aborts: aborts::Aborts::default(),
-            admission: admission::Admission::default(),
-            dedupe: dedupe::Dedupe::default(),
+            placement: transactions::placement::Placement::default(),
+            aborts: transactions::aborts::Aborts::default(),
+            admission: produce::sequences::Admission::default(),
+            dedupe: produce::dedupe::Dedupe::default(),
             calls: BTreeMap::new(),
             unknown_produces: BTreeSet::new(),
             fetches: Vec::new(),
-            commits: offsets::Commits::default(),
-            earlier_terms: connections::EarlierTerms::default(),
-            expiry: expiry::Expiry::default(),
-            deletion_time: deletion_time::DeletionTime::default(),
-            handover: handover::HandoverState::default(),
+            commits: groups::offsets::Commits::default(),
+            earlier_terms: transactions::connections::EarlierTerms::default(),
+            expiry: cleanup::expiry::Expiry::default(),
+            deletion_time: cleanup::clock_guard::DeletionTime::default(),
+            handover: transactions::handover::HandoverState::default(),
             outbox: outbox::Outbox::default(),
             stats: LeaderStats::default(),
             staging_stats: StagingStats::default(),
@@ -283,7 +264,7 @@ impl Leader {
         self.earlier_terms.term_started(newest);
         self.groups.begin(machine, now);
         self.role = Role::Leading(term);
-        self.expiry = expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
+        self.expiry = cleanup::expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
         self.taint_all(machine, now.mono_ms);
         let mut cx = EventContext { machine, now, term, out };
         self.proposals.start_term(machine);
@@ -316,13 +297,13 @@ impl Leader {
         self.end_outbox().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
         std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| refuse(fetching.token, Refusal::NotLeader));
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
-        self.handover = handover::HandoverState::NotStarted;
-        self.placement = placement::Placement::default();
+        self.handover = transactions::handover::HandoverState::NotStarted;
+        self.placement = transactions::placement::Placement::default();
         self.admission.clear();
         self.dedupe.clear();
-        self.commits = offsets::Commits::default();
+        self.commits = groups::offsets::Commits::default();
         self.unknown_produces.clear();
-        self.expiry = expiry::Expiry::default();
+        self.expiry = cleanup::expiry::Expiry::default();
         self.earlier_terms.term_ended();
         if matches!(self.role, Role::Leading(_)) {
             self.role = Role::Following;

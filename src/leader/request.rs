@@ -13,7 +13,7 @@ pub use super::groups::consumer::assignor::Assignor;
 pub use super::groups::consumer::describe::{DescribedConsumer, DescribedConsumerGroup};
 pub use super::groups::consumer::heartbeat::{ConsumerGroupHeartbeat, ConsumerGroupStanding};
 pub use super::groups::consumer::subscriptions::TopicPattern;
-pub use super::inspect::{DescribedTransaction, ListedTransactions};
+pub use super::transactions::describe::{DescribedTransaction, ListedTransactions};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
 use crate::types::{ConnectionId, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 

@@ -11,8 +11,9 @@ use super::Action;
 use super::request::{Caller, DeleteOffsets, MemberRef, OffsetCommit, Produce, Request, Response};
 use crate::config::limits;
 use crate::state::command::{Command, ConfigChange, ConfigResource, Entry, OffsetWrite};
+use crate::testing::golden;
 use crate::types::record_batch::sample;
-use crate::types::{ConnectionId, LogIndex, Offset, Refusal, Term, TopicPartition, golden};
+use crate::types::{ConnectionId, LogIndex, Offset, Refusal, Term, TopicPartition};
 
 #[test]
 fn the_scripts_play_as_written() {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::features::check_supported;
+use super::cluster::features::check_supported;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::BatchKeys;
 use crate::types::record_batch::HEADER_BYTES;
@@ -72,13 +72,13 @@ pub enum EntryError {
 pub struct Node {
     /// The address of its peer listener.
     pub rpc: String,
-    /// Advertised Kafka host, followed by the node's other listeners ([`advertised`](super::advertised)).
+    /// Advertised Kafka host, followed by the node's other listeners ([`advertised`](super::cluster::listeners)).
     pub host: String,
     /// Advertised Kafka port.
     pub port: u16,
     /// Its rack.
     pub rack: Option<String>,
-    /// The id of its data directory ([`Identity::directory`](super::identity::Identity::directory)), or zero if
+    /// The id of its data directory ([`Identity::directory`](super::cluster::identity::Identity::directory)), or zero if
     /// unknown. Distinguishes the member from an earlier node with the same node id.
     #[serde(default)]
     pub directory: [u8; 16],

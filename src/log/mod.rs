@@ -22,65 +22,51 @@ use crate::state::snapshot::SnapshotError;
 use crate::types::{ConnectionId, LogIndex, Term};
 use crate::wal::{WalError, WalStats};
 
-pub mod advertised;
-mod aged_facts;
-pub mod apply;
-pub mod bootstrap;
-pub mod catch_up;
+pub mod checkpoint;
+pub mod cleanup;
 pub mod clock;
+pub mod cluster;
 mod cluster_clock;
-mod compaction;
 mod cross_check;
-mod elections;
 pub mod entry;
 pub mod fatal;
-mod features;
-pub mod house;
-pub mod identity;
-pub mod in_flight;
-mod inline;
-pub mod lease;
-mod log_hash;
-pub mod log_store;
-pub mod maintenance;
-pub mod membership;
-pub mod meters;
-pub mod moving;
+pub mod metrics;
 pub(crate) mod offline;
 pub mod options;
-pub mod overview;
-pub mod pace;
 pub mod peers;
-pub(crate) mod probe;
-pub mod raft_types;
-pub mod recovery;
+pub mod raft;
 mod repair;
-pub mod retain;
-pub mod retention;
 pub mod sequencer;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-pub mod snapshot;
 pub mod start;
-pub mod tail;
-pub mod transfer;
-mod watch;
 
-use advertised::Listeners;
-use apply::{Replica, Wake};
-use catch_up::CatchUp;
-pub use elections::RaftTiming;
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use self::{
+    checkpoint as snapshot, checkpoint::catch_up, checkpoint::purge as retain, checkpoint::recovery,
+    checkpoint::scheduler as house, checkpoint::throttle as pace, cleanup::retention,
+    cluster::address_change as moving, cluster::bootstrap, cluster::identity, cluster::leader_transfer as transfer,
+    cluster::listeners as advertised, cluster::maintenance, cluster::membership, cluster::overview, metrics as meters,
+    raft::entry_cache as tail, raft::lease, raft::log_store, raft::state_machine as apply, raft::types as raft_types,
+    sequencer::in_flight,
+};
+
+use checkpoint::Checkpoints;
+use checkpoint::catch_up::CatchUp;
+use cluster::identity::{Identity, IdentityError};
+use cluster::listeners::Listeners;
+use cluster::membership::Membership;
 use fatal::Fatal;
-use identity::{Identity, IdentityError};
-use lease::Lease;
-use log_store::LogStore;
-use membership::Membership;
-use meters::Meters;
+use metrics::Meters;
 pub use options::LogOptions;
 use peers::Peers;
+pub use raft::elections::RaftTiming;
+use raft::lease::Lease;
+use raft::log_store::LogStore;
+use raft::state_machine::{Replica, Wake};
 pub use sequencer::Handling;
 use sequencer::{Raft, Sequencer};
-use snapshot::Checkpoints;
 
 /// How long a clean shutdown waits for proposals in flight.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
@@ -146,7 +132,7 @@ impl Member {
         let (rpc, rack) = (self.rpc.clone(), self.rack.clone());
         entry::Node {
             rpc,
-            host: advertised::pack(&self.host, &self.listeners),
+            host: cluster::listeners::pack(&self.host, &self.listeners),
             port: self.port,
             rack,
             directory: [0; 16],
@@ -229,7 +215,7 @@ struct Node {
     checkpoints: Arc<Checkpoints>,
     peers: Arc<Peers>,
     membership: Arc<Membership>,
-    times: house::CheckpointTimes,
+    times: checkpoint::scheduler::CheckpointTimes,
     raft: Raft,
     runtime: RaftRuntime,
     fatal: Fatal,
@@ -284,16 +270,18 @@ impl Log {
         let entry = me.addresses();
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
         let entry = entry::Node { directory: identity.directory, ..entry };
-        let (fatal, meters, sole) = (Fatal::default(), Arc::new(Meters::default()), inline::SoleMember::default());
+        let (fatal, meters, sole) =
+            (Fatal::default(), Arc::new(Meters::default()), raft::executor::SoleMember::default());
         let (wal, recovered) = start::wal(disk, &options, &identity, &sole)?;
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
         let received = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.received);
-        let written = snapshot::Written::before(checkpoint.as_ref());
-        let hash = log_hash::LogHash::of(checkpoint.as_ref());
-        let checkpoint = recovery::load(checkpoint)?;
+        let written = checkpoint::Written::before(checkpoint.as_ref());
+        let hash = raft::log_hash::LogHash::of(checkpoint.as_ref());
+        let checkpoint = checkpoint::recovery::load(checkpoint)?;
         let times = options.checkpoint_times();
         let catch_up = CatchUp::new(segments.clone(), options.catch_up_bytes_per_second);
-        let replica = recovery::resume(&store, segments, (checkpoint.as_ref(), hash), received, &options.progress)?;
+        let replica =
+            checkpoint::recovery::resume(&store, segments, (checkpoint.as_ref(), hash), received, &options.progress)?;
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), store.durable(), checkpoint, written));
         let (mut leader, timeout) = (Leader::new(options.leader), options.proposal_timeout);
         leader.change_staging(options.staging);
@@ -378,7 +366,7 @@ impl Log {
         let metrics = self.node.raft.metrics();
         let metrics = metrics.borrow_watched();
         let peers = &self.node.peers;
-        let members = overview::members(&metrics, &peers.progress(&metrics), peers.book(), &self.node.me);
+        let members = cluster::overview::members(&metrics, &peers.progress(&metrics), peers.book(), &self.node.me);
         LogStatus {
             node_id: self.node.me.node_id,
             term: Term(metrics.current_term),
@@ -431,11 +419,11 @@ impl Log {
         Meters::publish_feature_levels(self.feature_levels());
         self.node.sequencer.publish_staging_metrics();
         Meters::publish_outbox(&self.node.sequencer.outbox_stats());
-        metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
+        ::metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let written = self.node.checkpoints.written();
         let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
-        metrics::gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
-        metrics::gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
+        ::metrics::gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
+        ::metrics::gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
         self.node.peers.catch_up().publish_metrics();
         self.publish_cross_check_metrics();
         self.publish_damage_metrics();
@@ -450,9 +438,9 @@ impl Log {
     ///
     /// # Errors
     /// If the checkpoint cannot be written. The previous checkpoint and the log are kept.
-    pub async fn checkpoint(&self) -> Result<(), snapshot::CheckpointError> {
+    pub async fn checkpoint(&self) -> Result<(), checkpoint::CheckpointError> {
         let node = &self.node;
-        let keeper = house::Keeper {
+        let keeper = checkpoint::scheduler::Keeper {
             raft: node.raft.clone(),
             store: node.store.clone(),
             checkpoints: node.checkpoints.clone(),

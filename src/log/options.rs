@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::house::CheckpointTimes;
-use super::inline::SoleMember;
-use super::recovery::ReplayProgress;
+use super::checkpoint::recovery::ReplayProgress;
+use super::checkpoint::scheduler::CheckpointTimes;
+use super::raft::executor::SoleMember;
 use super::{Log, Member, RaftTiming};
 use crate::leader::{LeaderSettings, StagingSettings};
 use crate::os::net;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use openraft::EntryPayload;
 
 use super::Log;
-use super::raft_types::{RaftEntry, index_and_term};
+use super::raft::types::{RaftEntry, index_and_term};
 use crate::state::Machine;
 use crate::state::command::{Effects, Entry, Outcome};
 use crate::types::{LogIndex, Term};

@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use tokio::sync::oneshot::Receiver;
 
-use super::raft_types::{self, RaftEntry};
+use super::raft::types::{self, RaftEntry};
 use super::*;
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::disk::faulty::FaultyDisk;
@@ -305,7 +305,7 @@ async fn what_followers_can_get_counts_as_written_before_raft_tells_of_it() {
     let last = store.stored().last.unwrap();
     assert_eq!(node.log.written(), LogIndex(last.index()));
     let next = LogIndex(last.index() + 1);
-    let entry = RaftEntry { log_id: raft_types::log_id(next, Term(1)), payload: EntryPayload::Blank };
+    let entry = RaftEntry { log_id: types::log_id(next, Term(1)), payload: EntryPayload::Blank };
     store.append([entry], IOFlushed::noop()).await.unwrap();
     assert_eq!(node.log.written(), next);
     assert_eq!(
@@ -564,7 +564,7 @@ async fn every_scrape_tells_of_the_last_checkpoint() {
     // A recorder of its own for each scrape: what is not set again is not there.
     let scrape = || {
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || node.log.publish_metrics());
+        ::metrics::with_local_recorder(&recorder, || node.log.publish_metrics());
         recorder.handle().render()
     };
     let value = |text: &str, name: &str| {

@@ -26,11 +26,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Sleep;
 
 use super::frame::{Event, FrameFault, FrameReader};
-use super::outbox::WriteQueue;
-use super::seldom::LogThrottle;
+use super::log_throttle::LogThrottle;
+use super::write_queue::WriteQueue;
 use super::{METRICS, NetSettings, Service};
-use crate::api::{Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply};
-use crate::api::{metrics as api_metrics, traced};
+use crate::api::{Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
 use crate::config::limits::{BUDGET_WAIT_MS_MAX, OUTBOX_BYTES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
 use crate::traces::{Moment, Trail};
 
@@ -195,7 +194,7 @@ impl<S: Service> Connection<S> {
             && let Some(front) = self.queue.front_mut()
         {
             let (trail, reply) = (front.trail.as_ref(), &mut front.called.reply);
-            let polled = catch_unwind(AssertUnwindSafe(|| traced::errors_noted(trail, || poll_reply(reply, cx))));
+            let polled = catch_unwind(AssertUnwindSafe(|| spans::errors_noted(trail, || poll_reply(reply, cx))));
             let answer = match polled {
                 Ok(Poll::Pending) => break,
                 Ok(Poll::Ready(answer)) => answer,
@@ -216,7 +215,7 @@ impl<S: Service> Connection<S> {
                 self.log_slow(&done.called, took);
             }
             if let Some(traced) = self.settings.tracer.zip(done.trail) {
-                traced::answered(traced, &done.called, &self.caller, self.peer, took, slow);
+                spans::answered(traced, &done.called, &self.caller, self.peer, took, slow);
             }
             match answer {
                 Some(body) if body.is_empty() => {}
@@ -305,7 +304,7 @@ impl<S: Service> Connection<S> {
     fn take(&mut self, mut frame: Frame, share: OwnedSemaphorePermit, cx: &mut Context<'_>) -> Result<(), End> {
         let received = Instant::now();
         if let Some(tracer) = self.settings.tracer {
-            traced::follow(tracer, &mut frame, received);
+            spans::follow(tracer, &mut frame, received);
         }
         if frame.waits_for_admission() {
             let mut admitted: Task = Box::pin(self.service.admitted());
@@ -320,7 +319,7 @@ impl<S: Service> Connection<S> {
     fn call(&mut self, frame: Frame, share: OwnedSemaphorePermit, received: Instant) -> Result<(), End> {
         tracing::trace!(peer = %self.peer, api = frame.api(), bytes = share.num_permits(), "request");
         let (service, caller, trail) = (&self.service, &mut self.caller, frame.trail().cloned());
-        let call = || traced::errors_noted(trail.as_ref(), || service.call(caller, frame));
+        let call = || spans::errors_noted(trail.as_ref(), || service.call(caller, frame));
         let called =
             catch_unwind(AssertUnwindSafe(call)).map_err(|panic| End::Panic(panic_message(panic.as_ref())))??;
         self.queue_bytes += share.num_permits();

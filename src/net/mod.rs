@@ -9,8 +9,8 @@
 
 mod connection;
 mod frame;
-mod outbox;
-mod seldom;
+mod log_throttle;
+mod write_queue;
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX
 use crate::traces::Tracer;
 use crate::types::ConnectionId;
 use connection::{Connection, Shared};
-use seldom::LogThrottle;
+use log_throttle::LogThrottle;
 
 /// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
 const HOLD_MAX: Duration = Duration::from_secs(5);

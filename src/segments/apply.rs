@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use super::Segments;
 use super::compaction::Pending;
-use super::queue::Job;
-use super::staged::{HIDDEN_ROLL, StagedRun, hidden_name};
-use super::tail::{Partition, TailBatch, TailItem};
+use super::partition::{Partition, TailBatch, TailItem};
+use super::reader::staged::{HIDDEN_ROLL, StagedRun, hidden_name};
+use super::writer::queue::Job;
 use crate::state::command::{Appended, Effects};
 use crate::state::stage_storage::stage_of;
 use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};

@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::segment::{self, Kind, SegmentName};
-use super::tail::Partition;
+use super::format::segment::{self, Kind, SegmentName};
+use super::partition::Partition;
 use crate::config::limits::{
     CACHED_AFTER_A_READ_BYTES, SYNC_THREADS_MAX, SYNCS_PER_THREAD, UNCACHED_WRITE_BYTES_MIN, WRITE_BACK_BYTES,
 };

@@ -9,31 +9,19 @@
 //! of it, so all batches of an entry become visible together.
 
 mod apply;
-mod checkpoint;
 mod compaction;
-mod damage;
-mod fetcher;
 mod files;
-mod index;
-mod pieces;
+mod format;
+mod manifest;
+mod partition;
 mod pins;
-mod queue;
-mod reading;
-mod records;
+mod reader;
 mod recovery;
-mod removal;
 mod repair;
-mod scrub;
-mod segment;
-mod staged;
-mod tail;
 #[cfg(test)]
 mod tests;
-mod time_index;
-mod times;
 mod transfer;
 mod verify;
-mod walk;
 mod writer;
 
 use std::collections::HashMap;
@@ -51,20 +39,20 @@ use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
 use compaction::Compactor;
-use damage::Damage;
-pub use fetcher::{Asked, Incoming, Staged, TransferProgress};
 use files::Files;
-pub use pieces::{FileRange, ReadBatches, ReadPiece};
+use format::segment::Roll;
+use partition::{Partition, TailRead};
 use pins::Pins;
-use queue::{CheckpointJob, InstallJob, Job, Queue};
-use reading::Reading;
+use reader::Reading;
+pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
+use repair::damage::Damage;
+use repair::scrub::Scrub;
 pub(crate) use repair::{RepairRequest, Replicas};
-use scrub::Scrub;
-use segment::Roll;
-use tail::{Partition, TailRead};
-use transfer::Transfers;
-pub use transfer::{FileRef, Offer, Piece, TransferError, Want};
+pub use transfer::receive::{Asked, Incoming, Staged, TransferProgress};
+use transfer::send::Transfers;
+pub use transfer::send::{FileRef, Offer, Piece, TransferError, Want};
 pub use verify::{Verified, verify};
+use writer::queue::{CheckpointJob, InstallJob, Job, Queue};
 
 /// The configuration of [`Segments`].
 #[derive(Clone, Debug)]
@@ -243,7 +231,7 @@ impl Segments {
         let writer = writer::Writer::new(shared.clone(), recovered.rolls, recovered.partitions);
         let closer = Arc::new(Closer { shared: shared.clone(), threads: Mutex::default() });
         let (compacting, scrubbing) = (shared.clone(), shared.clone());
-        closer.start("scrub", &dir, move || scrub::run(&scrubbing))?;
+        closer.start("scrub", &dir, move || repair::scrub::run(&scrubbing))?;
         closer.start("compaction", &dir, move || compaction::run(&compacting))?;
         closer.start("segments", &dir, move || writer.run())?;
         Ok((Self { shared, closer }, recovered.checkpoint))

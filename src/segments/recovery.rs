@@ -11,11 +11,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::checkpoint::{self, Manifest};
-use super::segment::{IndexBytes, Kind, Roll, Segment, file_name, folder, set_aside};
-use super::tail::Partition;
-use super::transfer::Offer;
-use super::walk::{Rules, Walk};
+use super::format::segment::{IndexBytes, Kind, Roll, Segment, file_name, folder, set_aside};
+use super::format::walk::{Rules, Walk};
+use super::manifest::{self, Manifest};
+use super::partition::Partition;
+use super::transfer::send::Offer;
 use super::{Checkpoint, SegmentError, Segments};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
@@ -46,7 +46,7 @@ impl Segments {
 /// itself may have been lost.
 pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, SegmentError> {
     disk.create_dir_all(dir).map_err(io_error(dir))?;
-    let Some(checkpoint::Loaded { manifest, checkpoint, file, len }) = checkpoint::load(disk, dir)? else {
+    let Some(manifest::Loaded { manifest, checkpoint, file, len }) = manifest::load(disk, dir)? else {
         return Ok(Recovered::default());
     };
     // The manifest's rename may not be durable yet, and files that it does not list are about to be removed.
@@ -55,7 +55,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, SegmentE
     let offer = checkpoint.applied.map(|(index, term)| (Offer { index, term, manifest_bytes: len }, file));
     if checkpoint.received {
         // The received checkpoint is installed, so the files of its transfer are not needed.
-        remove_folder(disk, &dir.join(super::fetcher::DIR))?;
+        remove_folder(disk, &dir.join(super::transfer::receive::DIR))?;
     }
     let applied = checkpoint.applied.map_or(LogIndex(0), |(index, _)| index);
     let mut recovered = Recovered { checkpoint: Some(checkpoint), manifest: offer, ..Recovered::default() };
@@ -117,7 +117,7 @@ fn clean_root(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), Se
     }
     for path in names {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        if name == checkpoint::TEMPORARY_NAME {
+        if name == manifest::TEMPORARY_NAME {
             disk.remove_file(&path).map_err(io_error(&path))?;
         } else if is_ours(&name) && !known.contains(&path) {
             disk.remove_dir_all(&path).map_err(io_error(&path))?;
@@ -213,7 +213,7 @@ fn indexes_match(disk: &dyn Disk, folder: &Path, segment: &Segment, active: bool
         }
         if active {
             let mut content = vec![0; usize::try_from(wanted).expect("an index is smaller than its segment")];
-            super::index::read_exact(&file, &mut content, 0).map_err(io_error(&path))?;
+            super::format::offset_index::read_exact(&file, &mut content, 0).map_err(io_error(&path))?;
             if crc32c(&content) != derived.crc {
                 return Ok(false);
             }

@@ -4,11 +4,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::SegmentError;
-use super::checkpoint;
-use super::segment::{Kind, file_name, folder, set_aside};
-use super::staged::is_hidden;
-use super::walk::{Rules, Walk};
+use super::format::segment::{Kind, file_name, folder, set_aside};
+use super::format::walk::{Rules, Walk};
+use super::reader::staged::is_hidden;
+use super::{SegmentError, manifest};
 use crate::disk::Disk;
 use crate::types::LogIndex;
 
@@ -31,7 +30,7 @@ pub struct Verified {
 /// If the manifest is damaged or unreadable.
 pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) -> Result<Verified, SegmentError> {
     let mut verified = Verified::default();
-    let Some(loaded) = checkpoint::load(disk, dir)? else { return Ok(verified) };
+    let Some(loaded) = manifest::load(disk, dir)? else { return Ok(verified) };
     let applied = loaded.checkpoint.applied.map_or(LogIndex(0), |(index, _)| index);
     let epoch_max = loaded.checkpoint.applied.map_or(i32::MAX, |(_, term)| term.leader_epoch());
     for topic in &loaded.manifest.topics {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use katomic::disk::{Disk, FaultyDisk};
 use katomic::leader::request::{Produce, Request, Response};
-use katomic::log::membership::Changed;
+use katomic::log::cluster::membership::Changed;
 
 use super::disk::{self, DIR};
 use super::faults::{Fault, strike};

@@ -1,6 +1,6 @@
 //! The replicated part of compaction: which offsets are compacted, and at what time.
 //!
-//! The leader decides when to compact (`leader/compaction.rs`). Each replica then rewrites its own segment files, which
+//! The leader decides when to compact (`leader/cleanup/compaction.rs`). Each replica then rewrites its own segment files, which
 //! are identical. The state does not change: offsets, log starts, producers and deduplication keys stay as they are.
 
 use serde::{Deserialize, Serialize};

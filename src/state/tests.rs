@@ -9,7 +9,7 @@ use super::Machine;
 
 #[test]
 fn golden_scripts() {
-    crate::types::golden::run("src/state/scripts", || {
+    crate::testing::golden::run("src/state/scripts", || {
         let mut script = script::Script::new();
         Box::new(move |line| script.run(line))
     });

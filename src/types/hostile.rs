@@ -8,7 +8,7 @@ use super::keys::without;
 use super::record_batch::{HEADER_BYTES, PATCHED_BYTES};
 use super::records::{each_key, sift};
 use super::{RecordBatch, SentKeys, TopicId};
-use crate::fuzz::{cases, damage, damaged, held_by};
+use crate::testing::fuzz::{cases, damage, damaged, held_by};
 
 const NOBODY: (i64, i16) = (-1, -1);
 const SNAPPY: i16 = 2;

@@ -4,8 +4,6 @@
 pub mod checksum;
 pub mod codec;
 #[cfg(test)]
-pub mod golden;
-#[cfg(test)]
 mod hostile;
 pub mod ids;
 pub mod keys;

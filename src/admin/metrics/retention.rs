@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::family::{self, Family, escaped};
-use crate::leader::windows::{Found, Only, Window};
+use crate::leader::cleanup::retention_window::{Found, Only, Window};
 use crate::log::Log;
 use crate::state::Machine;
 
@@ -96,7 +96,7 @@ impl<'a> Families<'a> {
 mod tests {
     use super::*;
     use crate::leader::Kept;
-    use crate::leader::windows::each;
+    use crate::leader::cleanup::retention_window::each;
     use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite, Trim};
     use crate::types::record_batch::sample;
     use crate::types::{LogIndex, Offset, PartitionFacts, SegmentFacts, Term, TopicId, TopicPartition};

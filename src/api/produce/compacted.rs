@@ -4,7 +4,7 @@
 
 use kafka_protocol::error::ResponseError as E;
 
-use super::judge::Rejected;
+use super::validate::Rejected;
 use crate::config::limits::COMPACTION_UNPACKED_BYTES_MAX;
 use crate::types::keys::KeysFault;
 use crate::types::records::each_key;

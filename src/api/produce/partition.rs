@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 
-use super::judge::Rejected;
 use super::records::{self, Budget};
-use super::{compacted, repacked};
+use super::validate::Rejected;
+use super::{compacted, recompress};
 use crate::api::Api;
 use crate::api::metrics::{self, TopicMetrics};
 use crate::config::limits::ENTRY_BYTES_MAX;
@@ -91,7 +91,7 @@ impl TopicInfo {
             false => records::check_header(&batch, &self.settings, now_ms)?,
         };
         if let Some(how) = self.compression {
-            batch = repacked::recompress(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
+            batch = recompress::recompress(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
         }
         if let Some(name) = &self.compacted {
             compacted::check_keys(name, to.partition, &batch, &mut budget.record_errors)?;

@@ -5,7 +5,7 @@
 
 use kafka_protocol::error::ResponseError as E;
 
-use super::judge::Rejected;
+use super::validate::Rejected;
 use crate::config::limits::{RECORD_ERRORS_MAX, UNPACKED_BYTES_MAX};
 use crate::types::RecordBatch;
 use crate::types::records::validate::{RecordFault, validate};

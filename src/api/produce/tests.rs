@@ -143,7 +143,7 @@ fn decompression_is_bounded_for_each_batch_and_for_the_request() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_retry_of_a_batch_that_was_stored_without_max_timestamp_is_a_duplicate() {
     use crate::api::tests::standing::{ask, name, node};
-    let api = node(crate::api::metadata::sample::settings()).await;
+    let api = node(crate::api::cluster::metadata::sample::settings()).await;
     let to = TopicPartition { topic: api.log.read(|machine| machine.topics().named("t").unwrap().id), partition: 0 };
     let sent = |sequence| crate::types::keys::sample::batch((5, 0), sequence, false, 0, &["a"]).with_max_timestamp(-1);
     // As a leader without validation proposes it.
@@ -166,7 +166,7 @@ async fn the_retry_of_a_batch_that_was_stored_without_max_timestamp_is_a_duplica
 fn how_far_off_times_may_be_is_still_known_after_a_checkpoint() {
     use crate::state::Machine;
     let limits = [("message.timestamp.before.max.ms", "5"), ("message.timestamp.after.max.ms", "6")];
-    let machine = super::super::metadata::sample::machine(&[("limited", 1, &limits), ("free", 1, &[])]);
+    let machine = crate::api::cluster::metadata::sample::machine(&[("limited", 1, &limits), ("free", 1, &[])]);
     let again = Machine::from_bytes(&machine.to_bytes().into()).expect("own bytes are read");
     let of = |name| again.topics().named(name).map(|topic| &topic.settings).expect("it was made");
     assert_eq!((of("limited").timestamp_before_max_ms, of("limited").timestamp_after_max_ms), (5, 6));
@@ -270,7 +270,7 @@ fn versions_before_3_are_answered_in_their_own_words() {
 
 #[test]
 fn whoever_comes_to_another_node_than_the_leader_is_told_who_leads() {
-    use super::super::metadata::sample::{status, view};
+    use crate::api::cluster::metadata::sample::{status, view};
     use kafka_protocol::protocol::Decodable;
     for (leader, version) in
         [Some(2), None].into_iter().flat_map(|leader| (3..=13).map(move |version| (leader, version)))

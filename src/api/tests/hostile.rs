@@ -12,8 +12,8 @@ use proptest::test_runner::TestRunner;
 
 use super::standing::{ask, name, node};
 use super::*;
-use crate::api::metadata::sample;
-use crate::fuzz::{cases, damage, damaged, held_by};
+use crate::api::cluster::metadata::sample;
+use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::keys::sample as keyed;
 use crate::types::{ConnectionId, TopicId};
 

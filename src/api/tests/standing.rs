@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::*;
-use crate::api::metadata::sample;
+use crate::api::cluster::metadata::sample;
 use crate::config::Mode;
 use crate::config::settings::Settings;
 use crate::disk::Disk;
@@ -47,7 +47,7 @@ pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
         let options = LogOptions::new(PathBuf::from("/data"), me, leader_settings(&Settings::for_mode(Mode::Dev)));
         let reader = Reader::new(segments.clone(), 10);
         let waiting = reader.clone();
-        let wake: crate::log::apply::Wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
+        let wake: crate::log::raft::state_machine::Wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
         let log = Log::open(options, disk, segments, checkpoint, wake).unwrap();
         Api::new(log, reader, settings)
     };

@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::classic::group::{Group, Member, State};
 use super::consumer::heartbeat::expel;
-use super::group::{Group, Member, State};
 use super::{Context, Groups, consumer};
+use crate::leader::Action;
+use crate::leader::groups::classic::rebalance;
+use crate::leader::groups::consumer_protocol;
 use crate::leader::request::Client;
-use crate::leader::{Action, consumer_protocol, rebalance};
 use crate::state::Machine;
 use crate::types::{Now, TopicPartition};
 

@@ -5,7 +5,7 @@
 //! a term begins. Committed offsets are in `state/group_offsets.rs`.
 //!
 //! This file holds the group tables and what all groups share, such as timers and limits. `group` is one group's data,
-//! `join` handles its requests, `leader/rebalance.rs` moves it between generations, `checks` validates commits, and
+//! `join` handles its requests, `leader/groups/classic/rebalance.rs` moves it between generations, `checks` validates commits, and
 //! `view` describes it. An empty group keeps its generation for `offsets.retention.minutes`, or until its space is
 //! needed.
 //!
@@ -15,29 +15,31 @@
 //! - A rebalance waits for the transaction commits in flight that carry offsets of the group.
 //! - A parked JoinGroup or SyncGroup that a later one replaces gets REBALANCE_IN_PROGRESS instead of no response.
 
-mod checks;
+mod admin;
+mod classic;
 mod clients;
 pub mod consumer;
-pub(in crate::leader) mod group;
-mod join;
+pub(super) mod consumer_protocol;
+pub(super) mod offsets;
 mod stored;
 pub(crate) mod timers;
+mod validate;
 pub mod view;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::rebalance;
 use super::request::{Caller, JoinGroup, LeaveGroup, Response, SyncGroup, Token};
 use super::{Action, LeaderSettings};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::types::{Now, Refusal};
+use classic::group::{Group, State, protocols_bytes};
+use classic::rebalance;
 use clients::Clients;
 pub(in crate::leader) use clients::{Assigned, ClientKey, Synced};
-use consumer::{ConsumerGroup, classic};
-use group::{Group, State, protocols_bytes};
+use consumer::{ConsumerGroup, migration};
 use timers::{Timer, Timers};
 use view::GroupView;
 use writes::Writes;
@@ -177,7 +179,7 @@ impl Groups {
         if self.has_consumers(&id) {
             return self.join_consumers(machine, now, caller, token, request, out);
         }
-        let joined = self.with(now, &id, out, |group, cx| join::join(group, caller, token, request, cx));
+        let joined = self.with(now, &id, out, |group, cx| classic::join::join(group, caller, token, request, cx));
         if joined.is_none() {
             out.push(Action::Reply(token, Response::Refused(Refusal::UnknownMemberId)));
         }
@@ -296,7 +298,7 @@ impl Groups {
     /// Handles SyncGroup. The response waits until the group leader's assignment is applied.
     pub fn sync(&mut self, machine: &Machine, now: Now, token: Token, request: SyncGroup, out: &mut Vec<Action>) {
         let id = Arc::clone(&request.member.group);
-        let part = self.with_consumers(now, &id, out, |group, cx| classic::sync(group, machine, &request, cx));
+        let part = self.with_consumers(now, &id, out, |group, cx| migration::sync(group, machine, &request, cx));
         if let Some(part) = part {
             return self.reply_logged(&id, token, part.map_or_else(Response::Refused, Response::Synced), out);
         }
@@ -308,7 +310,7 @@ impl Groups {
             Refusal::InvalidRequest
         } else if self.shared.bytes + bytes > limits::GROUPS_BYTES_MAX {
             Refusal::Overloaded
-        } else if self.with(now, &id, out, |group, cx| join::sync(group, token, request, cx)).is_some() {
+        } else if self.with(now, &id, out, |group, cx| classic::join::sync(group, token, request, cx)).is_some() {
             return;
         } else {
             Refusal::UnknownMemberId
@@ -324,13 +326,13 @@ impl Groups {
         request: &LeaveGroup,
         out: &mut Vec<Action>,
     ) -> Vec<Result<(), Refusal>> {
-        let leave = |group: &mut ConsumerGroup, cx: &mut Context<'_>| classic::leave(group, &request.members, cx);
+        let leave = |group: &mut ConsumerGroup, cx: &mut Context<'_>| migration::leave(group, &request.members, cx);
         if let Some(left) = self.with_consumers(now, &request.group, out, leave) {
             self.follow_protocol(machine, now, &request.group, out);
             return left;
         }
         let refusal = if request.group.is_empty() { Refusal::InvalidGroupId } else { Refusal::UnknownMemberId };
-        let left = self.with(now, &request.group, out, |group, cx| join::leave(group, &request.members, cx));
+        let left = self.with(now, &request.group, out, |group, cx| classic::join::leave(group, &request.members, cx));
         left.unwrap_or_else(|| vec![Err(refusal); request.members.len()])
     }
 

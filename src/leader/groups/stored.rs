@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Groups;
+use super::classic::group::{Group, Member, State};
 use super::consumer::stored::Patterns;
-use super::group::{Group, Member, State};
 use super::writes::{Marked, Writes};
-use crate::leader::rebalance;
+use crate::leader::groups::classic::rebalance;
 use crate::state::Machine;
 use crate::state::groups::{
     ClassicHeader, ClassicMember, GroupAction, GroupChange, GroupHeader, GroupMember, MemberChange, Opaque, StoredGroup,

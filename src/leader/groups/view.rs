@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::group::{Group, Member, State};
-use crate::leader::consumer_protocol;
+use super::classic::group::{Group, Member, State};
+use crate::leader::groups::consumer_protocol;
 
 /// One group.
 #[derive(Clone, Copy, Debug)]

@@ -35,9 +35,9 @@
 //! proposal results, and `notes` has the log events and metrics.
 
 mod arming;
-mod committing;
-mod notes;
-mod staging;
+mod commit;
+mod events;
+mod produce;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,8 +50,8 @@ use crate::state::Machine;
 use crate::state::command::{Batch, Gap, WorkerId};
 use crate::types::{ConnectionId, LogIndex, Refusal, TopicPartition};
 
-pub use notes::{Change, Fallback, OutboxNote, OutboxStats, Taint};
-pub(super) use staging::ProduceMode;
+pub use events::{Change, Fallback, OutboxNote, OutboxStats, Taint};
+pub(super) use produce::ProduceMode;
 
 /// Settings of the fused outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -30,10 +30,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::super::Action;
 use super::super::outbox::{Change, OutboxNote};
 use super::super::request::*;
-use super::super::{Action, consumer_protocol};
 use super::player::Player;
+use crate::leader::groups::consumer_protocol;
 use crate::state::command::OffsetWrite;
 use crate::types::{ConnectionId, Offset, Refusal, TopicId, TopicPartition, keys};
 

@@ -22,14 +22,14 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::apply::Replica;
 use super::cluster_clock;
 use super::entry::Node;
 use super::fatal::Fatal;
-use super::log_store::LogStore;
 use super::peers::link::Link;
 use super::peers::message::{self, Answer, Ask, Class, Id, id_of};
 use super::peers::{CONNECT_WITHIN, Peers};
+use super::raft::log_store::LogStore;
+use super::raft::state_machine::Replica;
 use super::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
 use crate::types::Now;

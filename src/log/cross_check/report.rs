@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::log_hash::Mark;
 use crate::log::peers::message::Id;
+use crate::log::raft::log_hash::Mark;
 
 /// The state of one node at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,9 +15,10 @@ use std::sync::Arc;
 
 use super::{DataDir, NODE_FILE, NodeFile, OfflineError};
 use crate::disk::Disk;
+use crate::log::LogError;
+use crate::log::cluster::identity;
 use crate::log::entry::{self, Members, Node};
-use crate::log::raft_types::{self, Vote, log_id};
-use crate::log::{LogError, identity};
+use crate::log::raft::types::{self, Vote, log_id};
 use crate::os::mpsc;
 use crate::types::{LogIndex, Term};
 use crate::wal::{Done, Frame, Wal, WalOptions, replacement_dir, settle_replacement};
@@ -66,7 +67,7 @@ impl DataDir {
         };
         let (wal, _) = Wal::open(disk.clone(), options)?;
         if let Some(id) = &self.checkpoint {
-            durably(|done| wal.purge(LogIndex(id.index()), raft_types::encode_log_id(id), done))?;
+            durably(|done| wal.purge(LogIndex(id.index()), types::encode_log_id(id), done))?;
         }
         for frames in self.frames() {
             let copies =
@@ -83,8 +84,8 @@ impl DataDir {
             Members { voters: vec![BTreeSet::from([node.node_id])], nodes: BTreeMap::from([(node.node_id, me)]) };
         durably(|done| wal.append(vec![Frame { term, index, payload: vec![entry::encode_members(&members)] }], done))?;
         // The commit marker is synced with the vote.
-        wal.save_committed(raft_types::encode_log_id(&log_id(index, term)));
-        durably(|done| wal.save_vote(raft_types::encode_vote(&Vote::new_committed(term.0, node.node_id)), done))?;
+        wal.save_committed(types::encode_log_id(&log_id(index, term)));
+        durably(|done| wal.save_vote(types::encode_vote(&Vote::new_committed(term.0, node.node_id)), done))?;
         wal.close();
         wal.failure().map_or(Ok(()), |error| Err(io::Error::other(error).into()))
     }

@@ -29,11 +29,10 @@ use super::link::{Link, expect, slow};
 use super::message::{self, Answer, Ask, Ballot, Class};
 use super::{ANSWER_WITHIN, Peers};
 use crate::config::limits::{PEER_APPENDS_MAX, PEER_UNACKNOWLEDGED_BYTES_MAX};
-use crate::log::catch_up;
-use crate::log::elections::SYNC_WITHIN;
+use crate::log::checkpoint::{Cut, catch_up};
 use crate::log::entry::Node;
-use crate::log::raft_types::{self, TypeConfig};
-use crate::log::snapshot::Cut;
+use crate::log::raft::elections::SYNC_WITHIN;
+use crate::log::raft::types::{self, TypeConfig};
 
 type AppendStream<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
@@ -138,7 +137,7 @@ impl Client {
             if is_pre_vote { (None, ANSWER_WITHIN) } else { (Some(elections.open_ballot()), SYNC_WITHIN) };
         match self.ask(ask, within).await? {
             Answer::Voted { vote, granted, last } => {
-                let vote = raft_types::decode_vote(&vote).ok_or_else(|| unexpected("a vote that cannot be decoded"))?;
+                let vote = types::decode_vote(&vote).ok_or_else(|| unexpected("a vote that cannot be decoded"))?;
                 Ok(VoteResponse::new(vote, last.map(message::of_id), granted))
             }
             other => Err(unexpected(&format!("{other:?} to a ballot"))),
@@ -390,7 +389,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let ask = Ask::TransferLeader {
-            from: raft_types::encode_vote(req.from_leader()).to_vec(),
+            from: types::encode_vote(req.from_leader()).to_vec(),
             to: *req.to_node_id(),
             last: req.last_log_id().map(message::id_of),
         };
@@ -436,7 +435,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
 fn ballot(request: &VoteRequest<TypeConfig>) -> Ballot {
     Ballot {
-        vote: raft_types::encode_vote(&request.vote).to_vec(),
+        vote: types::encode_vote(&request.vote).to_vec(),
         last: request.last_log_id.as_ref().map(message::id_of),
         transfer: request.leadership_transfer,
     }

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::log::cross_check::Local;
-use crate::log::elections::SYNC_WITHIN;
-use crate::log::raft_types::TypeConfig;
+use crate::log::raft::elections::SYNC_WITHIN;
+use crate::log::raft::types::TypeConfig;
 
 /// How long to wait for Raft's own response before responding early.
 const RAFT_ANSWERS_WITHIN: Duration = Duration::from_millis(10);

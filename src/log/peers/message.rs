@@ -13,12 +13,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::super::catch_up::Offered;
 use super::super::cross_check::Report;
 use super::super::entry::{EntryError, Node};
-use super::super::membership::{Change, Changed, MembershipError};
-use super::super::overview::Overview;
-use super::super::raft_types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term, log_id};
+use crate::log::checkpoint::catch_up::Offered;
+use crate::log::cluster::membership::{Change, Changed, MembershipError};
+use crate::log::cluster::overview::Overview;
+use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term, log_id};
 use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};
 
@@ -247,7 +247,7 @@ pub fn decode<M: DeserializeOwned>(mut body: Bytes) -> Result<(M, Bytes), EntryE
 /// voters to the follower.
 pub fn encode_append(request: &AppendEntriesRequest<TypeConfig>, in_sync: &[u64]) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(128 + 20 * request.entries.len());
-    head.put(raft_types::encode_vote(&request.vote));
+    head.put(types::encode_vote(&request.vote));
     put_id(&mut head, request.prev_log_id.as_ref());
     put_id(&mut head, request.leader_commit.as_ref());
     head.put_u32_le(in_sync.len() as u32);
@@ -255,7 +255,7 @@ pub fn encode_append(request: &AppendEntriesRequest<TypeConfig>, in_sync: &[u64]
     head.put_u32_le(request.entries.len() as u32);
     let mut payloads = Vec::with_capacity(request.entries.len());
     for entry in &request.entries {
-        let pieces = raft_types::encode(entry);
+        let pieces = types::encode(entry);
         let (index, term) = index_and_term(&entry.log_id);
         head.put_u64_le(term.0);
         head.put_u64_le(index.0);
@@ -298,7 +298,7 @@ pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig
         let entry = body.split_to(len);
         // The records stay in memory for a while. They must not keep the whole frame or its read buffer alive.
         let entry = if len < COPIED_BELOW || len < whole / 2 { Bytes::copy_from_slice(&entry) } else { entry };
-        entries.push(raft_types::decode(index, term, entry)?);
+        entries.push(types::decode(index, term, entry)?);
     }
     if !body.is_empty() {
         return Err(EntryError::Lengths);
@@ -318,14 +318,14 @@ fn count(body: &mut Bytes, bytes: usize) -> Result<usize, EntryError> {
 fn put_id(to: &mut BytesMut, id: Option<&LogId>) {
     to.put_u8(u8::from(id.is_some()));
     if let Some(id) = id {
-        to.put(raft_types::encode_log_id(id));
+        to.put(types::encode_log_id(id));
     }
 }
 
 fn get_id(body: &mut Bytes) -> Result<Option<LogId>, EntryError> {
     match body.try_get_u8().map_err(|_| EntryError::Truncated)? {
         0 => Ok(None),
-        1 if body.len() >= 16 => raft_types::decode_log_id(&body.split_to(16)).map(Some).ok_or(EntryError::Truncated),
+        1 if body.len() >= 16 => types::decode_log_id(&body.split_to(16)).map(Some).ok_or(EntryError::Truncated),
         _ => Err(EntryError::Truncated),
     }
 }
@@ -334,7 +334,7 @@ fn get_vote(body: &mut Bytes) -> Result<Vote, EntryError> {
     if body.len() < 17 {
         return Err(EntryError::Truncated);
     }
-    raft_types::decode_vote(&body.split_to(17)).ok_or(EntryError::Lengths)
+    types::decode_vote(&body.split_to(17)).ok_or(EntryError::Lengths)
 }
 
 const MATCHED: u8 = 0;
@@ -355,7 +355,7 @@ pub fn encode_appended(result: &StreamAppendResult<TypeConfig>) -> Bytes {
         }
         Err(StreamAppendError::HigherVote(vote)) => {
             body.put_u8(HIGHER_VOTE);
-            body.put(raft_types::encode_vote(vote));
+            body.put(types::encode_vote(vote));
         }
     }
     body.freeze()
@@ -388,7 +388,7 @@ pub fn of_id((term, index): Id) -> LogId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::raft_types::Proposal;
+    use crate::log::raft::types::Proposal;
     use crate::state::command::{Command, Entry};
 
     fn append() -> AppendEntriesRequest<TypeConfig> {
@@ -408,9 +408,8 @@ mod tests {
         let (got, in_sync) = decode_append(body.clone()).expect("decodes");
         assert_eq!(in_sync, [1, 3]);
         assert_eq!((got.vote, got.prev_log_id, got.leader_commit), (sent.vote, sent.prev_log_id, sent.leader_commit));
-        let bytes = |entries: &[RaftEntry]| {
-            entries.iter().map(|e| (e.log_id, raft_types::encode(e).concat())).collect::<Vec<_>>()
-        };
+        let bytes =
+            |entries: &[RaftEntry]| entries.iter().map(|e| (e.log_id, types::encode(e).concat())).collect::<Vec<_>>();
         assert_eq!(bytes(&got.entries), bytes(&sent.entries));
         for cut in 0..body.len() {
             assert!(decode_append(body.slice(..cut)).is_err(), "cut at {cut}");

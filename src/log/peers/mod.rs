@@ -14,7 +14,7 @@
 //!   longer deadline, in case the peer's disk is slow.
 //! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients.
 
-pub mod book;
+pub mod addresses;
 pub mod client;
 pub mod frame;
 pub(crate) mod handshake;
@@ -22,6 +22,10 @@ mod heartbeat;
 pub mod link;
 pub mod message;
 pub mod server;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use self::addresses as book;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -32,19 +36,19 @@ use metrics::{Counter, Histogram};
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use parking_lot::Mutex;
 
-use super::catch_up::CatchUp;
+use super::checkpoint::catch_up::CatchUp;
+use super::cluster::features::Features;
+use super::cluster::identity::Identity;
+use super::cluster::membership::Membership;
 use super::cross_check::CrossCheck;
-use super::elections::Elections;
 use super::entry::Node;
-use super::features::Features;
-use super::identity::Identity;
-use super::lease::Lease;
-use super::membership::Membership;
-use super::raft_types::RaftMetrics;
+use super::raft::elections::Elections;
+use super::raft::lease::Lease;
+use super::raft::types::RaftMetrics;
 use super::sequencer::Raft;
 use crate::os::Instant;
 use crate::types::{LogIndex, Term};
-use book::Book;
+use addresses::Book;
 use message::{Discovered, Members, Standing};
 
 /// How long a peer may take to accept a connection.
@@ -384,7 +388,7 @@ impl Peers {
 
 /// Computes the followers' progress from the leader's Raft metrics.
 pub fn seen_by_leader(metrics: &RaftMetrics) -> Progress {
-    let index = |id: &super::raft_types::LogId| LogIndex(id.index());
+    let index = |id: &super::raft::types::LogId| LogIndex(id.index());
     let replication = metrics.replication.iter().flatten();
     let matched: BTreeMap<u64, LogIndex> =
         replication.filter_map(|(node, id)| Some((*node, index(id.as_ref()?)))).collect();

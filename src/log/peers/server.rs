@@ -16,10 +16,10 @@ use super::handshake::{Agreement, Capabilities};
 use super::message::{self, Answer, Ask, Ballot, Class, Hello, Standing};
 use super::{CONNECT_WITHIN, Counted, Peers};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
-use crate::log::catch_up;
+use crate::log::checkpoint::catch_up;
+use crate::log::cluster::membership::{Change, Membership};
 use crate::log::cross_check::Local;
-use crate::log::membership::{Change, Membership};
-use crate::log::raft_types::{self, TypeConfig, index_and_term};
+use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, keep_alive};
 use crate::os::{Instant, spawn_blocking};
@@ -303,13 +303,13 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
         Ask::Vote(ballot) => vote(peers, raft, ballot, false).await,
         Ask::PreVote(ballot) => vote(peers, raft, ballot, true).await,
         Ask::CrossCheck(report) => peers.cross_check.answer(peers, report),
-        Ask::TransferLeader { from, to, last } => match raft_types::decode_vote(&from) {
+        Ask::TransferLeader { from, to, last } => match types::decode_vote(&from) {
             Some(from) => take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await,
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
         Ask::Discover => Answer::Discovered(peers.discovered()),
         Ask::Found(founding) => invited(peers, &founding.cluster_id),
-        Ask::Offer { vote, offer, from, address } => match raft_types::decode_vote(&vote) {
+        Ask::Offer { vote, offer, from, address } => match types::decode_vote(&vote) {
             Some(vote) => Answer::Offered(peers.catch_up.offered(peers, raft, vote, offer, (from, address))),
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
@@ -356,7 +356,7 @@ async fn vote(peers: &Peers, raft: &Raft, ballot: Ballot, pre: bool) -> Answer {
     if !peers.cross_check.may_vote_for(peers.identity.node_id, ballot.last).await {
         return Answer::No("this node does not vote: it has lost entries, or its log differs".to_owned());
     }
-    let Some(vote) = raft_types::decode_vote(&ballot.vote) else {
+    let Some(vote) = types::decode_vote(&ballot.vote) else {
         return Answer::No("a vote that cannot be decoded".to_owned());
     };
     let mut request = VoteRequest::new(vote, ballot.last.map(message::of_id));
@@ -364,7 +364,7 @@ async fn vote(peers: &Peers, raft: &Raft, ballot: Ballot, pre: bool) -> Answer {
     let voted = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
     match voted {
         Ok(response) => Answer::Voted {
-            vote: raft_types::encode_vote(&response.vote).to_vec(),
+            vote: types::encode_vote(&response.vote).to_vec(),
             granted: response.vote_granted,
             last: response.last_log_id.as_ref().map(message::id_of),
         },

@@ -8,7 +8,7 @@ use super::Sequencer;
 use super::aborts::LogBudget;
 use crate::leader::groups::timers::ExpiredMember;
 use crate::leader::{LeaderSettings, Ticket};
-use crate::log::in_flight::Fate;
+use crate::log::sequencer::in_flight::Fate;
 use crate::state::Machine;
 use crate::state::command::{Command, Outcome};
 

@@ -1,4 +1,4 @@
-//! The sequencer's part in raising the feature level ([`features`](super::super::features)).
+//! The sequencer's part in raising the feature level ([`features`](crate::log::cluster::features)).
 //!
 //! A sole member, and a cluster without topics, starts its term only after the first check of its members. The raise
 //! then precedes the term, and no client is served at the lower level. Any other cluster does not wait, because a
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
-use super::super::raft_types::{Completer, Proposal};
 use super::{Sequencer, State};
+use crate::log::raft::types::{Completer, Proposal};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::Term;

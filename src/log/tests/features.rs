@@ -7,11 +7,11 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::cluster::Cluster;
 use super::*;
-use crate::log::membership::{Changed, MembershipError};
+use crate::log::cluster::membership::{Changed, MembershipError};
 use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::message::{self, Answer, Ask, Class, Discovered, Hello, Standing};
-use crate::log::raft_types::Proposal;
+use crate::log::raft::types::Proposal;
 use crate::state::command::{Command, Entry, FeatureLevel};
 
 const INITIAL: FeatureLevel = FeatureLevel::INITIAL;
@@ -123,7 +123,7 @@ async fn a_sole_member_raises_the_level_before_it_serves_unless_the_operator_hol
         }
         node.produce(b"record").await;
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || node.log.publish_metrics());
+        ::metrics::with_local_recorder(&recorder, || node.log.publish_metrics());
         let text = recorder.handle().render();
         assert!(text.contains(&format!("\nkatomic_feature_level {expected}\n")), "{text}");
         assert!(text.contains(&format!("\nkatomic_feature_level_supported {LATEST}\n")), "{text}");

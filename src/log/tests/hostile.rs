@@ -9,14 +9,14 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::fuzz::{cases, damage, damaged, held_by};
+use crate::log::cluster::membership::Change;
 use crate::log::entry::{self, Node};
-use crate::log::membership::Change;
 use crate::log::peers::frame::{self, FrameReader};
 use crate::log::peers::message::{self, Answer, Ask, Ballot, Class, Discovered, Founding, Hello, Standing};
-use crate::log::raft_types::{self, Proposal, RaftEntry, Vote, log_id};
+use crate::log::raft::types::{self, Proposal, RaftEntry, Vote, log_id};
 use crate::segments::Offer;
 use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
+use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::record_batch::sample;
 use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
 
@@ -55,7 +55,7 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         to: None,
         directory: [0; 16],
     };
-    let raw = raft_types::encode_vote(&vote).to_vec();
+    let raw = types::encode_vote(&vote).to_vec();
     let founding = Founding { cluster_id: [1; 16], members: [(1, node())].into() };
     let offer = Offer { index: LogIndex(7), term: Term(1), manifest_bytes: 100 };
     let members =
@@ -112,11 +112,11 @@ proptest! {
 
     #[test]
     fn entries_that_say_anything_are_read_within_their_size(which in 0..3usize, damage in damage()) {
-        let good = raft_types::encode(&entries()[which]).concat();
+        let good = types::encode(&entries()[which]).concat();
         let bytes = Bytes::from(damaged(&good, &damage));
         let (_, held) = held_by(|| entry::decode_stored(bytes.clone()).map(drop));
         prop_assert!(held < HELD_MAX, "{held} bytes held for {}", bytes.len());
-        let (_, held) = held_by(|| raft_types::decode_membership(&bytes).map(drop));
+        let (_, held) = held_by(|| types::decode_membership(&bytes).map(drop));
         prop_assert!(held < HELD_MAX, "{held} bytes held for {}", bytes.len());
     }
 }

@@ -5,7 +5,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::cluster::Cluster;
 use super::*;
 use crate::leader::request::{EndTxn, InitProducerId, OffsetFetch};
-use crate::log::transfer::{Transfer, TransferError};
+use crate::log::cluster::leader_transfer::{Transfer, TransferError};
 use crate::types::ProducerIdAndEpoch;
 
 /// A planned transfer, from the call until another node serves.

@@ -2,8 +2,8 @@
 
 use super::cluster::Cluster;
 use super::*;
-use crate::log::membership::{Change, Changed, MembershipError};
-use crate::log::transfer::TransferError;
+use crate::log::cluster::leader_transfer::TransferError;
+use crate::log::cluster::membership::{Change, Changed, MembershipError};
 
 impl Cluster {
     /// Asks a node for that of another one, again while it knows no leader.

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 
 use super::cluster::{Cluster, node_options};
 use super::*;
-use crate::log::membership::{Changed, MembershipError};
-use crate::log::overview::MemberView;
+use crate::log::cluster::membership::{Changed, MembershipError};
+use crate::log::cluster::overview::MemberView;
 use crate::log::peers::message::Standing;
 
 impl Cluster {

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 
 use super::cluster::{Cluster, node_options};
 use super::*;
+use crate::log::cluster::membership::{Changed, MembershipError};
 use crate::log::entry::Node as Addresses;
-use crate::log::membership::{Changed, MembershipError};
 use crate::log::peers::link::Link;
 use crate::log::peers::message::Class;
 

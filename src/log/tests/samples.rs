@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::*;
 use crate::leader::request::EndTxn;
+use crate::log::cluster::identity::Role;
+use crate::log::cluster::membership::Change;
 use crate::log::entry::Stored;
-use crate::log::identity::Role;
-use crate::log::membership::Change;
 use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::message::{self, Answer, Ask, Class, Hello};

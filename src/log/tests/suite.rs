@@ -5,11 +5,10 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tokio::sync::watch;
 
 use super::*;
-use crate::log::apply::StateMachine;
-use crate::log::raft_types::TypeConfig;
-use crate::log::snapshot::Written;
-use crate::wal::Wal;
-use crate::wal::WalOptions;
+use crate::log::checkpoint::Written;
+use crate::log::raft::state_machine::StateMachine;
+use crate::log::raft::types::TypeConfig;
+use crate::wal::{Wal, WalOptions};
 
 struct Builder;
 
@@ -54,7 +53,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         // The suite applies entries that no log holds.
         let (sender, durable) = watch::channel(u64::MAX);
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), durable, None, Written::before(None)));
-        let lease = Arc::new(crate::log::lease::Lease::new(1, false));
+        let lease = Arc::new(crate::log::raft::lease::Lease::new(1, false));
         let sequencer = Sequencer::new(replica.clone(), Leader::new(settings()), lease, meters, Duration::from_secs(1));
         let machine = StateMachine { replica, sequencer, checkpoints, fatal, wake: Arc::new(|_| ()) };
         Ok((Guard { segments, store: store.clone(), _durable: sender }, store, machine))

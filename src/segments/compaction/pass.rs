@@ -5,16 +5,16 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
-use super::rewriting::{Draft, Rewriting, Rewritten};
+use super::rewrite::{Draft, Rewriting, Rewritten};
 use super::{Replaced, Step, Work};
 use crate::config::limits::{COMPACTION_BYTES_PER_SECOND, COMPACTION_KEYS_MAX, COMPACTION_UNPACKED_BYTES_MAX};
 use crate::os::Instant;
 use crate::segments::Shared;
-use crate::segments::checkpoint::is_no_space;
-use crate::segments::damage::is_damage;
-use crate::segments::queue::Job;
-use crate::segments::segment::{Compacted, Kind, Segment};
-use crate::segments::walk::{Fault, Rules, Walk};
+use crate::segments::format::segment::{Compacted, Kind, Segment};
+use crate::segments::format::walk::{Fault, Rules, Walk};
+use crate::segments::manifest::is_no_space;
+use crate::segments::repair::damage::is_damage;
+use crate::segments::writer::queue::Job;
 use crate::types::records::{Keyed, Sifted, each_key, sift};
 use crate::types::{Key, RecordBatch, keys::KEY_BYTES};
 

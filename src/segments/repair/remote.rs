@@ -6,9 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::config::limits::TRANSFER_PIECE_BYTES_MAX;
-use crate::segments::reading::Reading;
-use crate::segments::segment::{Compacted, Segment, SegmentName};
-use crate::segments::walk::Source;
+use crate::segments::format::segment::{Compacted, Segment, SegmentName};
+use crate::segments::format::walk::Source;
+use crate::segments::reader::Reading;
 use crate::segments::{SegmentError, Segments};
 use crate::types::{LogIndex, TopicPartition};
 

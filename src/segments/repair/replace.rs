@@ -12,10 +12,10 @@ use super::Repair;
 use super::remote::{Listing, RemoteLog};
 use crate::os::{Instant, mpsc, thread};
 use crate::segments::compaction::{Draft, Replaced, Rewriting};
-use crate::segments::queue::Job;
-use crate::segments::segment::Segment;
-use crate::segments::tail::Partition;
-use crate::segments::walk::Walk;
+use crate::segments::format::segment::Segment;
+use crate::segments::format::walk::Walk;
+use crate::segments::partition::Partition;
+use crate::segments::writer::queue::Job;
 
 /// How long to wait for this node to apply what the other replica has applied.
 const APPLY_WITHIN: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 2_000 });

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::time::{CODECS, timed};
 use super::*;
 use crate::disk::File;
-use crate::segments::walk::{Rules, Source, Walk};
+use crate::segments::format::walk::{Rules, Source, Walk};
 
 pub(super) const OF: TopicPartition = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
 pub(super) const LOG: &str = "/segments/topic-0/00000000000000000000.log";
@@ -112,7 +112,7 @@ fn an_unreadable_sector_fails_only_its_own_batch() {
         }
     }
     let world = replica(4);
-    let (_, segment) = world.segments.shared.live_segment((OF, segment::SegmentName::appended(0))).unwrap();
+    let (_, segment) = world.segments.shared.live_segment((OF, format::segment::SegmentName::appended(0))).unwrap();
     let source = BadSector(world.disk.open(Path::new(LOG), false).unwrap(), 5 * BATCH_BYTES + 200);
     let mut walk = Walk::whole(source, Rules::of(&segment, 15));
     (0..5).for_each(|_| assert!(walk.next().unwrap().is_some()));

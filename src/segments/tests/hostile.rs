@@ -11,7 +11,7 @@ use proptest::sample::{Index, select};
 
 use super::time::{CODECS, timed};
 use super::*;
-use crate::fuzz::{Damage, cases, damage, damaged, decay, held_by};
+use crate::testing::fuzz::{Damage, cases, damage, damaged, decay, held_by};
 use crate::types::record_batch::PATCHED_BYTES;
 
 /// Some segments, what a decoder has, and what a damaged batch may unpack to.
@@ -43,7 +43,7 @@ static GOOD: LazyLock<Good> = LazyLock::new(|| {
     let mut files: Vec<(PathBuf, Vec<u8>)> =
         super::files(&world.disk).into_iter().map(|(path, bytes)| (path.into(), bytes)).collect();
     assert!(["log", "index", "timeindex"].iter().all(|kind| !with_extension(&files, kind).is_empty()));
-    let manifest = Path::new(DIR).join(checkpoint::NAME);
+    let manifest = Path::new(DIR).join(manifest::NAME);
     files.push((manifest.clone(), content(&world.disk, &manifest)));
     Good { files, batches }
 });
@@ -110,7 +110,7 @@ proptest! {
         for format in [3_u32, 4] {
             let head = [&good[..8], &format.to_le_bytes(), &crc(&lengths), &lengths].concat();
             let bytes = Bytes::from([&head, &tables, &crc(&tables)[..], rest].concat());
-            let (_, held) = held_by(|| checkpoint::decode(Path::new("m"), bytes).map(drop));
+            let (_, held) = held_by(|| manifest::decode(Path::new("m"), bytes).map(drop));
             prop_assert!(held < LISTS_HELD_MAX, "{held} bytes held");
         }
     }
@@ -153,7 +153,7 @@ fn a_header_that_claims_more_than_any_batch_has_is_none() {
     let with = |at: usize, number: &[u8]| {
         let mut bytes = opaque(3, 10, 1).bytes().to_vec();
         bytes[at..at + number.len()].copy_from_slice(number);
-        walk::Header::parse(&bytes, 0).map(|header| header.size)
+        format::walk::Header::parse(&bytes, 0).map(|header| header.size)
     };
     assert_eq!(with(8, &1_000_i32.to_be_bytes()), Some(1_012));
     assert_eq!(with(8, &i32::MAX.to_be_bytes()), None);

@@ -213,7 +213,7 @@ fn a_large_read_ends_where_a_scan_would_whatever_the_index_says() {
     assert!(!indexes.is_empty());
     for path in indexes {
         let index = world.disk.open(Path::new(&path), false).unwrap();
-        assert!(index.len().unwrap() >= 20 * index::ENTRY_BYTES, "more than one interval");
+        assert!(index.len().unwrap() >= 20 * format::offset_index::ENTRY_BYTES, "more than one interval");
         let astray: Vec<u8> = (0..index.len().unwrap()).map(|at| (at * 7 % 251) as u8 & 0x03).collect();
         index.write_all_at(&[&astray], 0).unwrap();
     }

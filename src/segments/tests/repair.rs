@@ -120,7 +120,8 @@ fn each_batch_comes_from_a_replica_that_has_it_intact_and_a_repair_waits_for_one
     assert!(!world.repair(&others(&[&first, &second])));
     assert_eq!(world.fetch(0, 1 << 20).unwrap().len() as u64, 30 * BATCH_BYTES);
     assert_eq!(first.segments.damaged_segments(), 1, "it noticed its own damage");
-    let pauses = [(); 3].map(|()| world.segments.shared.damage.postpone((OF, segment::SegmentName::appended(0))));
+    let pauses =
+        [(); 3].map(|()| world.segments.shared.damage.postpone((OF, format::segment::SegmentName::appended(0))));
     assert_eq!(pauses.map(|pause| pause.as_millis()), [100, 200, 200], "the pause grows up to its bound");
     damage(&second, 30);
     assert!(world.repair(&others(&[&first, &second])));

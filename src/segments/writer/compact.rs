@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
 use crate::segments::compaction::{Pending, Replaced, Step};
+use crate::segments::format::segment::{Kind, Segment};
+use crate::segments::partition::{Partition, SegmentList};
 use crate::segments::repair::ReplaceJob;
-use crate::segments::segment::{Kind, Segment};
-use crate::segments::tail::{Partition, SegmentList};
 use crate::types::{TopicId, TopicPartition};
 
 /// The waiting and running compactions.

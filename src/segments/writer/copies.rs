@@ -9,11 +9,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::tails::Written;
+use super::evict::Written;
 use super::{SPACE_INTERVAL, Stop, Writer};
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
-use crate::segments::staged::{StagedRun, is_hidden};
-use crate::segments::tail::{TailBatch, TailItem};
+use crate::segments::partition::{TailBatch, TailItem};
+use crate::segments::reader::staged::{StagedRun, is_hidden};
 use crate::state::stage_storage::hidden_partition;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 

@@ -13,15 +13,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::syncing::Indexes;
+use super::sync::Indexes;
 use super::{Stop, Writer};
-use crate::segments::checkpoint;
-use crate::segments::fetcher::{self, Staged};
-use crate::segments::queue::InstallJob;
-use crate::segments::segment::{Kind, Segment, SegmentName, aside, file_name, folder};
-use crate::segments::tail::Partition;
-use crate::segments::transfer::Offer;
-use crate::segments::{Installed, SegmentError};
+use crate::segments::format::segment::{Kind, Segment, SegmentName, aside, file_name, folder};
+use crate::segments::partition::Partition;
+use crate::segments::transfer::receive::{self, Staged};
+use crate::segments::transfer::send::Offer;
+use crate::segments::writer::queue::InstallJob;
+use crate::segments::{Installed, SegmentError, manifest};
 use crate::types::{LogIndex, TopicPartition};
 
 impl Writer {
@@ -69,14 +68,13 @@ impl Writer {
     }
 
     fn put_in_place(&mut self, staged: &Staged) -> Result<Installed, Stop> {
-        let named: BTreeMap<TopicPartition, (&str, &checkpoint::Partition)> = staged.partitions().collect();
+        let named: BTreeMap<TopicPartition, (&str, &manifest::Partition)> = staged.partitions().collect();
         // Local files that stay must be durable before the manifest lists them. If the checkpoint has segments after
         // this node's active one, that segment becomes sealed. A restart does not check the CRCs of a sealed segment's
         // indexes, so they must be synced too.
         for (of, partition) in &self.partitions {
             let last = partition.files.lock().live().last().map(|last| last.base);
-            let followed =
-                |(_, entry): &(_, &checkpoint::Partition)| entry.segments.last().map(|last| last.base) > last;
+            let followed = |(_, entry): &(_, &manifest::Partition)| entry.segments.last().map(|last| last.base) > last;
             self.dirty.extend(last.filter(|_| named.get(of).is_some_and(followed)).map(|base| (*of, base)));
         }
         self.sync(Indexes::All)?;
@@ -91,10 +89,10 @@ impl Writer {
         }
         self.move_files(staged, &named, index)?;
         let root = self.files().dir().to_owned();
-        let path = root.join(checkpoint::NAME);
+        let path = root.join(manifest::NAME);
         let disk = self.files().disk().clone();
         let failed = |error: std::io::Error| Stop::Failed(format!("{}: {error}", path.display()));
-        disk.rename(&root.join(fetcher::DIR).join(fetcher::MANIFEST), &path).map_err(failed)?;
+        disk.rename(&root.join(receive::DIR).join(receive::MANIFEST), &path).map_err(failed)?;
         self.sync_root()?;
         self.remove_replaced(staged, &named, index)?;
         let file = disk.open(&path, false).map_err(failed)?;
@@ -110,7 +108,7 @@ impl Writer {
     fn move_files(
         &mut self,
         staged: &Staged,
-        named: &BTreeMap<TopicPartition, (&str, &checkpoint::Partition)>,
+        named: &BTreeMap<TopicPartition, (&str, &manifest::Partition)>,
         index: LogIndex,
     ) -> Result<(), Stop> {
         let failed = |path: PathBuf| move |error: std::io::Error| Stop::Failed(format!("{}: {error}", path.display()));
@@ -145,7 +143,7 @@ impl Writer {
     fn remove_replaced(
         &self,
         staged: &Staged,
-        named: &BTreeMap<TopicPartition, (&str, &checkpoint::Partition)>,
+        named: &BTreeMap<TopicPartition, (&str, &manifest::Partition)>,
         index: LogIndex,
     ) -> Result<(), Stop> {
         let failed = |path: PathBuf| move |error: std::io::Error| Stop::Failed(format!("{}: {error}", path.display()));
@@ -162,7 +160,7 @@ impl Writer {
 
     /// Removes `incoming/` after its checkpoint is installed or has become obsolete.
     pub(super) fn remove_incoming(&self) -> Result<(), Stop> {
-        let dir = self.files().dir().join(fetcher::DIR);
+        let dir = self.files().dir().join(receive::DIR);
         match self.files().disk().remove_dir_all(&dir) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Stop::Failed(format!("{}: {error}", dir.display())))
@@ -173,8 +171,8 @@ impl Writer {
 
     /// Removes `incoming/` if its checkpoint is not ahead of `applied`, or it has no marker.
     pub(super) fn drop_stale_incoming(&self, applied: LogIndex) -> Result<(), Stop> {
-        let Ok(names) = self.files().disk().list(&self.files().dir().join(fetcher::DIR)) else { return Ok(()) };
-        let index = names.iter().filter_map(|name| name.to_str()?.strip_prefix(fetcher::MARKER)?.parse::<u64>().ok());
+        let Ok(names) = self.files().disk().list(&self.files().dir().join(receive::DIR)) else { return Ok(()) };
+        let index = names.iter().filter_map(|name| name.to_str()?.strip_prefix(receive::MARKER)?.parse::<u64>().ok());
         if index.max().is_none_or(|index| index <= applied.0)
             && let Err(Stop::Failed(error)) = self.remove_incoming()
         {
@@ -247,7 +245,7 @@ fn or_missing(result: std::io::Result<()>) -> std::io::Result<()> {
 }
 
 impl Staged {
-    fn partitions(&self) -> impl Iterator<Item = (TopicPartition, (&str, &checkpoint::Partition))> {
+    fn partitions(&self) -> impl Iterator<Item = (TopicPartition, (&str, &manifest::Partition))> {
         self.manifest.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|entry| {
                 let id = TopicPartition { topic: topic.id, partition: entry.partition };

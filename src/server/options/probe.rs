@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use crate::api::folders::{Folders, NAME_BYTES_MAX};
+use crate::api::topics::folders::{Folders, NAME_BYTES_MAX};
 
 /// Bytes of a segment's file name: two 20-digit numbers and an extension, plus a third number if it is set aside.
 const FILE_NAME_BYTES: usize = 80;

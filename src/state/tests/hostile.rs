@@ -9,8 +9,8 @@ use proptest::sample::select;
 use super::script::Script;
 use super::stage_storage::state_with_stages;
 use super::{FORMAT_2, unhex};
-use crate::fuzz::{cases, damage, damaged, held_by};
 use crate::state::Machine;
+use crate::testing::fuzz::{cases, damage, damaged, held_by};
 
 /// Serde reserves up to 1 MiB on the word of a list's length, once for each list in lists.
 const HELD_MAX: usize = 8 << 20;

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 
 use super::*;
-use crate::fuzz::{Damage, cases, damage, damaged, decay, held_by};
+use crate::testing::fuzz::{Damage, cases, damage, damaged, decay, held_by};
 use crate::wal::format::{FileHeader, FrameHeader};
 
 /// Entries that are written, ten with each sync.

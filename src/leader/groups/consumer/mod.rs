@@ -18,17 +18,17 @@
 //! - A static member may rejoin with the same member id. Kafka returns UNRELEASED_INSTANCE_ID, which is fatal too.
 
 pub mod assignor;
-pub(super) mod classic;
 pub mod describe;
 pub mod heartbeat;
 pub(in crate::leader) mod member;
+pub(super) mod migration;
 pub(super) mod stored;
 pub mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::leader::groups::group::GROUP_BYTES;
+use crate::leader::groups::classic::group::GROUP_BYTES;
 use crate::leader::request::MemberRef;
 use crate::state::Machine;
 use crate::types::{Refusal, TopicPartition};

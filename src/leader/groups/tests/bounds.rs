@@ -8,7 +8,7 @@ use super::{at, caller, join_request, member, settings};
 use crate::config::limits;
 use crate::leader::Action;
 use crate::leader::groups::Groups;
-use crate::leader::groups::group::GROUP_BYTES;
+use crate::leader::groups::classic::group::GROUP_BYTES;
 use crate::leader::request::{Caller, JoinGroup, LeaveGroup, Response, SyncGroup, Token};
 use crate::state::Machine;
 use crate::types::Refusal;

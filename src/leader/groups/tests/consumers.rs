@@ -9,9 +9,9 @@ use proptest::prelude::*;
 
 use super::{at, caller, join_request, member, settings};
 use crate::leader::Action;
-use crate::leader::consumer_protocol::{self, sample};
 use crate::leader::groups::Groups;
 use crate::leader::groups::consumer::member::AWAY;
+use crate::leader::groups::consumer_protocol::{self, sample};
 use crate::leader::groups::writes::Marked;
 use crate::leader::request::*;
 use crate::state::Machine;

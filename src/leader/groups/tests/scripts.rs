@@ -28,14 +28,13 @@ use regex::Regex;
 
 use super::{at, caller, member, settings};
 use crate::leader::Action;
-use crate::leader::consumer_protocol;
-use crate::leader::groups::Groups;
+use crate::leader::groups::{Groups, consumer_protocol};
 use crate::leader::request::{
     Assignor, ConsumerGroupHeartbeat, JoinGroup, LeaveGroup, MemberRef, Response, SyncGroup, Token, TopicPattern,
 };
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, NewPartitions, NewTopic};
-use crate::types::golden;
+use crate::testing::golden;
 use crate::types::{LogIndex, Refusal, Term, TopicId, TopicPartition};
 
 #[test]

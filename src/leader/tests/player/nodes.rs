@@ -1,7 +1,7 @@
 //! Several nodes with one replicated log, including leaders that do not know yet that they were deposed.
 //!
 //! A disconnected leader keeps deciding, but its proposals reach no other node. It sends only the responses that the
-//! sequencer would release: none that needs a lease or a quorum (`log/sequencer/answers.rs`).
+//! sequencer would release: none that needs a lease or a quorum (`log/sequencer/replies.rs`).
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Player;
-use crate::leader::consumer_protocol;
+use crate::leader::groups::consumer_protocol;
 use crate::leader::request::*;
 use crate::state::command::{OffsetWrite, Trim};
 use crate::types::record_batch::sample;

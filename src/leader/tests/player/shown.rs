@@ -1,8 +1,8 @@
 //! Formats responses, proposals and state as script output.
 
 use super::Player;
-use crate::leader::inspect::Standing;
 use crate::leader::request::*;
+use crate::leader::transactions::describe::Standing;
 use crate::state::command::{
     Appended, Command, Compact, DeletedOffsets, Gap, GroupOffsets, OffsetWrite, Trim, TxnFence, TxnStep,
 };

@@ -247,7 +247,7 @@ impl World {
         loop {
             if let Some(log) = self.leader().and_then(|at| self.log(at)) {
                 let added = log.add_node(Some(new as u64 + 1), &self.addresses[new]).await;
-                if matches!(added, Ok(crate::log::membership::Changed::Votes(_))) {
+                if matches!(added, Ok(crate::log::cluster::membership::Changed::Votes(_))) {
                     return self.note("node 4 votes");
                 }
             }

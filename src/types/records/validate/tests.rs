@@ -3,7 +3,7 @@ use std::io::Write;
 use proptest::prelude::*;
 
 use super::*;
-use crate::fuzz::{cases, damage, damaged, held_by};
+use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::codec::{Packing, packed, packed_like};
 use crate::types::keys::sample::{batch_of, put_varint, record};
 use crate::types::records::each_key;

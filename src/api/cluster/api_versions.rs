@@ -1,0 +1,82 @@
+//! ApiVersions (key 18), versions 0–4.
+//!
+//! - Versions add: v1 the throttle time, v3 the client's software name and version (KIP-511), flexible encoding and
+//!   features, v4 features with a minimum version of 0 (KAFKA-17011).
+//! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists the APIs. The
+//!   client then retries at once (KIP-511). The response header is always v0.
+//! - `transaction.version` is finalized at 2 (or 0) and `group.version` at 1 (KIP-848). The features epoch is always 0,
+//!   so it never decreases. `kraft.version` is not advertised.
+//! - The software name decides how batches in a transaction are acknowledged, and which error reports a lost
+//!   transaction. An invalid name gets INVALID_REQUEST, as in Kafka.
+
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::{APIS, Call, Malformed, Reply};
+
+/// The feature that advertises the consumer group protocol (KIP-848).
+const GROUP_VERSION: &str = "group.version";
+/// The feature that advertises version 2 of the transaction protocol (KIP-890).
+const TRANSACTION_VERSION: &str = "transaction.version";
+
+/// Answers ApiVersions.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: ApiVersionsRequest = call.decode("ApiVersions")?;
+    let mut response = ApiVersionsResponse::default().with_api_keys(advertised());
+    if call.version >= 3 {
+        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        if !is_software_word(name) || !is_software_word(version) {
+            let refused = ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
+            return Ok(Reply::now(&refused, call.version));
+        }
+        Arc::make_mut(call.caller).software = Arc::from(name.as_str());
+        let levels = [(GROUP_VERSION, 1, 1), (TRANSACTION_VERSION, 2, call.api.settings.transaction_version)];
+        // KAFKA-17011: clients of v3 cannot parse a feature whose minimum is 0.
+        let min = i16::from(call.version == 3);
+        let supported = levels.iter().map(|(name, max, _)| {
+            let feature = SupportedFeatureKey::default().with_name(StrBytes::from_static_str(name));
+            feature.with_min_version(min).with_max_version(*max)
+        });
+        let finalized = levels.iter().filter(|(_, _, level)| *level > 0).map(|(name, _, level)| {
+            let feature = FinalizedFeatureKey::default().with_name(StrBytes::from_static_str(name));
+            feature.with_min_version_level(*level).with_max_version_level(*level)
+        });
+        response = response
+            .with_supported_features(supported.collect())
+            .with_finalized_features_epoch(0)
+            .with_finalized_features(finalized.collect());
+    }
+    Ok(Reply::now(&response, call.version))
+}
+
+/// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the list of APIs.
+pub fn unsupported() -> Reply {
+    let response = ApiVersionsResponse::default()
+        .with_error_code(ResponseError::UnsupportedVersion.code())
+        .with_api_keys(advertised());
+    Reply::now(&response, 0)
+}
+
+fn advertised() -> Vec<ApiVersion> {
+    APIS.iter()
+        .map(|row| {
+            ApiVersion::default().with_api_key(row.key as i16).with_min_version(row.min).with_max_version(row.max)
+        })
+        .collect()
+}
+
+/// Kafka's `ApiVersionsRequest.SOFTWARE_NAME_VERSION_PATTERN`: `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
+fn is_software_word(word: &str) -> bool {
+    let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
+    let bytes = word.as_bytes();
+    bytes.iter().copied().all(inner)
+        && bytes.first().is_some_and(u8::is_ascii_alphanumeric)
+        && bytes.last().is_some_and(u8::is_ascii_alphanumeric)
+}

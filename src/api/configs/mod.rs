@@ -1,0 +1,444 @@
+//! DescribeConfigs (key 32, versions 1–4).
+//!
+//! - A topic returns every known setting with its value or default, plus any unknown setting that is stored for it.
+//! - A broker returns the settings that Katomic knows, all as read-only. An empty broker name returns the settings that
+//!   were changed for the whole cluster. Any other resource type gets an error of its own.
+//! - v1 adds the source and synonyms (KIP-226), and v3 the type and documentation (KIP-569).
+//! - An empty list of keys means all keys, like null (KAFKA-14360, in Kafka's `ConfigHelper`).
+//! - A repeated resource is answered once, for its first occurrence, so that a small request cannot cause a huge
+//!   response.
+//! - No setting is marked as sensitive, because there are no security settings.
+
+pub mod alter;
+pub mod list;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::topics::{Fault, check_name, fault};
+use super::{ApiSettings, Call, Malformed, Reply};
+use crate::log::LogStatus;
+use crate::state::configs::Configs;
+use crate::state::topics::Topics;
+use crate::types::settings::{BROKER_SETTINGS, Setting, SettingType, TOPIC_SETTINGS, broker_setting, topic_setting};
+
+/// Kafka's `ConfigResource.Type`.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+
+/// Kafka's `DescribeConfigsResponse.ConfigSource`.
+const DYNAMIC_TOPIC: i8 = 1;
+const DYNAMIC_DEFAULT_BROKER: i8 = 3;
+const STATIC_BROKER: i8 = 4;
+const DEFAULT: i8 = 5;
+
+/// One setting with its effective value.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Value {
+    /// Its name.
+    pub name: String,
+    /// Its value; None is null.
+    pub value: Option<String>,
+    /// Where the value comes from.
+    pub source: i8,
+    /// The setting's definition. None for a setting that is stored but has no effect here.
+    pub setting: Option<&'static Setting>,
+    /// The name, value and source of every candidate value, in order of precedence, including the effective one.
+    pub synonyms: Vec<(String, Option<String>, i8)>,
+}
+
+/// Returns all settings of a topic, where `given` holds those that were set explicitly. `of_brokers` returns the values
+/// and sources of a broker setting that topics inherit, in order of precedence.
+pub fn topic_values<'a>(
+    given: &'a BTreeMap<String, String>,
+    of_brokers: impl Fn(&str) -> Vec<(String, i8)> + 'a,
+) -> impl Iterator<Item = Value> + 'a {
+    let one = move |setting: &'static Setting| {
+        let default = setting.default.map(str::to_owned);
+        let own = given.get(setting.name).map(|value| setting.written(value));
+        let mut synonyms = Vec::new();
+        synonyms.extend(own.clone().map(|value| (setting.name.to_owned(), Some(value), DYNAMIC_TOPIC)));
+        let mut value = own.map(|value| (value, DYNAMIC_TOPIC));
+        for &(name, unit) in broker_names(setting) {
+            for (reported, source) in of_brokers(name) {
+                value = value.or_else(|| Some((in_units(&reported, unit), source)));
+                synonyms.push((name.to_owned(), Some(reported), source));
+            }
+        }
+        let follows = |name| setting.broker_name.is_some() || synonyms.iter().any(|(known, ..)| known == name);
+        if broker_names(setting).first().is_none_or(|(finest, _)| follows(*finest)) {
+            synonyms.extend(default_name(setting).map(|(name, default)| (name.to_owned(), default, DEFAULT)));
+        }
+        let (value, source) = value.map_or((default, DEFAULT), |(value, source)| (Some(value), source));
+        Value { name: setting.name.to_owned(), value, source, setting: Some(setting), synonyms }
+    };
+    let unknown = given.iter().filter(|(name, _)| topic_setting(name).is_none()).map(|(name, value)| Value {
+        name: name.clone(),
+        value: Some(value.clone()),
+        source: DYNAMIC_TOPIC,
+        setting: None,
+        synonyms: vec![(name.clone(), Some(value.clone()), DYNAMIC_TOPIC)],
+    });
+    TOPIC_SETTINGS.iter().map(one).chain(unknown)
+}
+
+/// Returns the broker settings that a topic setting inherits, finest unit first, each with its conversion factor.
+fn broker_names(setting: &Setting) -> &'static [(&'static str, i64)] {
+    match setting.name {
+        "retention.ms" => {
+            &[("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
+        }
+        "retention.bytes" => &[("log.retention.bytes", 1)],
+        "max.message.bytes" => &[("message.max.bytes", 1)],
+        _ => &[],
+    }
+}
+
+/// Returns the broker setting that supplies a topic setting's default, with its own default. As in Kafka, the coarsest
+/// unit is listed only after the finest one (`ConfigHelper.configSynonyms`).
+fn default_name(setting: &Setting) -> Option<(&'static str, Option<String>)> {
+    let coarsest = || broker_names(setting).last().map(|(name, _)| *name);
+    let broker = broker_setting(setting.broker_name.or_else(coarsest)?)?;
+    Some((broker.name, broker.default.map(str::to_owned)))
+}
+
+fn in_units(value: &str, unit: i64) -> String {
+    match value.trim().parse::<i64>() {
+        Ok(number) if unit > 1 => if number < 0 { -1 } else { number.saturating_mul(unit) }.to_string(),
+        _ => value.to_owned(),
+    }
+}
+
+/// Returns a broker setting's cluster-wide dynamic value, then this node's value unless that is the default.
+pub(super) fn of_brokers(configs: &Configs, settings: &ApiSettings, name: &str) -> Vec<(String, i8)> {
+    let default = broker_setting(name).and_then(|setting| setting.default);
+    let started = settings.running.read().get(name).filter(|value| Some(value.as_str()) != default).cloned();
+    let changed = configs.get(name).map(|value| (value.to_owned(), DYNAMIC_DEFAULT_BROKER));
+    changed.into_iter().chain(started.map(|value| (value, STATIC_BROKER))).collect()
+}
+
+/// Returns all settings of this broker.
+fn broker_values(configs: &Configs, status: &LogStatus, settings: &ApiSettings) -> Vec<Value> {
+    let this = status.members.iter().find(|member| member.node_id == status.node_id);
+    let chosen = |name: &str| match name {
+        "node.id" | "broker.id" => Some(status.node_id.to_string()),
+        "broker.rack" => this.and_then(|member| member.rack.clone()),
+        "default.replication.factor" => Some(status.members.len().max(1).to_string()),
+        _ => settings.running.read().get(name).cloned(),
+    };
+    let one = |setting: &'static Setting| {
+        let name = setting.name.to_owned();
+        let default = setting.default.map(str::to_owned);
+        let mut synonyms = Vec::new();
+        synonyms.extend(configs.get(&name).map(|value| (value.to_owned(), DYNAMIC_DEFAULT_BROKER)));
+        synonyms
+            .extend(chosen(&name).filter(|value| Some(value) != default.as_ref()).map(|value| (value, STATIC_BROKER)));
+        synonyms.extend(default.map(|value| (value, DEFAULT)));
+        let (value, source) =
+            synonyms.first().cloned().map_or((None, DEFAULT), |(value, source)| (Some(value), source));
+        let synonyms = synonyms.into_iter().map(|(value, source)| (name.clone(), Some(value), source)).collect();
+        Value { name, value, source, setting: Some(setting), synonyms }
+    };
+    BROKER_SETTINGS.iter().map(one).collect()
+}
+
+/// Returns the settings that were changed for the whole cluster.
+fn changed_values(configs: &Configs) -> Vec<Value> {
+    let one = |(name, value): (&str, &str)| Value {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        source: DYNAMIC_DEFAULT_BROKER,
+        setting: BROKER_SETTINGS.iter().find(|setting| setting.name == name),
+        synonyms: vec![(name.to_owned(), Some(value.to_owned()), DYNAMIC_DEFAULT_BROKER)],
+    };
+    configs.iter().map(one).collect()
+}
+
+/// Answers DescribeConfigs.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: DescribeConfigsRequest = call.decode("DescribeConfigs")?;
+    let status = call.api.cluster.status();
+    let settings = &call.api.settings;
+    // Copy the state: reading it blocks apply, and a request may describe thousands of topics.
+    let (topics, configs) = call.api.log.read(|machine| (machine.topics().clone(), machine.configs().clone()));
+    Ok(Reply::now(&describe(&request, &topics, &configs, &status, settings, call.version), call.version))
+}
+
+fn describe(
+    request: &DescribeConfigsRequest,
+    topics: &Topics,
+    configs: &Configs,
+    status: &LogStatus,
+    settings: &ApiSettings,
+    version: i16,
+) -> DescribeConfigsResponse {
+    let one = |resource: &DescribeConfigsResource| {
+        let out = DescribeConfigsResult::default()
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name.clone());
+        match values(resource, topics, configs, status, settings) {
+            Ok(values) => {
+                let is_requested = |value: &Value| match &resource.configuration_keys {
+                    Some(keys) if !keys.is_empty() => keys.iter().any(|key| key.as_str() == value.name),
+                    _ => true,
+                };
+                let read_only = resource.resource_type == BROKER && !resource.resource_name.is_empty();
+                let to_result = |value| encode_value(value, read_only, request, version);
+                out.with_configs(values.into_iter().filter(is_requested).map(to_result).collect())
+            }
+            Err((error, message)) => {
+                let Fault { code, message } = fault(ApiKey::DescribeConfigs, error, message);
+                out.with_error_code(code).with_error_message(Some(StrBytes::from_string(message)))
+            }
+        }
+    };
+    let mut seen = BTreeSet::new();
+    let once = request.resources.iter().filter(|of| seen.insert((of.resource_type, of.resource_name.as_str())));
+    DescribeConfigsResponse::default().with_results(once.map(one).collect())
+}
+
+fn values(
+    resource: &DescribeConfigsResource,
+    topics: &Topics,
+    configs: &Configs,
+    status: &LogStatus,
+    settings: &ApiSettings,
+) -> Result<Vec<Value>, (E, String)> {
+    let name = resource.resource_name.as_str();
+    match resource.resource_type {
+        TOPIC => {
+            check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
+            let unknown = || (E::UnknownTopicOrPartition, "This server does not host this topic-partition.".to_owned());
+            let topic = topics.named(name).ok_or_else(unknown)?;
+            Ok(topic_values(&topic.configs, |name| of_brokers(configs, settings, name)).collect())
+        }
+        BROKER if name.is_empty() => Ok(changed_values(configs)),
+        BROKER if name.parse::<i32>().is_err() => {
+            Err((E::InvalidRequest, format!("Broker id must be an integer, but it is: {name}")))
+        }
+        // Accept only one spelling of the id. Variants such as `01` would get past the check for repeated resources.
+        BROKER if name == status.node_id.to_string() => Ok(broker_values(configs, status, settings)),
+        // Behind a load balancer each node names itself as the only broker, but the next connection may reach another.
+        BROKER if settings.proxy && status.members.iter().any(|member| name == member.node_id.to_string()) => {
+            let named = LogStatus { node_id: name.parse().unwrap_or(status.node_id), ..status.clone() };
+            Ok(broker_values(configs, &named, settings))
+        }
+        BROKER => {
+            let own = status.node_id;
+            Err((
+                E::InvalidRequest,
+                format!("Unexpected broker id, expected {own} or empty string, but received {name}"),
+            ))
+        }
+        other => Err((E::InvalidRequest, format!("Unsupported resource type: {other}"))),
+    }
+}
+
+fn encode_value(
+    value: Value,
+    read_only: bool,
+    request: &DescribeConfigsRequest,
+    version: i16,
+) -> DescribeConfigsResourceResult {
+    let text = StrBytes::from_string;
+    let mut out = DescribeConfigsResourceResult::default()
+        .with_name(text(value.name))
+        .with_value(value.value.map(text))
+        .with_read_only(read_only)
+        .with_config_source(value.source);
+    if request.include_synonyms {
+        let synonym = |(name, value, source): (String, Option<String>, i8)| {
+            DescribeConfigsSynonym::default().with_name(text(name)).with_value(value.map(text)).with_source(source)
+        };
+        out.synonyms = value.synonyms.into_iter().map(synonym).collect();
+    }
+    if version >= 3 {
+        out.config_type = value.setting.map_or(2, |setting| config_type(setting.kind));
+        let documentation = value.setting.map(|setting| StrBytes::from_static_str(setting.documentation));
+        out.documentation = documentation.filter(|_| request.include_documentation);
+    }
+    out
+}
+
+/// Kafka's `DescribeConfigsResponse.ConfigType`.
+fn config_type(kind: SettingType) -> i8 {
+    match kind {
+        SettingType::Boolean => 1,
+        SettingType::String => 2,
+        SettingType::Int => 3,
+        SettingType::Short => 4,
+        SettingType::Long => 5,
+        SettingType::Double => 6,
+        SettingType::List => 7,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::protocol::Decodable;
+
+    use super::super::encode;
+    use super::*;
+    use crate::api::cluster::metadata::sample;
+    use crate::config::{Mode, settings::Settings};
+    use crate::state::command::{Command, ConfigChange, ConfigResource, Entry};
+    use crate::types::{LogIndex, Term};
+
+    fn text(text: &str) -> StrBytes {
+        StrBytes::from_string(text.to_owned())
+    }
+
+    fn resource(kind: i8, name: &str) -> DescribeConfigsResource {
+        DescribeConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configuration_keys(None)
+    }
+
+    fn ask(resources: Vec<DescribeConfigsResource>, version: i16) -> DescribeConfigsResponse {
+        let mut machine = sample::machine(&[("a", 1, &[("retention.ms", "5"), ("redpanda.remote.read", "true")])]);
+        let change =
+            ConfigChange { resource: ConfigResource::Broker, name: "log.retention.ms".into(), value: Some("7".into()) };
+        let command = Command::AlterConfigs(vec![change]);
+        machine.apply(LogIndex(2), Term(5), &Entry { now_ms: 0, command });
+        let request = DescribeConfigsRequest::default()
+            .with_resources(resources)
+            .with_include_synonyms(true)
+            .with_include_documentation(version >= 3);
+        let (status, settings) = (sample::status(1, Some(1)), sample::settings());
+        let response = describe(&request, machine.topics(), machine.configs(), &status, &settings, version);
+        let mut bytes = crate::api::whole(&encode(&response, version));
+        Decodable::decode(&mut bytes, version).expect("own bytes are read")
+    }
+
+    fn value<'a>(result: &'a DescribeConfigsResult, name: &str) -> &'a DescribeConfigsResourceResult {
+        result.configs.iter().find(|config| config.name.as_str() == name).unwrap_or_else(|| panic!("{name} is told"))
+    }
+
+    #[test]
+    fn a_topic_tells_what_was_given_and_every_default() {
+        for version in 1..=4 {
+            let response = ask(vec![resource(TOPIC, "a")], version);
+            let result = &response.results[0];
+            let retention = value(result, "retention.ms");
+            assert_eq!((retention.value.clone(), retention.config_source), (Some(text("5")), DYNAMIC_TOPIC));
+            let message_bytes = value(result, "max.message.bytes");
+            assert_eq!(message_bytes.config_source, DEFAULT);
+            assert_eq!(message_bytes.synonyms[0].name.as_str(), "message.max.bytes");
+            assert_eq!(value(result, "redpanda.remote.read").value, Some(text("true")));
+            assert_eq!(result.configs.len(), TOPIC_SETTINGS.len() + 1);
+            assert!(!message_bytes.read_only && !message_bytes.is_sensitive);
+            assert_eq!(message_bytes.config_type, if version >= 3 { 3 } else { 0 });
+            let documentation = message_bytes.documentation.as_ref().map_or("", |text| text.as_str());
+            assert_eq!(!documentation.is_empty(), version >= 3);
+        }
+    }
+
+    #[test]
+    fn a_topics_retention_follows_the_brokers_where_it_says_nothing() {
+        let given = BTreeMap::new();
+        let reported = |brokers: &[(&str, &str, i8)]| {
+            let of = |name: &str| {
+                let named = brokers.iter().filter(|(known, ..)| *known == name);
+                named.map(|(_, value, source)| ((*value).to_owned(), *source)).collect()
+            };
+            let value = topic_values(&given, of).find(|value| value.name == "retention.ms").expect("a known setting");
+            (value.value.expect("it has a default"), value.source, value.synonyms.len())
+        };
+        assert_eq!(reported(&[]), ("604800000".into(), DEFAULT, 0));
+        let hours = ("log.retention.hours", "2", STATIC_BROKER);
+        assert_eq!(reported(&[hours]), ("7200000".into(), STATIC_BROKER, 1));
+        let minutes = ("log.retention.minutes", "-1", DYNAMIC_DEFAULT_BROKER);
+        assert_eq!(reported(&[minutes, hours]), ("-1".into(), DYNAMIC_DEFAULT_BROKER, 2));
+        let finest = ("log.retention.ms", "9", DYNAMIC_DEFAULT_BROKER);
+        assert_eq!(reported(&[finest]), ("9".into(), DYNAMIC_DEFAULT_BROKER, 2), "the default of hours is behind it");
+    }
+
+    #[test]
+    fn a_broker_tells_what_it_runs_with() {
+        let response = ask(vec![resource(BROKER, "1"), resource(BROKER, "")], 4);
+        let own = &response.results[0];
+        let of =
+            |name| (value(own, name).value.as_ref().map(|value| value.to_string()), value(own, name).config_source);
+        assert_eq!(of("transaction.max.timeout.ms"), (Some("900000".into()), DEFAULT));
+        assert_eq!(of("num.partitions"), (Some("2".into()), STATIC_BROKER));
+        assert_eq!(of("group.max.size"), (Some("50".into()), STATIC_BROKER));
+        assert_eq!(of("group.min.session.timeout.ms"), (Some("6000".into()), DEFAULT));
+        assert_eq!(of("broker.rack"), (Some("rack-a".into()), STATIC_BROKER));
+        assert_eq!(of("log.retention.ms"), (Some("7".into()), DYNAMIC_DEFAULT_BROKER));
+        assert_eq!(of("log.retention.minutes"), (None, DEFAULT));
+        let changed: Vec<&str> = response.results[1].configs.iter().map(|config| config.name.as_str()).collect();
+        assert_eq!(changed, ["log.retention.ms"]);
+    }
+
+    #[test]
+    fn the_defaults_told_are_those_of_a_mode() {
+        let modes = [Mode::Dev, Mode::Production].map(Settings::for_mode);
+        for setting in BROKER_SETTINGS {
+            let ours: Vec<_> = modes.iter().filter_map(|settings| settings.get(setting.name)).collect();
+            let reported = setting.default.map(str::to_owned);
+            assert!(
+                ours.is_empty() || ours.iter().any(|value| Some(value) == reported.as_ref()),
+                "{}: {ours:?}",
+                setting.name
+            );
+        }
+    }
+
+    #[test]
+    fn only_the_keys_asked_for_are_told() {
+        let keys = |keys: &[&str]| Some(keys.iter().map(|key| text(key)).collect());
+        let some = resource(TOPIC, "a").with_configuration_keys(keys(&["segment.bytes", "no.such.setting"]));
+        let all = resource(TOPIC, "a").with_configuration_keys(keys(&[]));
+        assert_eq!(ask(vec![some], 4).results[0].configs.len(), 1);
+        assert_eq!(ask(vec![all], 4).results[0].configs.len(), TOPIC_SETTINGS.len() + 1);
+    }
+
+    #[test]
+    fn a_resource_that_is_named_twice_is_told_once_as_it_is_asked_for_first() {
+        let one_key = resource(TOPIC, "a").with_configuration_keys(Some(vec![text("segment.bytes")]));
+        let named = vec![resource(BROKER, "1"), one_key, resource(TOPIC, "a"), resource(8, "1"), resource(BROKER, "1")];
+        let response = ask(named, 4);
+        let results = response.results.iter();
+        let reported: Vec<_> = results.map(|result| (result.resource_type, result.resource_name.as_str())).collect();
+        assert_eq!(reported, [(BROKER, "1"), (TOPIC, "a"), (8, "1")]);
+        assert_eq!(response.results[1].configs.len(), 1);
+    }
+
+    #[test]
+    fn a_name_of_any_length_can_be_refused_in_every_version() {
+        let longest = "x".repeat(32_767);
+        for version in 1..=4 {
+            let response = ask(vec![resource(TOPIC, &longest), resource(BROKER, &longest)], version);
+            let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
+            assert_eq!(codes, [17, 42], "v{version}");
+        }
+    }
+
+    #[test]
+    fn each_resource_that_cannot_be_told_has_its_own_error() {
+        let wrong = vec![
+            resource(TOPIC, "nobody"),
+            resource(TOPIC, "not allowed"),
+            resource(BROKER, "2"),
+            resource(BROKER, "01"),
+            resource(BROKER, "x"),
+            resource(8, "1"),
+            resource(99, "x"),
+            resource(TOPIC, "a"),
+        ];
+        let response = ask(wrong, 4);
+        let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
+        assert_eq!(codes, [3, 17, 42, 42, 42, 42, 42, 0]);
+    }
+}

@@ -1,0 +1,428 @@
+//! Fetch (key 1), versions 4–18.
+//!
+//! - Versions add: v4 isolation level, v5 log start offset, v7 sessions (KIP-227), v9 leader epochs (KIP-320), v11
+//!   racks (KIP-392), v12 flexible encoding, v13 topic ids (KIP-516). v15 (KIP-903), v17 and v18 (KIP-1166) only change
+//!   what replicas send.
+//! - An incremental fetch reads all partitions of its session ([`crate::read::sessions`]) and returns those that
+//!   changed. A fetch that does not continue its session gets FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH
+//!   or FETCH_SESSION_TOPIC_ID_ERROR, and the client starts a new session.
+//! - A transaction's records are written only when it commits. So both isolation levels read the same records, and the
+//!   last stable offset equals the high watermark. The list of aborted transactions is empty with read_committed and
+//!   null otherwise, as in Kafka.
+//! - An error in a partition ends the wait at once, unless the partition is merely unknown. The first batch is returned
+//!   whatever its size.
+//! - Shortly after a response that hit a byte limit, a fetch waits less than it allows (`backlog`). Kafka always waits
+//!   for the full time.
+//! - If a client would not read the response until its commit returns, the fetch is held until that commit is answered
+//!   (`lockstep`). Kafka responds at once.
+//! - With a rack-aware `replica.selector.class`, a consumer that names its rack is redirected to a follower in that
+//!   rack (KIP-392). Any in-sync follower then serves it from its applied state. A fetch beyond that state waits, and
+//!   gets OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only
+//!   after it has applied everything that its followers may have.
+//! - Kafka's followers also serve consumers without a rack, and without that setting. These do not, because a follower
+//!   here can be ahead of its leader.
+//! - Before v10 a topic with `compression.type=zstd` gets UNSUPPORTED_COMPRESSION_TYPE. As in Kafka only the setting
+//!   counts, not the codec of the stored batches.
+//! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
+//! - Replica fetches are not supported, so responses never carry a diverging epoch.
+
+pub(super) mod backlog;
+mod encoder;
+pub(super) mod lockstep;
+mod session;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::fetch_response::NodeEndpoint;
+use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::cluster::view::{Standing, View, id, preferred_replica};
+use super::metrics::{self, TopicMetrics};
+use super::{Api, Call, Encoded, Malformed, Reply, errors};
+use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
+use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
+use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentError, Share};
+use crate::state::topics::Topic;
+use crate::types::{Offset, TopicId, TopicPartition, codec};
+use encoder::{LEADER_HINTS, PartitionAnswer};
+use lockstep::Hold;
+
+/// First version whose clients can read zstd (KIP-110).
+const ZSTD: i16 = 10;
+/// First version with the consumer's rack.
+const RACKS: i16 = 11;
+
+/// The partitions of a fetch, in order, and its session.
+struct FetchParams {
+    session: FetchContext,
+    partitions: Vec<PartitionParams>,
+}
+
+/// One partition of a fetch.
+struct PartitionParams {
+    named: Named,
+    wanted: Wanted,
+    /// The topic's counters, if the topic exists.
+    metrics: Option<Arc<TopicMetrics>>,
+    /// The error that keeps the partition from being read, if any.
+    refused: Option<E>,
+}
+
+/// Answers Fetch.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
+    let began = Instant::now();
+    let request: FetchRequest = call.decode("Fetch")?;
+    let version = call.version;
+    let begun = call.api.reader.sessions().begin(session::params(&request, version), began.into());
+    let (session, partitions) = match begun {
+        Ok(begun) => begun,
+        Err(error) => {
+            metrics::fetch_answered(began.elapsed());
+            return Ok(Reply::Now(session::refused(error, version)));
+        }
+    };
+    let role = call.api.cluster.standing();
+    let rack = if version >= RACKS { request.rack_id.as_str() } else { "" };
+    // Followers serve only consumers that can have been redirected: not through a proxy, and not without the setting.
+    // Without it, the leader assumes that no consumer has read past its applied state (`list_offsets`).
+    let reads_here = !rack.is_empty() && call.api.names_leaders() && call.api.settings.rack_aware_reads;
+    let mut context = ResponseContext {
+        version,
+        read_committed: request.isolation_level == 1,
+        redirect: redirect(call.api, role, reads_here, rack),
+        follows: matches!(role, Standing::Follows(_)),
+        caught_up: true,
+        certain: false,
+        epoch: -1,
+        view: (version >= LEADER_HINTS && !matches!(role, Standing::Leads(_)) && call.api.names_leaders())
+            .then(|| call.api.cluster.view()),
+    };
+    let mut fetch = Fetch {
+        partitions: Vec::new(),
+        wait_max: Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into()),
+        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
+        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX),
+        // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
+        may_be_ahead: reads_here,
+    };
+    fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
+    let partitions = plan(&call, partitions, role, reads_here, &mut fetch.partitions);
+    let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
+    let requested = FetchParams { session, partitions };
+    if ended || fetch.partitions.is_empty() {
+        fetch.wait_max = Duration::ZERO;
+    }
+    if fetch.partitions.is_empty() || context.redirect.is_some() {
+        let looked_up = call.api.reader.look_up(&fetch.partitions);
+        if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
+            metrics::fetch_answered(began.elapsed());
+            context.read(call.api, role, &requested);
+            return Ok(Reply::Now(respond(call.api.reader.sessions(), requested, looked_up, &context)));
+        }
+        context.redirect = None;
+    }
+    let api = call.api.clone();
+    let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
+    let held = api.settings.fetch_lockstep.then(|| api.lockstep.on_fetch(call.caller, &fetch, began.into())).flatten();
+    Ok(Reply::later(async move {
+        let Answered { mut fetched, share, waited } = read(&api, fetch, held, began).await;
+        if let Some(partitions) = again {
+            context.caught_up = recheck(&api, &partitions, &mut fetched).await;
+        }
+        context.read(&api, role, &requested);
+        let encoded = respond(api.reader.sessions(), requested, fetched, &context);
+        // Time spent waiting for new records does not count as latency. Time spent on a slow disk does.
+        metrics::fetch_answered(began.elapsed().saturating_sub(waited));
+        Some(hold(encoded, share))
+    }))
+}
+
+/// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
+async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -> Answered {
+    let mut held_for = Duration::ZERO;
+    if let Some(held) = held {
+        let in_time = held.over().await;
+        api.lockstep.released(in_time);
+        metrics::hold_ended(in_time);
+        held_for = began.elapsed();
+        fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
+    }
+    let mut answered = api.reader.fetch(fetch).await;
+    answered.waited += held_for;
+    let found = || answered.iter().flat_map(|found| &found.result);
+    if found().any(|batches| batches.cut) {
+        api.backlog.seen(Instant::now());
+    }
+    api.lockstep.answered(found().map(|batches| batches.bytes).sum(), Instant::now().into());
+    answered
+}
+
+/// Returns false if this node read as the leader but has lost its lease, so that newer records may exist. A follower
+/// needs no lease, because it reports only offsets below its log start as out of range.
+fn certain(api: &Api, role: Standing) -> bool {
+    match role {
+        Standing::Leads(epoch) => api.cluster.leased() == Some(epoch),
+        Standing::Follows(_) | Standing::Away(_) => true,
+    }
+}
+
+/// Rechecks the partitions whose fetch offset is past the end, after waiting for this leader to catch up with its
+/// followers. A consumer may have read an entry there that is not applied here yet. Returns false if the wait timed
+/// out.
+async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetched]) -> bool {
+    let behind = |(found, of): (&Fetched, &FetchPartition)| is_behind(found, of.from);
+    if !fetched.iter().zip(partitions).any(behind) {
+        return true;
+    }
+    let caught_up = api.cluster.caught_up_with_followers().await;
+    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(api.reader.look_up(partitions)) {
+        if is_behind(found, of.from) {
+            *found = now;
+        }
+    }
+    caught_up
+}
+
+/// Returns whether the fetch offset is above this node's high watermark.
+fn is_behind(found: &Fetched, from: Offset) -> bool {
+    found.bounds.is_some_and(|bounds| from > bounds.high_watermark)
+}
+
+/// What all partitions of a response have in common.
+struct ResponseContext {
+    version: i16,
+    read_committed: bool,
+    /// The follower that the consumer should read from instead.
+    redirect: Option<BrokerId>,
+    /// This node answers as a follower.
+    follows: bool,
+    /// False if this leader timed out waiting to apply what its followers may have applied.
+    caught_up: bool,
+    /// No other leader can have been elected. OFFSET_OUT_OF_RANGE needs this, since it may make the consumer reset.
+    certain: bool,
+    /// The leader epoch of the newest entry that may have been read.
+    epoch: i32,
+    /// The cluster view for leader hints, if the response may carry them.
+    view: Option<View>,
+}
+
+impl ResponseContext {
+    /// Records the lease and the epoch. Call it after the read.
+    fn read(&mut self, api: &Api, role: Standing, requested: &FetchParams) {
+        self.certain = certain(api, role);
+        self.epoch = api.log.read(|machine| machine.applied().map_or(-1, |(_, term)| term.leader_epoch()));
+        let fenced = requested.partitions.iter().any(|requested| self.fences(requested));
+        if fenced && self.version >= LEADER_HINTS && api.names_leaders() {
+            self.view = Some(api.cluster.view());
+        }
+    }
+
+    /// Returns whether the leader epoch advanced past the client's while the fetch waited. As in Kafka, a client gets
+    /// no records of an epoch that it does not know: librdkafka would then check where the old epoch ended, and
+    /// conclude that the log was truncated.
+    fn fences(&self, requested: &PartitionParams) -> bool {
+        (0..self.epoch).contains(&requested.wanted.leader_epoch)
+    }
+}
+
+/// Returns the follower to which the leader redirects a consumer in `rack`, if any.
+fn redirect(api: &Api, role: Standing, reads_here: bool, rack: &str) -> Option<BrokerId> {
+    if reads_here && matches!(role, Standing::Leads(_)) { preferred_replica(&api.cluster.status(), rack) } else { None }
+}
+
+/// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or
+/// the connection closes.
+fn hold(mut encoded: Encoded, share: Option<Share>) -> Encoded {
+    struct Held {
+        piece: Bytes,
+        _share: Share,
+    }
+    impl AsRef<[u8]> for Held {
+        fn as_ref(&self) -> &[u8] {
+            &self.piece
+        }
+    }
+    let in_memory = encoded.iter_mut().rev().find_map(|piece| match piece {
+        ReadPiece::Memory(bytes) => Some(bytes),
+        ReadPiece::File(_) => None,
+    });
+    if let Some(share) = share.filter(|share| share.bytes() > 0)
+        && let Some(last) = in_memory
+    {
+        *last = Bytes::from_owner(Held { piece: std::mem::take(last), _share: share });
+    }
+    encoded
+}
+
+/// What a fetch needs of a topic. It is a copy, because a fetch may wait for minutes, and holding the topic would force
+/// apply to clone it.
+#[derive(Clone)]
+struct TopicInfo {
+    id: TopicId,
+    partitions: usize,
+    metrics: Arc<TopicMetrics>,
+    /// The topic's codec is too new for the request's version.
+    unsupported_codec: bool,
+}
+
+impl TopicInfo {
+    fn of(topic: &Arc<Topic>, version: i16) -> Self {
+        let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
+        Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic), unsupported_codec }
+    }
+}
+
+/// Checks each partition, and appends the readable ones to `reads` in order.
+fn plan(
+    call: &Call<'_>,
+    requested: Vec<(Named, Wanted)>,
+    role: Standing,
+    reads_here: bool,
+    reads: &mut Vec<FetchPartition>,
+) -> Vec<PartitionParams> {
+    let topics = call.api.log.read(|machine| {
+        let mut topics: Vec<Option<TopicInfo>> = Vec::with_capacity(requested.len());
+        for (at, ((key, _), _)) in requested.iter().enumerate() {
+            // Partitions of one topic are usually adjacent, so reuse the previous lookup.
+            let before = at.checked_sub(1).filter(|before| requested[*before].0.0 == *key);
+            topics.push(match before {
+                Some(before) => topics[before].clone(),
+                None => session::topic_ref(key).resolve(machine).map(|topic| TopicInfo::of(topic, call.version)),
+            });
+        }
+        topics
+    });
+    let decide = |((named, wanted), topic): ((Named, Wanted), Option<TopicInfo>)| {
+        let admitted = role.admit(wanted.leader_epoch, reads_here);
+        let located = admitted.and_then(|_| {
+            // A follower may not have applied the topic's creation yet.
+            let follows = matches!(role, Standing::Follows(_));
+            locate(topic.as_ref(), &named).map_err(|error| if follows { E::NotLeaderOrFollower } else { error })
+        });
+        if let Ok(partition) = located {
+            reads.push(FetchPartition { partition, from: wanted.from, bytes_max: wanted.bytes_max as usize });
+        }
+        PartitionParams { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err() }
+    };
+    requested.into_iter().zip(topics).map(decide).collect()
+}
+
+/// Returns whether an error makes the fetch return at once. As in Kafka, an unknown topic next to idle ones does not,
+/// or its consumers would poll in a busy loop.
+fn ends_the_wait(error: E) -> bool {
+    !matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId)
+}
+
+/// Resolves a partition. Call it only after the role check: a node that has not applied everything may lack the topic.
+fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicPartition, E> {
+    let topic = topic.ok_or(match key {
+        TopicKey::Name(_) => E::UnknownTopicOrPartition,
+        TopicKey::Id(_) => E::UnknownTopicId,
+    })?;
+    if !usize::try_from(*number).is_ok_and(|index| index < topic.partitions) {
+        Err(E::UnknownTopicOrPartition)
+    } else if topic.unsupported_codec {
+        Err(E::UnsupportedCompressionType)
+    } else {
+        Ok(TopicPartition { topic: topic.id, partition: *number })
+    }
+}
+
+fn respond(sessions: &Sessions, requested: FetchParams, fetched: Vec<Fetched>, context: &ResponseContext) -> Encoded {
+    let FetchParams { session, partitions } = requested;
+    let mut fetched = fetched.into_iter();
+    let answer_one = |requested: &PartitionParams| {
+        let read = match requested.refused {
+            Some(error) => Err(error),
+            None => read_part(&mut fetched, requested.wanted.from, context),
+        };
+        let read =
+            if requested.refused.is_none() && context.fences(requested) { Err(E::FencedLeaderEpoch) } else { read };
+        answer(requested, read, context)
+    };
+    let mut answers: Vec<PartitionAnswer> = partitions.iter().map(answer_one).collect();
+    let requested = partitions.into_iter().map(|requested| (requested.named, requested.wanted));
+    let session_id = match sessions.answer(session, requested, &mut answers, session::summary, Instant::now().into()) {
+        Ok(id) => id,
+        Err(error) => return session::refused(error, context.version),
+    };
+    let hinted = answers.iter().any(|partition| partition.leader.is_some());
+    let leader = context.view.as_ref().and_then(View::leader).filter(|_| hinted);
+    let endpoint = leader.map(|leader| {
+        NodeEndpoint::default()
+            .with_node_id(id(leader.node_id))
+            .with_host(StrBytes::from_string(leader.host.clone()))
+            .with_port(i32::from(leader.port))
+            .with_rack(leader.rack.clone().map(StrBytes::from_string))
+    });
+    encoder::encode(context.version, 0, session_id, &answers, endpoint.as_slice())
+}
+
+fn out_of_range(context: &ResponseContext) -> E {
+    if context.certain { E::OffsetOutOfRange } else { E::NotLeaderOrFollower }
+}
+
+fn read_part(
+    fetched: &mut impl Iterator<Item = Fetched>,
+    from: Offset,
+    context: &ResponseContext,
+) -> Result<Fetched, E> {
+    let fetched = fetched.next().expect("a fetch answers every partition in order");
+    match &fetched.result {
+        Ok(_) => match fetched.bounds {
+            Some(_) if is_behind(&fetched, from) => {
+                Err(if context.follows || !context.caught_up { E::OffsetNotAvailable } else { out_of_range(context) })
+            }
+            Some(_) => Ok(fetched),
+            None => Err(E::UnknownTopicOrPartition),
+        },
+        Err(SegmentError::UnknownPartition) => Err(E::UnknownTopicOrPartition),
+        Err(SegmentError::OffsetOutOfRange) if is_behind(&fetched, from) && !context.caught_up => {
+            Err(E::OffsetNotAvailable)
+        }
+        Err(SegmentError::OffsetOutOfRange) => Err(out_of_range(context)),
+        // The damage is logged once where it is found, not here: clients retry without a pause.
+        Err(SegmentError::Damaged { .. }) => Err(errors::storage_error(ApiKey::Fetch, context.version)),
+        Err(error @ SegmentError::Io { .. }) => {
+            tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
+            Err(errors::storage_error(ApiKey::Fetch, context.version))
+        }
+    }
+}
+
+/// Builds one partition of the response. With an error all offsets are −1, as in Kafka.
+fn answer(requested: &PartitionParams, read: Result<Fetched, E>, context: &ResponseContext) -> PartitionAnswer {
+    let (fetched, error) = match read {
+        Ok(fetched) => (Some(fetched), None),
+        Err(error) => (None, Some(error)),
+    };
+    let bounds = fetched.as_ref().and_then(|fetched| fetched.bounds);
+    let high_watermark = bounds.map_or(-1, |bounds| bounds.high_watermark.0);
+    let batches = fetched.and_then(|fetched| fetched.result.ok()).unwrap_or_default();
+    if let Some(metrics) = requested.metrics.as_ref().filter(|_| batches.bytes > 0) {
+        metrics.fetched_bytes.increment(batches.bytes as u64);
+        metrics.fetched_records.increment(batches.records);
+    }
+    let not_leader = matches!(error, Some(E::NotLeaderOrFollower | E::FencedLeaderEpoch));
+    let view = context.view.as_ref().filter(|view| not_leader && view.leader.0 >= 0);
+    let (topic, index) = requested.named.clone();
+    PartitionAnswer {
+        topic,
+        index,
+        error: error.map_or(0, |error| errors::told(error, ApiKey::Fetch)),
+        high_watermark,
+        last_stable_offset: high_watermark,
+        log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start_offset.0),
+        aborted: context.read_committed,
+        preferred_replica: context.redirect.filter(|_| error.is_none()).map_or(-1, |replica| replica.0),
+        leader: view.map(|view| (view.leader.0, view.leader_epoch)),
+        batches,
+    }
+}

@@ -1,0 +1,158 @@
+//! Forwards to the leader the requests that clients send to any broker, and relays its response.
+//!
+//! Kafka's brokers forward administrative requests to the controller (KIP-590) and get producer ids from it (KIP-730).
+//! Clients therefore send these requests to any broker, and retry on the same one. Requests for a partition leader or a
+//! coordinator are not forwarded: they get the error that makes the client look it up again.
+//!
+//! Any node describes topics from its own state. A node that has not caught up since it started forwards those requests
+//! too.
+//!
+//! Forwarded requests are rare, so each opens its own connection to the leader's Kafka address ([`upstream::forward`]).
+
+pub mod proxy;
+pub mod upstream;
+
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, InitProducerIdRequest, MetadataRequest};
+use kafka_protocol::protocol::Decodable;
+
+use super::cluster::metadata;
+use super::configs::BROKER;
+use super::{Api, ApiRow, Call, Caller, Encoded, Frame, Reply};
+use crate::log::Member;
+use crate::types::Refusal;
+
+/// How long a request waits for a leader. It covers an election and a restart, and is below the clients' own timeouts.
+const LEADER_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } else { Duration::from_secs(5) };
+/// The wait for requests that this node can answer itself as a last resort. It exceeds an election after a crash.
+const DESCRIBED_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } else { Duration::from_secs(2) };
+const LEADER_POLL: Duration = Duration::from_millis(20);
+
+/// Returns how long the request may wait for a leader, or None if this node should answer it itself.
+fn leader_wait(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Duration> {
+    if needs_leader(api, key, version, body) {
+        return Some(LEADER_WITHIN);
+    }
+    (describes_topics(key, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
+}
+
+/// Returns whether the request describes topics. A node that has not caught up would return an outdated list.
+fn describes_topics(key: ApiKey, version: i16, body: &Bytes) -> bool {
+    match key {
+        // A request for no topics only asks for the brokers.
+        ApiKey::Metadata => MetadataRequest::decode(&mut body.clone(), version)
+            .is_ok_and(|request| version == 0 || request.topics.is_none_or(|topics| !topics.is_empty())),
+        ApiKey::DescribeTopicPartitions => true,
+        ApiKey::DescribeConfigs => DescribeConfigsRequest::decode(&mut body.clone(), version)
+            .is_ok_and(|request| request.resources.iter().all(|resource| resource.resource_type != BROKER)),
+        _ => false,
+    }
+}
+
+/// Returns whether clients send this request to any node although only the leader can answer it.
+fn needs_leader(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
+    let mut body = body.clone();
+    match key {
+        ApiKey::CreateTopics
+        | ApiKey::DeleteTopics
+        | ApiKey::CreatePartitions
+        | ApiKey::AlterConfigs
+        | ApiKey::IncrementalAlterConfigs
+        | ApiKey::AlterPartitionReassignments
+        | ApiKey::ElectLeaders
+        | ApiKey::DescribeQuorum => true,
+        ApiKey::InitProducerId => {
+            InitProducerIdRequest::decode(&mut body, version).is_ok_and(|init| init.transactional_id.is_none())
+        }
+        // Only if it would create a topic. Other Metadata requests are answered from the local state.
+        ApiKey::Metadata => MetadataRequest::decode(&mut body, version).is_ok_and(|metadata| {
+            let named = metadata.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
+            let may_create = api.settings.auto_create_topics && (version < 4 || metadata.allow_auto_topic_creation);
+            let known = |name: &str| api.log.read(|machine| machine.topics().named(name).is_some());
+            may_create && named.into_iter().any(|name| !known(name.as_str()))
+        }),
+        _ => false,
+    }
+}
+
+/// Forwards the request if it needs the leader and this node is not the serving leader. Returns None if it is to be
+/// handled here at once.
+pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &Frame, body: &Bytes) -> Option<Reply> {
+    let version = frame.version;
+    // A request relayed by another node is never forwarded again. It only waits if this node is a loading leader.
+    let waits = match api.cluster.serving() {
+        Ok(_) => false,
+        Err(refusal) => !api.link.is_relayed() || refusal == Refusal::Loading,
+    };
+    let leader_wait = if waits { leader_wait(api, row.key, version, body)? } else { return None };
+    let (api, mut caller, frame, body) = (api.clone(), caller.clone(), frame.clone(), body.clone());
+    Some(Reply::later(async move {
+        let until = Instant::now() + leader_wait;
+        while let Some(leader) = awaited_leader(&api, until).await {
+            match upstream::forward(&leader, &caller, frame.bytes.clone(), frame.correlation_id).await {
+                Ok(mut answer) => {
+                    // This node writes its own response header, so drop the tagged fields of the leader's.
+                    let flexible = row.key.response_header_version(version) >= 1;
+                    if flexible && answer.try_get_u8() != Ok(0) {
+                        return None;
+                    }
+                    return match row.key {
+                        // A proxy gets here if the leader was elected while the request waited.
+                        _ if api.settings.proxy && proxy::names_nodes(row.key) => {
+                            proxy::named_alone(answer, row.key, version, &api.cluster.view())
+                        }
+                        ApiKey::Metadata => metadata::addressed(answer, version, &api.cluster.view()),
+                        _ => Some(vec![answer.into()]),
+                    };
+                }
+                // The leader is down and no successor is elected yet. Nothing was sent, so retrying is safe.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected && Instant::now() < until => {
+                    tokio::time::sleep(LEADER_POLL).await;
+                    continue;
+                }
+                Err(error) => {
+                    tracing::debug!(api = row.name, leader = leader.node_id, %error, "cannot forward the request")
+                }
+            }
+            // The old leader may have executed the request. If this node leads by now, it would execute it a second
+            // time, so close the connection and let the client retry.
+            if api.cluster.serving().is_ok() {
+                return None;
+            }
+            break;
+        }
+        // Handle it here: either this node leads by now, or the handler answers as a follower.
+        let own = (row.handler)(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
+        finished(own).await
+    }))
+}
+
+/// Waits for a leader, as Kafka's brokers wait for a controller. Returns None if this node serves as the leader, if the
+/// request was relayed already, or if no leader is known by `until`.
+async fn awaited_leader(api: &Api, until: Instant) -> Option<Member> {
+    loop {
+        if api.cluster.serving().is_ok() {
+            return None;
+        }
+        let leader = proxy::leader(&api.cluster.status()).cloned();
+        if leader.is_some() && api.link.is_relayed() {
+            return None;
+        }
+        if leader.is_some() || Instant::now() >= until {
+            return leader;
+        }
+        tokio::time::sleep(LEADER_POLL).await;
+    }
+}
+
+async fn finished(reply: Reply) -> Option<Encoded> {
+    match reply {
+        Reply::Now(encoded) => Some(encoded),
+        Reply::Later(answer) => answer.await,
+        Reply::Silent(_) => None,
+    }
+}

@@ -1,0 +1,221 @@
+//! Proxy mode (`katomic.proxy`): any node accepts any request and relays it to the leader. This is for load balancers
+//! with a single address, behind which clients cannot choose a node.
+//!
+//! - Each client connection has its own [`Upstream`] connection, which preserves order and back-pressure. When the
+//!   leader changes, both connections are closed and the client reconnects.
+//! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
+//!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
+//! - The leader sees this node's address as the client's host.
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::{
+    ApiKey, BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsResponse, MetadataResponse,
+};
+use kafka_protocol::protocol::Decodable;
+use parking_lot::Mutex;
+
+use super::upstream::Upstream;
+use crate::api::cluster::view::{View, id};
+use crate::api::configs::BROKER;
+use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
+use crate::leader::request::Caller;
+use crate::log::{LogStatus, Member};
+use crate::types::Term;
+
+/// The proxy state of one client connection.
+#[derive(Clone, Default)]
+pub struct Link(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The connection comes from another node, so its requests are not relayed again.
+    relayed: bool,
+    /// This node has answered a Produce itself. Relaying a later one would skip the earlier batches at the leader.
+    produced_here: bool,
+    upstream: Option<(u64, Term, Upstream)>,
+}
+
+impl Link {
+    /// Marks the connection as coming from another node, which relays its clients' requests.
+    pub fn set_relayed(&self) {
+        self.0.lock().relayed = true;
+    }
+
+    /// Returns whether the connection comes from another node.
+    pub fn is_relayed(&self) -> bool {
+        self.0.lock().relayed
+    }
+
+    /// Returns the connection to the current leader, and opens it on first use. Returns None if there is no other
+    /// leader, if this client is tied to another leader or term, or if it has produced to this node.
+    fn upstream(&self, status: &LogStatus, caller: &Caller) -> Option<Upstream> {
+        let mut state = self.0.lock();
+        let leader = leader(status).filter(|_| !state.produced_here)?;
+        match &state.upstream {
+            Some((node, term, upstream)) if (*node, *term) == (leader.node_id, status.term) => Some(upstream.clone()),
+            Some(_) => None,
+            None => {
+                let upstream = Upstream::open(leader, caller);
+                state.upstream = Some((leader.node_id, status.term, upstream.clone()));
+                Some(upstream)
+            }
+        }
+    }
+
+    /// Returns whether this node may answer the request itself, which it may until the connection has an upstream.
+    fn may_answer(&self, key: ApiKey) -> bool {
+        let mut state = self.0.lock();
+        let may = state.upstream.is_none();
+        state.produced_here |= may && key == ApiKey::Produce;
+        may
+    }
+}
+
+/// Returns the leader, if it is another node and not known to be down.
+pub fn leader(status: &LogStatus) -> Option<&Member> {
+    let leader = status.leader_there().filter(|leader| *leader != status.node_id)?;
+    status.members.iter().find(|member| member.node_id == leader)
+}
+
+/// Relays a request to the leader in proxy mode. Returns None if this node answers it.
+pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
+    if !api.settings.proxy || api.link.is_relayed() || is_answered_here(frame) {
+        return None;
+    }
+    let called = |reply| {
+        // The rest of the response header comes with the leader's bytes.
+        Some(Called { row: frame.row, correlation_id: frame.correlation_id, header_version: 0, reply })
+    };
+    let closed = || called(Reply::later(std::future::ready(None)));
+    let here = || if api.link.may_answer(APIS[frame.row].key) { None } else { closed() };
+    if api.cluster.serving().is_ok() {
+        return here();
+    }
+    let status = api.cluster.status();
+    if leader(&status).is_none() {
+        // Without a leader, the local handler returns the error that makes the client retry.
+        return here();
+    }
+    let Some(upstream) = api.link.upstream(&status, caller) else { return closed() };
+    let Some(written) = upstream.send(frame.bytes.clone()) else { return closed() };
+    let (cluster, leader, term) = (api.cluster.clone(), status.leader.unwrap_or_default(), status.term);
+    if expects_no_answer(frame) {
+        // A write to a vanished host blocks without an error, so also watch for a leader change.
+        return called(Reply::Silent(Box::pin(async move {
+            tokio::select! {
+                biased;
+                written = written => written.is_ok(),
+                () = cluster.led_otherwise(leader, term) => false,
+            }
+        })));
+    }
+    let (key, version, correlation_id) = (APIS[frame.row].key, frame.version, frame.correlation_id);
+    let view = names_nodes(key).then(|| api.cluster.view_of(&status));
+    called(Reply::later(async move {
+        let answer = tokio::select! {
+            biased;
+            answer = upstream.answer(correlation_id) => answer.ok()?,
+            () = cluster.led_otherwise(leader, term) => return None,
+        };
+        match view {
+            Some(view) => {
+                let mut answer = answer;
+                let flexible = key.response_header_version(version) >= 1;
+                let header = answer.split_to(if flexible { 1 } else { 0 }.min(answer.len()));
+                let body = named_alone(answer, key, version, &view)?;
+                Some(std::iter::once(header.into()).chain(body).collect())
+            }
+            None => Some(vec![answer.into()]),
+        }
+    }))
+}
+
+fn is_answered_here(frame: &Frame) -> bool {
+    match APIS[frame.row].key {
+        ApiKey::ApiVersions | ApiKey::FindCoordinator | ApiKey::DescribeCluster | ApiKey::ListConfigResources => true,
+        // Each node knows its own settings, and clients know only this node.
+        ApiKey::DescribeConfigs => {
+            let request =
+                frame.body().and_then(|mut body| DescribeConfigsRequest::decode(&mut body, frame.version).ok());
+            request.is_some_and(|request| request.resources.iter().any(|resource| resource.resource_type == BROKER))
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.
+fn expects_no_answer(frame: &Frame) -> bool {
+    const FLEXIBLE: i16 = 9;
+    if APIS[frame.row].key != ApiKey::Produce {
+        return false;
+    }
+    let Some(mut body) = frame.body() else { return false };
+    let id_bytes = match frame.version {
+        0..3 => Some(0),
+        3..FLEXIBLE => body.try_get_i16().ok().map(|length| usize::try_from(length).unwrap_or(0)),
+        _ => varint(&mut body).map(|length| length.saturating_sub(1)),
+    };
+    match id_bytes {
+        Some(bytes) if bytes <= body.len() => {
+            body.advance(bytes);
+            body.try_get_i16() == Ok(0)
+        }
+        _ => false,
+    }
+}
+
+fn varint(bytes: &mut Bytes) -> Option<usize> {
+    let mut value = 0;
+    for shift in (0..35).step_by(7) {
+        let byte = bytes.try_get_u8().ok()?;
+        value |= usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+/// Returns whether responses of this API name nodes and so must be rewritten.
+pub fn names_nodes(key: ApiKey) -> bool {
+    matches!(key, ApiKey::Metadata | ApiKey::DescribeTopicPartitions)
+}
+
+/// Rewrites the leader's Metadata or DescribeTopicPartitions response body to name only this node. Returns None if the
+/// body cannot be decoded.
+pub fn named_alone(mut answer: Bytes, key: ApiKey, version: i16, view: &View) -> Option<Encoded> {
+    let me = view.brokers.first().map_or(BrokerId(-1), |me| id(me.node_id));
+    Some(if key == ApiKey::Metadata {
+        let mut response = MetadataResponse::decode(&mut answer, version).ok()?;
+        response.brokers = view.brokers.iter().map(crate::api::cluster::metadata::broker).collect();
+        if response.controller_id.0 >= 0 {
+            response.controller_id = me;
+        }
+        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            name_alone(me, &mut partition.leader_id, [&mut partition.replica_nodes, &mut partition.isr_nodes]);
+            partition.offline_replicas.clear();
+        }
+        encode(&response, version)
+    } else {
+        let mut response = DescribeTopicPartitionsResponse::decode(&mut answer, version).ok()?;
+        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            name_alone(me, &mut partition.leader_id, [&mut partition.replica_nodes, &mut partition.isr_nodes]);
+            partition.offline_replicas.clear();
+        }
+        encode(&response, version)
+    })
+}
+
+fn name_alone(me: BrokerId, leader: &mut BrokerId, replicas: [&mut Vec<BrokerId>; 2]) {
+    if leader.0 >= 0 {
+        *leader = me;
+    }
+    for replicas in replicas {
+        *replicas = vec![me];
+    }
+}
+
+#[cfg(test)]
+mod tests;

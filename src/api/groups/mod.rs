@@ -1,0 +1,10 @@
+//! The group APIs: membership under both protocols, committed offsets, and administration.
+
+pub mod admin;
+pub mod classic;
+pub mod consumer;
+pub mod offsets;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use admin::{delete, delete_offsets, describe, list};

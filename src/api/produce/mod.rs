@@ -1,0 +1,439 @@
+//! Produce (key 0), versions 3–13, advertised from 0.
+//!
+//! - Versions add: v3 the transactional id and magic 2 only, v5 the log start offset, v7 zstd, v8 record errors and an
+//!   error message (KIP-467), v9 flexible encoding, v10 leader hints (KIP-951), v12 implicitly adding partitions to the
+//!   transaction (KIP-890), v13 topic ids (KIP-516).
+//! - v0–2 get UNSUPPORTED_VERSION. They are advertised because librdkafka up to 2.8 otherwise disables compression
+//!   (KAFKA-18659).
+//! - Each partition is validated separately, with the checks in the order of Kafka's `ProduceRequest.validateRecords`
+//!   and `UnifiedLog`. The valid batches go to the leader as one request.
+//! - acks=0 and acks=1 are executed like acks=−1. With acks=0 no response is sent, and an error closes the connection.
+//! - Only the serving leader validates. Against outdated state, a valid batch could look invalid.
+//! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`gaps`).
+//! - A batch that is staged in an open transaction has no offset until the commit. Its base offset is reported as −1,
+//!   or as minus the record count for clients that add each record's index to it. Kafka Streams and Kafka Connect get a
+//!   lower bound instead.
+//! - Every record is validated, and MaxTimestamp is set from the records (`records`). With
+//!   `katomic.produce.validation=uncompressed`, a compressed batch is decompressed only if it lacks a MaxTimestamp, or
+//!   its topic is compacted, deduplicated or has another codec.
+//! - A batch is recompressed if the topic's `compression.type` names another codec.
+//! - The keys for deduplicated topics are extracted here, outside the leader's lock, so requests do that in parallel.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::produce_request::TopicProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
+    TopicProduceResponse,
+};
+use kafka_protocol::messages::{ApiKey, ProduceRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::cluster::view::{View, id};
+use super::context::TopicRef;
+use super::errors::{self, JAVA};
+use super::metrics::TopicMetrics;
+use super::{Api, Call, Encoded, Malformed, Reply, encode};
+use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
+use crate::leader::request::{Acked, Caller, Produce, Request, Response};
+use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
+use gaps::{BatchId, Gaps};
+use partition::{TopicInfo, locate};
+use records::Budget;
+use validate::{ProduceParams, Rejected};
+
+mod compacted;
+mod dedupe;
+pub(super) mod gaps;
+mod offload;
+mod partition;
+mod recompress;
+mod records;
+mod validate;
+
+/// First version with leader hints (KIP-951).
+const LEADER_HINTS: i16 = 10;
+
+/// One partition of the request.
+struct Part {
+    index: i32,
+    /// The batch's size and record count, or why it is refused.
+    verdict: Result<(usize, i32), Rejected>,
+    metrics: Option<Arc<TopicMetrics>>,
+    /// The batch's producer and sequence, if it has a producer id.
+    batch_id: Option<BatchId>,
+}
+
+/// One topic of the request.
+struct Parts {
+    name: TopicName,
+    id: Uuid,
+    parts: Vec<Part>,
+}
+
+/// Answers Produce.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: ProduceRequest = call.decode("Produce")?;
+    let (acks, version, timeout_ms) = (request.acks, call.version, request.timeout_ms);
+    let transactional_id: Option<Arc<str>> = request.transactional_id.as_ref().map(|id| Arc::from(id.0.as_str()));
+    if let Err(refusal) = call.api.cluster.serving() {
+        return Ok(refuse_all(&call, request, refusal));
+    }
+    let Validated { mut topics, batches, keys, refused } = validate(&call, &request, transactional_id.as_deref());
+    drop(request);
+    if !matches!(acks, -1..=1) {
+        for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
+            part.verdict = Err(Rejected::plain(E::InvalidRequiredAcks));
+        }
+        return Ok(Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || {
+            leader_view(call.api)
+        })));
+    }
+    if batches.is_empty() && refused.is_none() {
+        return Ok(match acks {
+            0 => Reply::Silent(Box::pin(std::future::ready(topics.is_empty()))),
+            _ => {
+                Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || leader_view(call.api)))
+            }
+        });
+    }
+    note_topic(&call, &topics);
+    let count = batches.len();
+    // A transaction's entries do not belong to a single request, so the request's timeout does not apply to them.
+    let within = transactional_id.is_none().then(|| write_timeout(timeout_ms));
+    let produce = Request::Produce(Produce { version, transactional_id, batches, keys, refused });
+    if acks == 0 {
+        let receiver = call.submit(produce);
+        let all_good = topics.iter().flat_map(|topic| &topic.parts).all(|part| part.verdict.is_ok());
+        return Ok(Reply::Silent(Box::pin(async move {
+            let written = match receiver.await {
+                Ok(Response::Produced(results)) => results.iter().all(Result::is_ok),
+                _ => false,
+            };
+            all_good && written
+        })));
+    }
+    let (caller, cluster, named) = (Arc::clone(call.caller), call.api.cluster.clone(), call.api.names_leaders());
+    let gaps = call.api.gaps.clone();
+    let receiver = call.submit_within(produce, within);
+    Ok(Call::answer_of(receiver, move |response| {
+        let results = match response {
+            Response::Produced(results) => results,
+            Response::Refused(refusal) => vec![Err(refusal); count],
+            _ => return None,
+        };
+        Some(respond(topics, results, version, &caller, &gaps, || named.then(|| cluster.view())))
+    }))
+}
+
+/// Records the topic in the request's trace, if the request has exactly one topic.
+fn note_topic(call: &Call<'_>, topics: &[Parts]) {
+    if let (Some(trail), [Parts { parts, .. }]) = (&call.trail, topics) {
+        let metrics = parts.first().and_then(|part| part.metrics.as_ref());
+        trail.note(|about| about.topic = metrics.map(|metrics| metrics.name().into()));
+    }
+}
+
+/// Returns the time allowed for the write: the request's timeout, raised to a minimum.
+fn write_timeout(timeout_ms: i32) -> Duration {
+    Duration::from_millis(u64::from(timeout_ms.unsigned_abs()).max(PRODUCE_TIMEOUT_MS_MIN))
+}
+
+/// Refuses every partition because this node is not the serving leader. Nothing is validated against its state, which
+/// may be outdated.
+fn refuse_all(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
+    if request.acks == 0 {
+        return Reply::Silent(Box::pin(std::future::ready(request.topic_data.is_empty())));
+    }
+    let topic = |data: TopicProduceData| {
+        // The verdict is a placeholder. Its size and record count are not used for a refused batch.
+        let parts = data.partition_data.iter().map(|partition| Part {
+            index: partition.index,
+            verdict: Ok((0, 1)),
+            metrics: None,
+            batch_id: BatchId::of_bytes(partition.records.as_ref()),
+        });
+        let parts = parts.collect();
+        Parts { name: data.name, id: data.topic_id, parts }
+    };
+    let topics: Vec<Parts> = request.topic_data.into_iter().map(topic).collect();
+    let count = topics.iter().map(|topic| topic.parts.len()).sum();
+    let results = vec![Err(refusal); count];
+    Reply::Now(respond(topics, results, call.version, call.caller, &call.api.gaps, || leader_view(call.api)))
+}
+
+/// A request after the validation of every partition.
+struct Validated {
+    topics: Vec<Parts>,
+    /// The valid batches, in order, for the leader.
+    batches: Vec<(TopicPartition, RecordBatch)>,
+    /// The deduplication keys, by index into `batches`.
+    keys: BTreeMap<usize, SentKeys>,
+    refused: Option<ProducerIdAndEpoch>,
+}
+
+/// Validates every partition.
+fn validate(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Validated {
+    // Copy what is needed: holding a topic during validation would force apply to clone it.
+    let known: Vec<Option<TopicInfo>> = call.api.log.read(|machine| {
+        let find = |topic| {
+            topic_ref(topic, call.version).resolve(machine).map(|topic| TopicInfo::of(call.api, machine, topic))
+        };
+        request.topic_data.iter().map(find).collect()
+    });
+    let topics = request.topic_data.iter().zip(&known);
+    let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref()?.codec_bytes(data))).sum();
+    offload::if_long(codec_bytes, |budget| validate_batches(call, request, &known, transactional_id, budget))
+}
+
+fn validate_batches(
+    call: &Call<'_>,
+    request: &ProduceRequest,
+    known: &[Option<TopicInfo>],
+    transactional_id: Option<&str>,
+    budget: &mut Budget,
+) -> Validated {
+    let (params, now_ms) = (ProduceParams { version: call.version, transactional_id }, call.api.log.now().wall_ms);
+    let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
+    let mut seen = BTreeSet::new();
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    for (data, topic) in request.topic_data.iter().zip(known) {
+        let mut parts = Vec::with_capacity(data.partition_data.len());
+        for partition in &data.partition_data {
+            let located = locate(topic.as_ref(), partition.index, call.version);
+            let named =
+                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| params.producer_of(records));
+            let mut batch_id = None;
+            let verdict = located
+                // Check this before decompressing, or a small request could repeat that work many times.
+                .and_then(|at| match seen.insert(at.0) {
+                    true => Ok(at),
+                    false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
+                })
+                .and_then(|(to, topic)| {
+                    let batch = params.validate(&topic.settings, partition.records.clone())?;
+                    let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;
+                    let of = dedupe::of(call, transactional_id, (to, &topic.settings), &batch)?;
+                    Ok((to, batch, of))
+                })
+                .map(|(to, batch, of)| {
+                    keys.extend(of.map(|of| (batches.len(), of)));
+                    let size = (batch.size_bytes(), batch.record_count());
+                    batch_id = BatchId::of(&batch);
+                    batches.push((to, batch));
+                    size
+                });
+            refused = refused.or(named.filter(|_| verdict.is_err()));
+            let metrics = topic.as_ref().map(|topic| Arc::clone(&topic.metrics));
+            parts.push(Part { index: partition.index, verdict, metrics, batch_id });
+        }
+        topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
+    }
+    // Kafka authorizes the request's transactional id for transactional batches, and fails if there is none.
+    if transactional_id.is_none() && batches.iter().any(|(_, batch)| batch.is_transactional()) {
+        batches.clear();
+        keys.clear();
+        for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
+            part.verdict = Err(Rejected::plain(E::TransactionalIdAuthorizationFailed));
+        }
+    }
+    keep_no_more_than_needed(&mut batches, call.body.len());
+    Validated { topics, batches, keys, refused }
+}
+
+/// Copies the batches out of the frame if they fill less than half of it, because a slice keeps the whole frame alive.
+fn keep_no_more_than_needed(batches: &mut [(TopicPartition, RecordBatch)], frame_bytes: usize) {
+    let kept: usize = batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
+    if kept * 2 < frame_bytes {
+        for (_, batch) in batches {
+            *batch = RecordBatch::stored(Bytes::copy_from_slice(batch.bytes()));
+        }
+    }
+}
+
+fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
+    if version >= 13 { TopicRef::Id(TopicId(*topic.topic_id.as_bytes())) } else { TopicRef::Name(&topic.name) }
+}
+
+const DISK_FULL: &str =
+    "the leader's disk is full: free space or shorten retention; `katomic cluster status` has the figures";
+
+type Results = Vec<Result<Acked, Refusal>>;
+
+/// Encodes the response, merging the validation errors with the leader's results in request order.
+fn respond(
+    topics: Vec<Parts>,
+    results: Results,
+    version: i16,
+    caller: &Caller,
+    gaps: &Gaps,
+    view: impl FnOnce() -> Option<View>,
+) -> Encoded {
+    let mut results = results.into_iter();
+    let mut answer = |topic: (&TopicName, Uuid), part: Part| {
+        let response = PartitionProduceResponse::default()
+            .with_index(part.index)
+            .with_base_offset(-1)
+            .with_log_append_time_ms(-1)
+            .with_log_start_offset(-1);
+        match part.verdict {
+            Err(rejected) => refuse(response, rejected),
+            Ok((bytes, records)) => match gaps.adjust(
+                topic,
+                part.index,
+                part.batch_id,
+                results.next().expect("the leader answers every batch"),
+            ) {
+                Ok(acked) => {
+                    if let Some(metrics) = part.metrics {
+                        metrics.produced_bytes.increment(bytes as u64);
+                        metrics.produced_records.increment(u64::from(records.unsigned_abs()));
+                    }
+                    acknowledge(response, acked, caller)
+                }
+                Err(refusal) => response
+                    .with_error_code(errors::code(refusal, ApiKey::Produce, version, caller))
+                    .with_error_message(
+                        (refusal == Refusal::StorageError).then(|| StrBytes::from_static_str(DISK_FULL)),
+                    ),
+            },
+        }
+    };
+    let responses = topics
+        .into_iter()
+        .map(|topic| {
+            let parts = topic.parts.into_iter().map(|part| answer((&topic.name, topic.id), part)).collect();
+            TopicProduceResponse::default()
+                .with_name(topic.name)
+                .with_topic_id(topic.id)
+                .with_partition_responses(parts)
+        })
+        .collect();
+    let mut response = ProduceResponse::default().with_responses(responses);
+    if version >= LEADER_HINTS {
+        name_leader(&mut response, view);
+    }
+    encode(&response, version)
+}
+
+fn leader_view(api: &Api) -> Option<View> {
+    api.names_leaders().then(|| api.cluster.view())
+}
+
+/// Adds the current leader to each NOT_LEADER_OR_FOLLOWER error, which saves the client a Metadata request (KIP-951).
+fn name_leader(response: &mut ProduceResponse, view: impl FnOnce() -> Option<View>) {
+    let parts = response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
+    let mut not_leader = parts.filter(|part| part.error_code == E::NotLeaderOrFollower.code()).peekable();
+    if not_leader.peek().is_none() {
+        return;
+    }
+    let view = view();
+    let Some((view, leader)) = view.as_ref().and_then(|view| Some((view, view.leader()?))) else { return };
+    for part in not_leader {
+        part.current_leader =
+            LeaderIdAndEpoch::default().with_leader_id(view.leader).with_leader_epoch(view.leader_epoch);
+    }
+    let endpoint = NodeEndpoint::default()
+        .with_node_id(id(leader.node_id))
+        .with_host(StrBytes::from_string(leader.host.clone()))
+        .with_port(i32::from(leader.port))
+        .with_rack(leader.rack.clone().map(StrBytes::from_string));
+    response.node_endpoints = vec![endpoint];
+}
+
+fn refuse(response: PartitionProduceResponse, rejected: Rejected) -> PartitionProduceResponse {
+    let message = rejected.message.map(StrBytes::from_string);
+    let of_one = |(index, message)| {
+        let message = Some(StrBytes::from_string(message));
+        BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message)
+    };
+    let record_errors = rejected.records.into_iter().map(of_one).collect();
+    response
+        .with_error_code(errors::told(rejected.error, ApiKey::Produce))
+        .with_error_message(message)
+        .with_record_errors(record_errors)
+}
+
+fn acknowledge(response: PartitionProduceResponse, acked: Acked, caller: &Caller) -> PartitionProduceResponse {
+    match acked {
+        Acked::Written(outcome) => response
+            .with_base_offset(outcome.base_offset.0)
+            .with_log_append_time_ms(outcome.log_append_time_ms)
+            .with_log_start_offset(outcome.log_start_offset.0),
+        Acked::Staged { log_start_offset, record_count, least_offset } => response
+            .with_base_offset(match least_offset.filter(|_| needs_offsets(&caller.client_id)) {
+                Some(offset) => offset.0,
+                None => staged_base_offset(&caller.software, record_count),
+            })
+            .with_log_start_offset(log_start_offset.0),
+    }
+}
+
+/// Returns whether this producer works better with a lower bound for the offset than with no offset.
+///
+/// Without offsets, Kafka Streams (`RecordCollectorImpl`) would warn about every record and restore its stores from
+/// further back, and MirrorMaker 2 (`MirrorSourceTask`) would translate no group offsets. For other producers a wrong
+/// offset is worse than none.
+fn needs_offsets(client_id: &str) -> bool {
+    client_id.contains("-StreamThread-") || client_id.starts_with("connector-producer-")
+}
+
+/// Returns the base offset that means "not assigned yet". The listed clients understand −1. The others add each
+/// record's index to it and would report plausible but wrong offsets, so they get minus the record count.
+fn staged_base_offset(software: &str, record_count: i32) -> i64 {
+    let takes_minus_one = matches!(software, JAVA | "kgo" | "kafka-python" | "kafkajs");
+    if takes_minus_one { -1 } else { -i64::from(record_count.max(1)) }
+}
+
+/// Answers Produce v0–2 with UNSUPPORTED_VERSION for every partition. With acks=0 it closes the connection.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn refuse_old_version(version: i16, mut body: Bytes) -> Result<Reply, Malformed> {
+    let cut = || Malformed { api: "Produce", version, reason: "cut short".into() };
+    let (acks, _timeout) = (body.try_get_i16().map_err(|_| cut())?, body.try_get_i32().map_err(|_| cut())?);
+    let mut out = BytesMut::new();
+    let topics = body.try_get_i32().map_err(|_| cut())?;
+    out.put_i32(topics.max(0));
+    for _ in 0..topics {
+        let name_len = usize::try_from(body.try_get_i16().map_err(|_| cut())?).map_err(|_| cut())?;
+        if body.remaining() < name_len {
+            return Err(cut());
+        }
+        out.put_u16(name_len as u16);
+        out.put_slice(&body.split_to(name_len));
+        let partitions = body.try_get_i32().map_err(|_| cut())?;
+        out.put_i32(partitions.max(0));
+        for _ in 0..partitions {
+            out.put_i32(body.try_get_i32().map_err(|_| cut())?);
+            let records = usize::try_from(body.try_get_i32().map_err(|_| cut())?).unwrap_or(0);
+            if body.remaining() < records {
+                return Err(cut());
+            }
+            body.advance(records);
+            out.put_i16(errors::told(E::UnsupportedVersion, ApiKey::Produce));
+            out.put_i64(-1);
+            if version >= 2 {
+                out.put_i64(-1);
+            }
+        }
+    }
+    if version >= 1 {
+        out.put_i32(0);
+    }
+    Ok(match acks {
+        0 => Reply::Silent(Box::pin(std::future::ready(false))),
+        _ => Reply::Now(vec![out.freeze().into()]),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Recompresses a batch if the topic's `compression.type` names another codec, like Kafka's `LogValidator`.
+//!
+//! A batch that already has that codec stays as it is, whatever its compression level. Recompression is deterministic,
+//! so a retried batch is still recognised by its CRC.
+
+use kafka_protocol::error::ResponseError as E;
+
+use super::validate::Rejected;
+use crate::config::limits::REPACKED_UNPACKED_BYTES_MAX;
+use crate::types::RecordBatch;
+use crate::types::codec::{Packing, packed, unpacked_whole};
+
+/// Returns the batch in the codec that the topic requires.
+///
+/// # Errors
+/// If the records cannot be decompressed, or are too large when decompressed or recompressed.
+pub(super) fn recompress(batch: RecordBatch, how: Packing, bytes_max: u32) -> Result<RecordBatch, Rejected> {
+    if batch.codec() == how.codec {
+        return Ok(batch);
+    }
+    let invalid = |error: std::io::Error| Rejected::new(E::InvalidRecord, error.to_string());
+    let too_large = |what: &str| Rejected::new(E::MessageTooLarge, format!("the batch {what}"));
+    let records = unpacked_whole(&batch, REPACKED_UNPACKED_BYTES_MAX).map_err(invalid)?;
+    let records = records.ok_or_else(|| too_large("is too large to recompress once it is decompressed"))?;
+    let batch = batch.repacked(how.codec, &packed(how, &records).map_err(invalid)?);
+    if batch.size_bytes() > bytes_max as usize {
+        return Err(too_large("is larger than max.message.bytes once it is recompressed for compression.type"));
+    }
+    Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::records::sample::{batch, pairs};
+
+    fn compression(kind: &str) -> Packing {
+        Packing::asked_for(|name| (name == "compression.type").then_some(kind)).expect("a codec")
+    }
+
+    #[test]
+    fn records_are_the_same_in_any_codec() {
+        let sent = [(Some("a"), Some("1")), (None, Some("2")), (Some("b"), None)];
+        for (codec, kind) in (0..).zip(["uncompressed", "gzip", "snappy", "lz4", "zstd"]) {
+            for from in 0..=4 {
+                let before = batch(1_000, from, &sent);
+                let after = recompress(before.clone(), compression(kind), 1_000).expect("it is small");
+                assert_eq!((after.codec(), pairs(&after)), (codec, pairs(&before)), "{from} to {kind}");
+                assert!(after.is_whole() && after.max_timestamp() == 1_002);
+                assert_eq!(after == before, from == codec);
+                assert_eq!(
+                    after,
+                    recompress(before, compression(kind), 1_000).expect("again"),
+                    "a retry has the same checksum"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_packed_anew_has_to_fit_too() {
+        let long = "x".repeat(5_000);
+        let packed = batch(0, 1, &[(None, Some(&long))]);
+        assert!(packed.size_bytes() < 1_000);
+        let refused = |kind| recompress(packed.clone(), compression(kind), 1_000).err().map(|rejected| rejected.error);
+        assert_eq!([refused("uncompressed"), refused("zstd")], [Some(E::MessageTooLarge), None]);
+        let bomb = batch(0, 1, &[(None, Some(&"x".repeat(REPACKED_UNPACKED_BYTES_MAX)))]);
+        assert_eq!(recompress(bomb, compression("zstd"), u32::MAX).err().map(|of| of.error), Some(E::MessageTooLarge));
+    }
+
+    #[test]
+    fn only_a_codec_by_name_asks_for_one() {
+        let of = |configs: &[(&str, &'static str)]| {
+            Packing::asked_for(|name| configs.iter().find(|(of, _)| *of == name).map(|(_, value)| *value))
+        };
+        assert_eq!([of(&[]), of(&[("compression.type", "producer")])], [None, None]);
+        let gzip = [("compression.type", "gzip"), ("compression.gzip.level", "-1"), ("compression.zstd.level", "7")];
+        assert_eq!(of(&gzip), Some(Packing { codec: 1, level: None }));
+        assert_eq!(of(&[("compression.type", " zstd "), gzip[2]]), Some(Packing { codec: 4, level: Some(7) }));
+    }
+}

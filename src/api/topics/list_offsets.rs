@@ -1,0 +1,279 @@
+//! ListOffsets (key 2), versions 1–10, and OffsetForLeaderEpoch (key 23), versions 2–4.
+//!
+//! - ListOffsets v2 adds the isolation level. Both levels see the high watermark, since the log holds no open
+//!   transactions. v4 adds leader epochs, and v10 a timeout for tiered storage (KIP-1075).
+//! - Special timestamps: from v7, −3 finds the record with the greatest timestamp (KIP-734). From v8, −4 finds the
+//!   earliest local offset (KIP-405), which is the log start. From v9, −5 asks for the latest tiered offset (KIP-1005)
+//!   and returns −1, because there is no tiered storage.
+//! - A timestamp after the last record returns offset −1 without an error. An undefined negative timestamp, or one that
+//!   is too new for the version, gets UNSUPPORTED_VERSION, as in Kafka's `ReplicaManager.fetchOffset`.
+//! - Every occurrence of a repeated partition gets INVALID_REQUEST, as in Kafka. A timestamp search may read files.
+//! - OffsetForLeaderEpoch returns the end offset of an epoch (KIP-101, KIP-320). Consumers request it after a leader
+//!   change.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
+use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use kafka_protocol::messages::{
+    ApiKey, ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    TopicName,
+};
+use tokio::sync::Semaphore;
+
+use crate::api::cluster::view::Standing;
+use crate::api::context::TopicRef;
+use crate::api::{Api, Call, Malformed, Reply, encode, errors};
+use crate::config::limits::TIME_QUERIES_MAX;
+use crate::read::{Bounds, SegmentError};
+use crate::state::Machine;
+use crate::state::partitions::Partition;
+use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
+
+/// Limits the number of concurrent timestamp searches.
+static TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
+
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+
+/// A lookup's timestamp, offset and leader epoch. Each is −1 if there is none.
+type Found = (i64, i64, i32);
+
+/// Answers ListOffsets. A timestamp search may read files, so it runs on a blocking thread.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: ListOffsetsRequest = call.decode("ListOffsets")?;
+    let (api, version) = (call.api.clone(), call.version);
+    let reads_files = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|part| part.timestamp >= 0 || part.timestamp == MAX_TIMESTAMP);
+    if !reads_files && is_caught_up(&api) {
+        return Ok(Reply::now(&list(&Lookup::new(&api), request, version), version));
+    }
+    Ok(Reply::later(async move {
+        if !reads_files {
+            return Some(encode(&list(&Lookup::after_catch_up(&api).await, request, version), version));
+        }
+        let permit = TIME_QUERIES.acquire().await.ok()?;
+        let lookup = Lookup::after_catch_up(&api).await;
+        let listed = tokio::task::spawn_blocking(move || {
+            // Hold the permit until the search ends, even if the client disconnects first.
+            let _permit = permit;
+            list(&lookup, request, version)
+        });
+        listed.await.ok().map(|response| encode(&response, version))
+    }))
+}
+
+fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffsetsResponse {
+    let times = times_named(&request);
+    let topics = request.topics.into_iter().map(|topic| {
+        let times = &times[&topic.name];
+        let partitions = topic.partitions.iter().map(|part| {
+            let response = ListOffsetsPartitionResponse::default().with_partition_index(part.partition_index);
+            let is_once = times[&part.partition_index] == 1;
+            let found = if is_once { lookup.list(&topic.name, part, version) } else { Err(E::InvalidRequest) };
+            match found {
+                Ok((timestamp, offset, epoch)) => {
+                    let epoch = if version >= 4 { epoch } else { -1 };
+                    response.with_timestamp(timestamp).with_offset(offset).with_leader_epoch(epoch)
+                }
+                Err(error) => response.with_error_code(errors::told(error, ApiKey::ListOffsets)),
+            }
+        });
+        let partitions = partitions.collect();
+        ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions)
+    });
+    ListOffsetsResponse::default().with_topics(topics.collect())
+}
+
+/// Counts how often the request names each partition.
+fn times_named(request: &ListOffsetsRequest) -> BTreeMap<TopicName, BTreeMap<PartitionId, usize>> {
+    let mut times: BTreeMap<TopicName, BTreeMap<PartitionId, usize>> = BTreeMap::new();
+    for topic in &request.topics {
+        let times = times.entry(topic.name.clone()).or_default();
+        for part in &topic.partitions {
+            *times.entry(part.partition_index).or_default() += 1;
+        }
+    }
+    times
+}
+
+/// Answers OffsetForLeaderEpoch.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn handle_leader_epoch(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: OffsetForLeaderEpochRequest = call.decode("OffsetForLeaderEpoch")?;
+    let (api, version) = (call.api.clone(), call.version);
+    if is_caught_up(&api) {
+        return Ok(Reply::now(&ends_of_epochs(&Lookup::new(&api), request), version));
+    }
+    Ok(Reply::later(async move {
+        let lookup = Lookup::after_catch_up(&api).await;
+        Some(encode(&ends_of_epochs(&lookup, request), version))
+    }))
+}
+
+fn ends_of_epochs(lookup: &Lookup, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|part| {
+            let response = EpochEndOffset::default().with_partition(part.partition);
+            match lookup.end_of_epoch(&topic.topic, part) {
+                Ok(Some((epoch, end))) => response.with_leader_epoch(epoch).with_end_offset(end.0),
+                Ok(None) => response.with_leader_epoch(-1).with_end_offset(-1),
+                Err(error) => response
+                    .with_error_code(errors::told(error, ApiKey::OffsetForLeaderEpoch))
+                    .with_leader_epoch(-1)
+                    .with_end_offset(-1),
+            }
+        });
+        let partitions = partitions.collect();
+        OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
+    });
+    OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+}
+
+/// Returns whether this node has applied everything that a consumer can have read from a follower. This is always true
+/// if it does not redirect consumers to followers.
+fn is_caught_up(api: &Api) -> bool {
+    !(api.settings.rack_aware_reads && api.names_leaders()) || api.cluster.is_level_with_followers()
+}
+
+/// The role and the visible log index that all partitions of a request are looked up with.
+struct Lookup {
+    api: Api,
+    role: Standing,
+    visible: Option<LogIndex>,
+}
+
+impl Lookup {
+    fn new(api: &Api) -> Self {
+        Self { api: api.clone(), role: api.cluster.standing(), visible: api.reader.visible() }
+    }
+
+    /// Creates a lookup once this leader has applied everything that a consumer may have read from a follower.
+    /// Otherwise it could return an end offset below the consumer's position, which the consumer would take for
+    /// truncation. If the wait times out, every partition gets NOT_LEADER_OR_FOLLOWER.
+    async fn after_catch_up(api: &Api) -> Self {
+        let leads = matches!(api.cluster.standing(), Standing::Leads(_));
+        let caught_up = !leads || api.cluster.caught_up_with_followers().await;
+        let found = Self::new(api);
+        if caught_up { found } else { Self { role: Standing::Away(None), ..found } }
+    }
+
+    /// Checks the role and the client's epoch. Returns the partition, its replicated state and the current epoch.
+    fn partition(&self, topic: &str, index: i32, epoch: i32) -> Result<(TopicPartition, Partition, i32), E> {
+        // As in Kafka, only the leader answers: a follower's log may end before the client's position.
+        let epoch = self.role.admit(epoch, false)?;
+        let find = |machine: &Machine| {
+            let topic = TopicRef::Name(topic).resolve(machine)?;
+            let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
+            Some((TopicPartition { topic: topic.id, partition: index }, partition.clone()))
+        };
+        let (at, partition) = self.api.log.read(find).ok_or(E::UnknownTopicOrPartition)?;
+        Ok((at, partition, epoch))
+    }
+
+    /// Returns `found` if the leader's lease still holds. Otherwise another leader may have newer records.
+    fn still_true<T>(&self, found: T) -> Result<T, E> {
+        match self.role {
+            Standing::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
+            _ => Err(E::NotLeaderOrFollower),
+        }
+    }
+
+    fn end_of_epoch(&self, topic: &str, part: &OffsetForLeaderPartition) -> Result<Option<(i32, Offset)>, E> {
+        let (_, partition, current) = self.partition(topic, part.partition, part.current_leader_epoch)?;
+        self.still_true(partition.end_offset_for(part.leader_epoch, current))
+    }
+
+    fn list(&self, topic: &str, part: &ListOffsetsPartition, version: i16) -> Result<Found, E> {
+        let (at, partition, current) = self.partition(topic, part.partition_index, part.current_leader_epoch)?;
+        let segments = self.api.reader.segments();
+        let visible = self.visible.ok_or(E::NotLeaderOrFollower)?;
+        let bounds: Bounds = segments.bounds(at, visible).map_err(|error| failed(&error))?;
+        check_timestamp(part.timestamp, version)?;
+        let by_record = |found: Result<Option<(i64, Offset)>, SegmentError>| match found {
+            Ok(Some((timestamp, offset))) => Ok((timestamp, offset.0, epoch_of(&partition, offset))),
+            Ok(None) => Ok((-1, -1, -1)),
+            Err(error) => Err(failed(&error)),
+        };
+        let found = match part.timestamp {
+            LATEST => Ok((-1, bounds.high_watermark.0, current)),
+            EARLIEST | EARLIEST_LOCAL => {
+                let start = bounds.log_start_offset;
+                // An empty log will get its first record in the current epoch.
+                let empty = partition.leader_epochs.is_empty();
+                Ok((-1, start.0, if empty { current } else { epoch_of(&partition, start) }))
+            }
+            LATEST_TIERED => Ok((-1, -1, -1)),
+            MAX_TIMESTAMP => by_record(segments.max_timestamp(at, visible)),
+            timestamp => by_record(segments.offset_for_timestamp(at, visible, timestamp)),
+        }?;
+        self.still_true(found)
+    }
+}
+
+/// Checks that a negative timestamp has a meaning in this version.
+fn check_timestamp(timestamp: i64, version: i16) -> Result<(), E> {
+    let since = match timestamp {
+        0.. | LATEST | EARLIEST => return Ok(()),
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        LATEST_TIERED => 9,
+        _ => return Err(E::UnsupportedVersion),
+    };
+    if version >= since { Ok(()) } else { Err(E::UnsupportedVersion) }
+}
+
+/// Returns the epoch in which the record at `offset` was written, or −1 if nothing was written yet.
+fn epoch_of(partition: &Partition, offset: Offset) -> i32 {
+    let written = |&&(_, first): &&(Term, Offset)| first <= offset;
+    let last = partition.leader_epochs.iter().rev().find(written);
+    last.or(partition.leader_epochs.first()).map_or(-1, |(term, _)| term.leader_epoch())
+}
+
+fn failed(error: &SegmentError) -> E {
+    match error {
+        SegmentError::UnknownPartition => E::UnknownTopicOrPartition,
+        SegmentError::OffsetOutOfRange => E::OffsetOutOfRange,
+        SegmentError::Io { .. } | SegmentError::Damaged { .. } => {
+            tracing::error!(%error, "ListOffsets cannot read");
+            E::KafkaStorageError
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn special_timestamps_need_the_version_that_defines_them() {
+        let served = |timestamp| (1..=10).filter(|version| check_timestamp(timestamp, *version).is_ok()).min();
+        assert_eq!([served(0), served(LATEST), served(EARLIEST)], [Some(1); 3]);
+        assert_eq!(
+            [served(MAX_TIMESTAMP), served(EARLIEST_LOCAL), served(LATEST_TIERED), served(-6), served(i64::MIN)],
+            [Some(7), Some(8), Some(9), None, None]
+        );
+    }
+
+    #[test]
+    fn an_offset_belongs_to_the_epoch_that_wrote_it() {
+        let leader_epochs = vec![(Term(2), Offset(0)), (Term(5), Offset(10))];
+        let partition = Partition { leader_epochs, ..Partition::default() };
+        assert_eq!([0, 9, 10, 11].map(|offset| epoch_of(&partition, Offset(offset))), [2, 2, 5, 5]);
+        assert_eq!(epoch_of(&Partition::default(), Offset(0)), -1);
+    }
+}

@@ -1,0 +1,315 @@
+//! DescribeProducers (key 61, version 0), DescribeTransactions (65, 0) and ListTransactions (66, 0–2), which
+//! `kafka-transactions.sh` uses.
+//!
+//! - ListTransactions v1 adds a minimum duration (KIP-994), and v2 a pattern that must match the whole id (KIP-1152).
+//!   Clients ask every node. A follower returns an empty list, like a broker that coordinates nothing. A node that
+//!   knows no leader returns COORDINATOR_LOAD_IN_PROGRESS.
+//! - A transaction is Empty, Ongoing, CompleteCommit or CompleteAbort. It ends with a single entry, so intermediate
+//!   states such as PrepareCommit never appear. A transaction that timed out or was lost in a leader change shows as
+//!   CompleteAbort even before its client aborts it.
+//! - DescribeTransactions returns the start time of an open transaction, and −1 otherwise; Kafka returns the start of
+//!   the last one. Group offsets are not stored in a partition, so no partition is listed for them.
+//! - DescribeProducers lists the producers that have written to a partition's log. A transaction is not in that log
+//!   before it commits, so `current_txn_start_offset` is always −1 and `find-hanging` finds nothing. There are no
+//!   transaction markers, so `coordinator_epoch` is −1. An in-sync follower answers too, like Kafka's replicas.
+//! - A repeated id or partition is answered once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
+use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState as DescribedState};
+use kafka_protocol::messages::list_transactions_response::TransactionState as ListedState;
+use kafka_protocol::messages::{
+    ApiKey, DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
+    DescribeTransactionsResponse, ListTransactionsRequest, ListTransactionsResponse, ProducerId, TopicName,
+    TransactionalId,
+};
+use kafka_protocol::protocol::StrBytes;
+use regex::{Regex, RegexBuilder};
+
+use crate::api::cluster::view::Standing;
+use crate::api::context::wall_clock_ms;
+use crate::api::errors::{self, told};
+use crate::api::forward::proxy;
+use crate::api::topics::check_name;
+use crate::api::{Api, Call, Malformed, Reply, encode};
+use crate::config::limits::PATTERN_BYTES_MAX;
+use crate::leader::request::{Request, Response};
+use crate::leader::transactions::describe::{DescribedTransaction, ListedTransactions};
+use crate::state::Machine;
+use crate::state::producers::{PartitionProducer, Producers};
+use crate::state::transactions::Phase;
+use crate::types::{TopicId, TopicPartition};
+
+/// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
+const STATES: [(&str, Option<Phase>); 8] = [
+    ("Empty", Some(Phase::Empty)),
+    ("Ongoing", Some(Phase::Ongoing)),
+    ("CompleteCommit", Some(Phase::CompleteCommit)),
+    ("CompleteAbort", Some(Phase::CompleteAbort)),
+    ("PrepareCommit", None),
+    ("PrepareAbort", None),
+    ("PrepareEpochFence", None),
+    ("Dead", None),
+];
+
+fn name(phase: Phase) -> StrBytes {
+    let (name, _) = STATES.iter().find(|(_, known)| *known == Some(phase)).expect("every phase is in the table");
+    StrBytes::from_static_str(name)
+}
+
+// --- ListTransactions --------------------------------------------------------------------------------
+
+/// Answers ListTransactions.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: ListTransactionsRequest = call.decode("ListTransactions")?;
+    let version = call.version;
+    if call.elsewhere().is_some() {
+        let has_other_leader = proxy::leader(&call.api.cluster.status()).is_some();
+        let answer = if has_other_leader { listed(&request, None, version) } else { loading() };
+        return Ok(Reply::now(&answer, version));
+    }
+    let receiver = call.submit(Request::ListTransactions);
+    Ok(Reply::later(async move {
+        let listed = match receiver.await.ok()? {
+            Response::Transactions(all) => {
+                // Use a blocking thread: there may be very many transactions, and the pattern is tried on each.
+                tokio::task::spawn_blocking(move || listed(&request, Some(&all), version)).await.ok()?
+            }
+            Response::Refused(_) => loading(),
+            _ => return None,
+        };
+        Some(encode(&listed, version))
+    }))
+}
+
+/// Returns the response for any refusal. All of them are transient here, so clients should retry.
+fn loading() -> ListTransactionsResponse {
+    let code = told(E::CoordinatorLoadInProgress, ApiKey::ListTransactions);
+    ListTransactionsResponse::default().with_error_code(code)
+}
+
+fn listed(
+    request: &ListTransactionsRequest,
+    all: Option<&ListedTransactions>,
+    version: i16,
+) -> ListTransactionsResponse {
+    let find_state = |name: &StrBytes| STATES.iter().find(|(known, _)| *known == name.as_str());
+    let mut seen = BTreeSet::new();
+    let unknown = request.state_filters.iter().filter(|name| find_state(name).is_none() && seen.insert(name.as_str()));
+    let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
+    let pattern = request.transactional_id_pattern.as_ref().filter(|pattern| version >= 2 && !pattern.is_empty());
+    let pattern = match pattern.map(|pattern| whole_match(pattern, PATTERN_BYTES_MAX)).transpose() {
+        Ok(pattern) => pattern,
+        Err(_) => {
+            let code = told(E::InvalidRegularExpression, ApiKey::ListTransactions);
+            return ListTransactionsResponse::default().with_error_code(code);
+        }
+    };
+    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| find_state(name)?.1).collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
+    let (now_ms, longer_ms) = (wall_clock_ms(), if version >= 1 { request.duration_filter } else { -1 });
+    let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, status)| {
+        (producers.is_empty() || producers.contains(&status.producer.producer_id))
+            && (request.state_filters.is_empty() || phases.contains(&status.phase))
+            // As in Kafka, an id that has had no transaction counts as started at −1.
+            && (longer_ms < 0 || now_ms.saturating_sub(status.since_ms.unwrap_or(-1)) > longer_ms)
+            && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+    });
+    let states = wanted.map(|(id, status)| {
+        ListedState::default()
+            .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_transaction_state(name(status.phase))
+    });
+    response.with_transaction_states(states.collect())
+}
+
+/// Compiles a pattern that must match the whole text, with `bytes_max` as its memory limit.
+pub(in crate::api) fn whole_match(pattern: &StrBytes, bytes_max: usize) -> Result<Regex, regex::Error> {
+    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
+    // Compile it alone first: the wrapping group could make an invalid pattern valid.
+    compile(pattern)?;
+    compile(&format!(r"\A(?:{})\z", pattern.as_str()))
+}
+
+// --- DescribeTransactions ----------------------------------------------------------------------------
+
+/// Answers DescribeTransactions.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
+    const API: ApiKey = ApiKey::DescribeTransactions;
+    let request: DescribeTransactionsRequest = call.decode("DescribeTransactions")?;
+    let (version, caller, log) = (call.version, Arc::clone(call.caller), call.api.log.clone());
+    let mut seen = BTreeSet::new();
+    let mut ids = request.transactional_ids;
+    ids.retain(|id| seen.insert(id.clone()));
+    let requested = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
+    Ok(call.answer(Request::DescribeTransactions(requested), move |response| {
+        let states = match response {
+            Response::DescribedTransactions(described) => {
+                log.read(|machine| described_states(&ids, described, machine))
+            }
+            Response::Refused(refusal) => {
+                let one = |id: &TransactionalId| refused(id, errors::code(refusal, API, version, &caller));
+                ids.iter().map(one).collect()
+            }
+            _ => return None,
+        };
+        Some(encode(&DescribeTransactionsResponse::default().with_transaction_states(states), version))
+    }))
+}
+
+fn refused(id: &TransactionalId, code: i16) -> DescribedState {
+    DescribedState::default().with_transactional_id(id.clone()).with_error_code(code)
+}
+
+fn described_states(
+    ids: &[TransactionalId],
+    described: Vec<Option<DescribedTransaction>>,
+    machine: &Machine,
+) -> Vec<DescribedState> {
+    let mut described = described.into_iter();
+    let mut one = |id: &TransactionalId| {
+        if id.is_empty() {
+            return refused(id, told(E::InvalidRequest, ApiKey::DescribeTransactions));
+        }
+        let Some(one) = described.next().flatten() else {
+            return refused(id, told(E::TransactionalIdNotFound, ApiKey::DescribeTransactions));
+        };
+        let status = one.standing;
+        let started = status.since_ms.filter(|_| status.phase == Phase::Ongoing);
+        DescribedState::default()
+            .with_transactional_id(id.clone())
+            .with_transaction_state(name(status.phase))
+            .with_transaction_timeout_ms(one.timeout_ms)
+            .with_transaction_start_time_ms(started.unwrap_or(-1))
+            .with_producer_id(ProducerId(status.producer.producer_id))
+            .with_producer_epoch(status.producer.epoch)
+            .with_topics(topics(&one.partitions, machine))
+    };
+    ids.iter().map(&mut one).collect()
+}
+
+/// Groups partitions by topic, and skips deleted topics.
+fn topics(partitions: &[TopicPartition], machine: &Machine) -> Vec<TopicData> {
+    let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
+    for of in partitions {
+        by_topic.entry(of.topic).or_default().push(of.partition);
+    }
+    let one = |(id, partitions): (TopicId, Vec<i32>)| {
+        let name = TopicName(StrBytes::from_string(machine.topics().get(id)?.name.clone()));
+        Some(TopicData::default().with_topic(name).with_partitions(partitions))
+    };
+    by_topic.into_iter().filter_map(one).collect()
+}
+
+// --- DescribeProducers -------------------------------------------------------------------------------
+
+/// Answers DescribeProducers.
+///
+/// # Errors
+/// If the request cannot be decoded.
+pub fn producers(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: DescribeProducersRequest = call.decode("DescribeProducers")?;
+    let (api, version) = (call.api.clone(), call.version);
+    Ok(Reply::later(async move {
+        // This scans all producers, so use a blocking thread.
+        let answer = tokio::task::spawn_blocking(move || written(&api, request)).await.ok()?;
+        Some(encode(&answer, version))
+    }))
+}
+
+fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersResponse {
+    let role = api.cluster.standing();
+    let mut requested: BTreeMap<TopicName, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics {
+        requested.entry(topic.name).or_default().extend(topic.partition_indexes);
+    }
+    let (located, all) = api.log.read(|machine| (located(&requested, machine), machine.producers().clone()));
+    let mut found = by_partition(&all, located.values().copied().collect());
+    let leads = match role {
+        Standing::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
+        Standing::Follows(_) => false,
+        // Another node may have been elected meanwhile, and there may be newer records.
+        Standing::Leads(_) | Standing::Away(_) => {
+            found.clear();
+            return answer(requested, |_, _| Err(E::NotLeaderOrFollower));
+        }
+    };
+    answer(requested, |name, number| {
+        if check_name(name).is_err() {
+            return Err(E::InvalidTopicException);
+        }
+        match located.get(&(name.clone(), number)) {
+            Some(of) => Ok(found.remove(of).unwrap_or_default()),
+            None if leads => Err(E::UnknownTopicOrPartition),
+            // This follower may not have applied the topic's creation yet.
+            None => Err(E::NotLeaderOrFollower),
+        }
+    })
+}
+
+fn located(
+    requested: &BTreeMap<TopicName, BTreeSet<i32>>,
+    machine: &Machine,
+) -> BTreeMap<(TopicName, i32), TopicPartition> {
+    let of_topic = |(name, numbers): (&TopicName, &BTreeSet<i32>)| {
+        let topic = machine.topics().named(name)?;
+        let exists = |number: &i32| usize::try_from(*number).is_ok_and(|number| number < topic.partitions.len());
+        let located = numbers.iter().copied().filter(exists);
+        let of = |partition| ((name.clone(), partition), TopicPartition { topic: topic.id, partition });
+        Some(located.map(of).collect::<Vec<_>>())
+    };
+    requested.iter().filter_map(of_topic).flatten().collect()
+}
+
+/// Collects the producers of the `wanted` partitions in a single pass over all producers.
+fn by_partition(all: &Producers, wanted: BTreeSet<TopicPartition>) -> BTreeMap<TopicPartition, Vec<ProducerState>> {
+    let mut found: BTreeMap<TopicPartition, Vec<ProducerState>> = BTreeMap::new();
+    for (id, producer) in all.iter() {
+        for (of, state) in producer.partitions.iter().filter(|(of, _)| wanted.contains(of)) {
+            found.entry(*of).or_default().push(producer_state(id, state));
+        }
+    }
+    found
+}
+
+fn producer_state(id: i64, state: &PartitionProducer) -> ProducerState {
+    ProducerState::default()
+        .with_producer_id(ProducerId(id))
+        .with_producer_epoch(i32::from(state.epoch))
+        .with_last_sequence(state.last_sequence().unwrap_or(-1))
+        .with_last_timestamp(state.batches.back().map_or(-1, |batch| batch.timestamp_ms))
+        .with_coordinator_epoch(-1)
+        .with_current_txn_start_offset(-1)
+}
+
+fn answer(
+    requested: BTreeMap<TopicName, BTreeSet<i32>>,
+    mut producers_of: impl FnMut(&TopicName, i32) -> Result<Vec<ProducerState>, E>,
+) -> DescribeProducersResponse {
+    let topics = requested.into_iter().map(|(name, numbers)| {
+        let mut one = |number| {
+            let out = PartitionResponse::default().with_partition_index(number).with_error_message(None);
+            match producers_of(&name, number) {
+                Ok(producers) => out.with_active_producers(producers),
+                Err(error) => out.with_error_code(told(error, ApiKey::DescribeProducers)),
+            }
+        };
+        let partitions = numbers.into_iter().map(&mut one).collect();
+        TopicResponse::default().with_name(name).with_partitions(partitions)
+    });
+    let topics = topics.collect();
+    DescribeProducersResponse::default().with_topics(topics)
+}
+
+#[cfg(test)]
+mod tests;

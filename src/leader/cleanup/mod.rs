@@ -1,0 +1,7 @@
+//! Decides what to delete: old records, superseded records, and unused ids and offsets.
+
+pub(super) mod clock_guard;
+mod compaction;
+pub(super) mod expiry;
+pub(super) mod retention;
+pub mod retention_window;

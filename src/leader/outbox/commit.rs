@@ -1,0 +1,312 @@
+//! Handles a worker's OffsetCommit and the results of its entries.
+//!
+//! The offsets and the stage are proposed as one entry. A tainted worker gets UNKNOWN_MEMBER_ID instead.
+
+use std::sync::Arc;
+
+use super::{Arming, Change, Commit, Fallback, InFlight, MovedOn, Outbox, Taint, key};
+use crate::config::limits;
+use crate::leader::groups::ClientKey;
+use crate::leader::groups::offsets::ValidatedOffsets;
+use crate::leader::request::{Caller, OffsetCommit, OffsetFetch, Response, Token};
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::{GroupOffsets, Outcome};
+use crate::types::{ConnectionId, Refusal, TopicPartition};
+
+impl Leader {
+    /// Handles a worker's OffsetCommit. Returns the request if it is to be served like any other client's.
+    pub(in crate::leader) fn outbox_commit(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        token: Token,
+        request: OffsetCommit,
+    ) -> Option<OffsetCommit> {
+        if self.outbox.workers.is_empty() {
+            return Some(request);
+        }
+        let key = key(caller);
+        let Some(worker) = self.outbox.workers.get_mut(&key) else { return Some(request) };
+        let member = &request.member;
+        // The taint belongs to the client, so it applies to commits to any group.
+        let tainted = worker.taint.is_some();
+        if worker.arming.is_none() && !tainted {
+            return Some(request);
+        }
+        let itself = |arming: &&mut Arming| {
+            arming.group == member.group && arming.member == member.member_id && member.generation >= 0
+        };
+        let arming = worker.arming.as_mut().filter(itself);
+        let itself = arming.is_some();
+        let late = arming.is_some_and(|arming| {
+            arming.newest_commit = arming.newest_commit.max(caller.connection);
+            arming.newest_commit != caller.connection
+        });
+        let may = worker.may_commit(cx.now.mono_ms, &member.member_id, caller);
+        if late || !self.earlier_terms.note(caller.connection) {
+            cx.reply(token, Response::Close);
+            return None;
+        }
+        if self.groups.is_fenced(member) {
+            // A newer member holds this instance id. UNKNOWN_MEMBER_ID would make the old one rejoin and fence it.
+            cx.reply(token, Response::Refused(Refusal::FencedInstanceId));
+            return None;
+        }
+        if !may {
+            self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
+            // Sent without waiting for the lease: the worker already counts as notified, and this is always safe.
+            cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
+            return None;
+        }
+        let partitions = request.offsets.iter().map(|write| write.of);
+        let has_stage = self.outbox.workers.get(&key).is_some_and(|worker| worker.stage.is_some());
+        let checked = self.groups.check_offset_commit(cx.now, member, partitions);
+        // The client may have lost a partition in a background rejoin. Its next owner produces those records too.
+        let lost = itself && has_stage && self.commits_what_it_lost(cx, &key, &request);
+        if let Err(refusal) = if lost { Err(Refusal::UnknownMemberId) } else { checked } {
+            if itself && has_stage {
+                // After other errors the application might just commit again. UNKNOWN_MEMBER_ID forces a rewind.
+                self.taint(cx, &key, Taint::CommitRefused);
+                self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
+                cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
+            } else {
+                cx.reply(token, Response::Refused(refusal));
+            }
+            return None;
+        }
+        let worker = self.outbox.workers.get_mut(&key)?;
+        if worker.has_no_recent_loss(cx.now.mono_ms) {
+            worker.lift_taint();
+        } else {
+            worker.cleared.insert(member.member_id.clone());
+            worker.notified_again = false;
+        }
+        if itself {
+            worker.mid_batch_fetches =
+                if worker.mid_batch_fetches.1 { (worker.mid_batch_fetches.0, false) } else { (0, false) };
+        } else {
+            // These offsets may cover records that are not applied yet, so the commit must depend on them.
+            if !worker.is_open() {
+                return Some(request);
+            }
+            self.become_ambiguous(cx, &key);
+        }
+        self.commit_fused(cx, &key, caller.connection, token, request);
+        None
+    }
+
+    /// Returns whether a worker commits a partition that it lost during this arming. Clients that commit every
+    /// partition they ever owned have to rewind once because of this.
+    fn commits_what_it_lost(&self, cx: &EventContext<'_>, key: &ClientKey, request: &OffsetCommit) -> bool {
+        let Some(arming) = self.outbox.workers.get(key).and_then(|worker| worker.arming.as_ref()) else { return false };
+        let is_lost = |of: TopicPartition| {
+            let topic = cx.machine.topics().get(of.topic);
+            topic.is_some_and(|topic| arming.lost.contains(&(topic.name.clone(), of.partition)))
+        };
+        request.offsets.iter().any(|write| is_lost(write.of))
+    }
+
+    /// Records a notification and expels the committing member. If that is not a live member, the commit may come from
+    /// any member that has not rewound. All of those are expelled, and earlier notifications no longer count.
+    fn notify_and_evict(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        connection: ConnectionId,
+        committer: (&Arc<str>, &Arc<str>),
+    ) {
+        let Some(worker) = self.outbox.workers.get_mut(key) else { return };
+        worker.mid_batch_fetches.1 = false;
+        let is_committer = |(group, member): &(Arc<str>, Arc<str>)| (group, member) == committer;
+        let mut members: Vec<_> = self.groups.live(key).cloned().collect();
+        match members.iter().any(is_committer) {
+            true => members.retain(is_committer),
+            false => members.retain(|(_, member)| !worker.rewound.contains(member)),
+        }
+        if !members.iter().all(is_committer) {
+            worker.notified.clear();
+        }
+        worker.notified.retain(|notified| *notified != connection);
+        if worker.notified.len() >= limits::OUTBOX_CONNECTIONS_TOLD_MAX {
+            worker.notified.remove(0);
+        }
+        worker.notified.push(connection);
+        worker.fetched.retain(|member, _| !members.iter().any(|(_, evicted)| evicted == member));
+        // The first time, this may be a process that was never notified. The second time, it exits on each
+        // UNKNOWN_MEMBER_ID or changes connections.
+        let notified_twice = worker.rewound.remove(committer.1) && std::mem::replace(&mut worker.notified_again, true);
+        let keeps = |arming: &Arming| {
+            // A late commit of an old member does not disarm a rewound one, and does not affect entries in flight.
+            let ambiguous = arming.ordered == Some(Fallback::Ambiguous) && worker.stage.is_none();
+            worker.rewound.contains(&arming.member) || ambiguous
+        };
+        if notified_twice {
+            // Any earlier notification was on another connection. Write what it has produced since, instead of dropping
+            // it.
+            if worker.moved_on == MovedOn::No {
+                worker.moved_on = MovedOn::Renotified;
+            }
+            if worker.arming.as_ref().is_some_and(|arming| arming.member == *committer.1) {
+                self.write_out(cx, key);
+            }
+        } else if !worker.arming.as_ref().is_some_and(keeps) {
+            worker.arming = None;
+            worker.incarnation += 1;
+            if worker.stage.is_some() {
+                // Another process may have produced part of the stage, so earlier notifications no longer count.
+                worker.forget_notifications();
+                worker.notified.push(connection);
+                worker.rewound.clear();
+                worker.cleared.clear();
+            }
+            self.drop_stage(cx, key);
+        }
+        for (group, member) in members {
+            self.groups.evict(cx.machine, cx.now, &group, &[member], &mut cx.out);
+        }
+        self.outbox.stats.evictions += 1;
+        Outbox::note(cx, key, Change::Evicted);
+    }
+
+    /// Proposes offsets and stage as one entry.
+    fn commit_fused(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        connection: ConnectionId,
+        token: Token,
+        request: OffsetCommit,
+    ) {
+        let Some(ValidatedOffsets { group, offsets, refused, bytes }) = self.validate_offsets(cx, token, request)
+        else {
+            return;
+        };
+        let staged = self.outbox.workers.get(key).and_then(|worker| worker.stage.as_ref());
+        if staged.is_some_and(|stage| stage.bytes + bytes > limits::ENTRY_BYTES_MAX) {
+            self.flush(cx, key);
+        }
+        let stage = self.outbox.take_stage(key);
+        let partitions = offsets.iter().map(|write| write.of).collect();
+        let offsets = GroupOffsets { group: group.to_string(), offsets };
+        let Some(ticket) = self.propose_fused(cx, key, stage, Some(offsets)) else { return };
+        self.groups.hold(&group);
+        self.outbox.list(key, &group);
+        self.commits.proposed(&group, ticket);
+        let Some(worker) = self.outbox.workers.get_mut(key) else { return };
+        if let Some(arming) = worker.arming.as_mut() {
+            arming.ordered.take_if(|why| *why == Fallback::OverCap);
+        }
+        if let Some(entry) = worker.in_flight.get_mut(&ticket) {
+            entry.commit = Some(Commit { token: Some(token), connection, group, partitions, refused });
+        }
+    }
+
+    /// Handles an applied entry of a worker.
+    pub(in crate::leader) fn fused_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        ticket: Ticket,
+        outcome: &Outcome,
+    ) {
+        let Outcome::Fused(result) = outcome else { unreachable!("the outcome matches the command") };
+        let Some(entry) = self.take_entry(key, ticket) else { return };
+        if result.is_err() {
+            return self.fused_lost(cx, key, ticket, entry, true);
+        }
+        if let Some(stage) = entry.stage {
+            self.admission.settled(cx.machine, stage);
+            self.outbox.stats.committed += u64::from(entry.commit.is_some());
+        }
+        if let Some(commit) = entry.commit {
+            if let Some(token) = commit.token {
+                let parts = commit.refused.iter().map(|refused| refused.map_or(Ok(()), Err)).collect();
+                cx.reply_applied(token, Response::Parts(parts));
+            }
+            self.commit_settled(cx, &commit.group, ticket);
+        }
+        self.update_worker(cx, key);
+    }
+
+    /// Handles an entry of a worker that will never be applied.
+    pub(in crate::leader) fn fused_discarded(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) {
+        if let Some(entry) = self.take_entry(key, ticket) {
+            self.fused_lost(cx, key, ticket, entry, false);
+        }
+    }
+
+    /// Handles an entry that timed out. The client retries its commit, and the new entry depends on this one.
+    pub(in crate::leader) fn fused_timed_out(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) {
+        let entry = self.outbox.workers.get_mut(key).and_then(|worker| worker.in_flight.get_mut(&ticket));
+        let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) else { return };
+        if let Some(token) = commit.token.take() {
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
+        }
+        self.commits.timed_out(ticket);
+        self.answer_fetches(cx);
+    }
+
+    /// Handles an entry that was refused or discarded. Its acknowledged records are lost.
+    fn fused_lost(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        ticket: Ticket,
+        entry: InFlight,
+        refused: bool,
+    ) {
+        if let Some(stage) = entry.stage {
+            self.admission.dropped(cx.machine, stage);
+        }
+        let is_current = self.outbox.workers.get(key).is_some_and(|worker| worker.incarnation == entry.incarnation);
+        if is_current {
+            self.taint(cx, key, Taint::EntryLost);
+        }
+        let Some(commit) = entry.commit else { return };
+        if let Some(token) = commit.token {
+            // This response is the notification, also if an earlier entry caused the taint.
+            let worker = self.outbox.workers.get(key);
+            let unnotified = worker.is_some_and(|worker| worker.taint.is_some() && worker.notified.is_empty());
+            if refused && unnotified {
+                self.notify_and_evict(cx, key, commit.connection, (&commit.group, &Arc::from("")));
+            }
+            if refused {
+                cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
+            } else {
+                cx.reply(token, Response::Refused(Refusal::NotLeader));
+            }
+        }
+        self.commit_settled(cx, &commit.group, ticket);
+    }
+
+    fn commit_settled(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>, ticket: Ticket) {
+        self.commits.settled(group, ticket);
+        self.groups.release(cx.now, group, &mut cx.out);
+        self.answer_fetches(cx);
+        self.follow_groups(cx);
+    }
+
+    fn take_entry(&mut self, key: &ClientKey, ticket: Ticket) -> Option<InFlight> {
+        let worker = self.outbox.workers.get_mut(key)?;
+        let entry = worker.in_flight.remove(&ticket)?;
+        if let Some(commit) = &entry.commit {
+            let mut others = worker.in_flight.values().filter_map(|other| other.commit.as_ref());
+            if worker.group != commit.group && others.all(|other| other.group != commit.group) {
+                self.outbox.unlist(key, &commit.group);
+            }
+        }
+        Some(entry)
+    }
+
+    /// Returns whether a worker's commit of any of these offsets, with a ticket up to `last`, is in flight, and whether
+    /// one has timed out.
+    pub(in crate::leader) fn fused_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {
+        let requested = |of: &TopicPartition| request.partitions.as_ref().is_none_or(|wanted| wanted.contains(of));
+        let workers = self.outbox.by_group.get(&request.group).into_iter().flatten();
+        let workers = workers.filter_map(|key| self.outbox.workers.get(key));
+        let entries = workers.flat_map(|worker| worker.in_flight.range(..=last));
+        let commits = entries.filter_map(|(_, entry)| entry.commit.as_ref());
+        let commits = commits.filter(|commit| commit.group == request.group && commit.partitions.iter().any(requested));
+        commits.fold((false, false), |(_, unknown), commit| (true, unknown || commit.token.is_none()))
+    }
+}

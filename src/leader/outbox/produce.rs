@@ -1,0 +1,328 @@
+//! Handles a worker's Produce, and flushes stages.
+//!
+//! A batch is staged and acknowledged, acknowledged and dropped, or served like any other client's. A stage is flushed
+//! when it exceeds a size limit or waits too long for its commit.
+
+use std::sync::Arc;
+
+use super::{Change, Fallback, InFlight, MovedOn, Outbox, Stage, Taint, Worker, key, worker_id};
+use crate::config::limits;
+use crate::leader::groups::ClientKey;
+use crate::leader::produce::sequences::Admitted;
+use crate::leader::proposals::Purpose;
+use crate::leader::request::{Acked, Caller, Produce};
+use crate::leader::transactions::writes::staged;
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::{Batch, Command, Fused, GroupOffsets};
+use crate::types::{ConnectionId, RecordBatch, Refusal, SentKeys, TopicPartition};
+
+/// How a Produce is served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::leader) enum ProduceMode {
+    /// Like any other client's.
+    Plain,
+    /// Like any other client's, but after the batches that this worker had staged.
+    Ordered(ClientKey),
+    /// Staged and acknowledged.
+    Stage(ClientKey),
+    /// Acknowledged and dropped, because the worker will produce it again.
+    Drop(ClientKey),
+    /// Not executed, because its connection is superseded or from an earlier term.
+    Late,
+}
+
+impl Worker {
+    /// Records the connection of a Produce. Returns false if its producer has used a newer one.
+    fn note_produce(&mut self, producer_id: i64, connection: ConnectionId) -> bool {
+        let known = self.newest_produce.contains_key(&producer_id);
+        if !known && self.newest_produce.len() >= limits::OUTBOX_PRODUCERS_PER_WORKER_MAX {
+            // Forget the oldest idempotent producer. Its sequences still reveal stale requests.
+            let numbered = self.newest_produce.iter().filter(|(id, _)| **id >= 0);
+            let oldest = numbered.min_by_key(|(_, connection)| **connection).map(|(id, _)| *id);
+            oldest.and_then(|oldest| self.newest_produce.remove(&oldest));
+        }
+        let newest = self.newest_produce.entry(producer_id).or_default();
+        *newest = (*newest).max(connection);
+        *newest == connection
+    }
+
+    /// Returns whether its next commit will be refused, so that it will repeat what it produces now. This is assumed
+    /// only for a limited time.
+    fn awaits_notification(&self, now_ms: u64) -> bool {
+        self.taint.is_some() && self.notified.is_empty() && now_ms < self.drop_until_ms
+    }
+
+    pub(super) fn drop_for_a_while(&mut self, now_ms: u64) {
+        self.drop_until_ms = now_ms.saturating_add(self.session_timeout_ms.max(limits::OUTBOX_DROP_MS));
+    }
+
+    /// Does the same for a worker that is not armed. One that was notified but has not rewound is notified again.
+    fn awaits_rewind(&self, now_ms: u64) -> bool {
+        let has_rewound = !self.rewound.is_empty() || !self.cleared.is_empty();
+        self.taint.is_some() && !has_rewound && now_ms < self.drop_until_ms
+    }
+}
+
+impl Leader {
+    /// Decides how a Produce is served.
+    pub(in crate::leader) fn produce_mode(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        request: &Produce,
+    ) -> ProduceMode {
+        let named = self.is_outbox(&caller.client_id);
+        if !named && self.outbox.workers.is_empty() {
+            return ProduceMode::Plain;
+        }
+        let key = key(caller);
+        let Some(worker) = self.outbox.workers.get_mut(&key) else {
+            if named {
+                self.fall_back(cx, &key, Fallback::NotArmed);
+            }
+            return ProduceMode::Plain;
+        };
+        if worker.host != caller.host {
+            self.fall_back(cx, &key, Fallback::OtherProducer);
+            return ProduceMode::Plain;
+        }
+        let served = ProduceMode::Ordered(key.clone());
+        let stages = worker.arming.as_ref().map(|arming| arming.ordered);
+        // If fusing is off for this client, nothing guarantees that it produces dropped records again.
+        let drops = named && worker.awaits_rewind(cx.now.mono_ms);
+        let mode = match stages {
+            Some(None) => ProduceMode::Stage(key.clone()),
+            Some(Some(why)) => {
+                // The staged batches must be written before this one.
+                self.flush(cx, &key);
+                self.fall_back(cx, &key, why);
+                return served;
+            }
+            None if drops => ProduceMode::Drop(key.clone()),
+            None => {
+                let why = if self.groups.live(&key).nth(1).is_some() {
+                    Fallback::Ambiguous
+                } else if worker.taint.is_some() && worker.cleared.is_empty() {
+                    Fallback::Tainted
+                } else {
+                    Fallback::NotArmed
+                };
+                self.fall_back(cx, &key, why);
+                return served;
+            }
+        };
+        let producer_id = request.batches.first().map_or(-1, |(_, batch)| batch.producer_id());
+        let late = !worker.note_produce(producer_id, caller.connection);
+        if late || !self.earlier_terms.note(caller.connection) {
+            return ProduceMode::Late;
+        }
+        if worker.moved_on == MovedOn::Renotified {
+            let before = self.groups.live(&key).next().map(|(_, member)| member.clone());
+            worker.moved_on = MovedOn::Produced { before, host: caller.host.clone() };
+        }
+        mode
+    }
+
+    /// Stages or drops a batch and returns its result. Returns `None` if it is served like any other client's.
+    pub(in crate::leader) fn stage_or_drop(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        mode: &ProduceMode,
+        at: TopicPartition,
+        batch: &RecordBatch,
+        keys: Option<&SentKeys>,
+    ) -> Option<Result<Acked, Refusal>> {
+        let (key, stages, mut drops) = match mode {
+            ProduceMode::Plain | ProduceMode::Late => return None,
+            ProduceMode::Ordered(key) => (key, false, false),
+            ProduceMode::Stage(key) => (key, true, false),
+            ProduceMode::Drop(key) => (key, false, true),
+        };
+        let of_earlier_term = self.outbox.workers.get(key)?.of_earlier_term;
+        let now = (cx.term, cx.now.mono_ms);
+        if of_earlier_term && !drops && !self.admission.presume_lost(cx.machine, now, at, batch) {
+            return Some(Err(Refusal::Overloaded));
+        }
+        // The worker may be armed again after losing earlier records. Readers must not see the later ones first.
+        drops |= self.is_outbox(&key.1)
+            && self.outbox.workers.get(key)?.awaits_notification(cx.now.mono_ms)
+            && self.admission.is_behind_lost(cx.machine, at, batch);
+        match self.admit(cx.machine, at, batch) {
+            Admitted::Dropped => Some(Ok(staged(cx.machine, at, batch, None))),
+            _ if !stages && !drops => None,
+            Admitted::Written(outcome) => Some(Ok(Acked::Written(outcome))),
+            Admitted::InFlight(ticket, _) => {
+                let worker = self.outbox.workers.get(key)?;
+                let mut own = worker.in_flight.values().filter_map(|entry| entry.stage);
+                let own = worker.stage.as_ref().is_some_and(|stage| stage.ticket == ticket) || own.any(|t| t == ticket);
+                own.then(|| Ok(staged(cx.machine, at, batch, None)))
+            }
+            // While dropping, a batch after a sequence gap is dropped too.
+            Admitted::Propose | Admitted::Refused(Refusal::OutOfOrderSequenceNumber) if drops => {
+                self.outbox.stats.dropped_batches += 1;
+                let noted = self.admission.drop_batch(cx.machine, at, batch);
+                let worker = self.outbox.workers.get_mut(key)?;
+                worker.note_loss(cx.now.mono_ms);
+                if !worker.notified.is_empty() {
+                    // The earlier notification does not cover this loss.
+                    worker.forget_notifications();
+                    worker.notified_again = false;
+                    worker.taint = Some(Taint::NotBegunAnew);
+                    worker.drop_for_a_while(cx.now.mono_ms);
+                    Outbox::note(cx, key, Change::Tainted(Taint::NotBegunAnew));
+                }
+                Some(if noted { Ok(staged(cx.machine, at, batch, None)) } else { Err(Refusal::Overloaded) })
+            }
+            Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, batch) => {
+                Some(Err(Refusal::Overloaded))
+            }
+            Admitted::Propose => self.stage_worker_batch(cx, key, at, batch, keys),
+            Admitted::Refused(refusal) => Some(Err(refusal)),
+        }
+    }
+
+    /// Stages a batch if it fits. Otherwise flushes the stage and serves the worker like any client until it commits.
+    fn stage_worker_batch(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        at: TopicPartition,
+        batch: &RecordBatch,
+        keys: Option<&SentKeys>,
+    ) -> Option<Result<Acked, Refusal>> {
+        let staged_batch = Batch::new(at, batch).with_sent_keys(keys);
+        let cost = staged_batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
+        let worker = self.outbox.workers.get(key)?;
+        let staged_bytes = worker.stage.as_ref().map_or(0, |stage| stage.bytes);
+        let all_bytes = self.outbox.staged_bytes + self.transactions.usage.memory_bytes;
+        let over =
+            staged_bytes + cost > self.settings.entry_bytes_max || all_bytes + cost > self.settings.staged_bytes_max;
+        if over || worker.arming.as_ref()?.ordered.is_some() {
+            self.flush(cx, key);
+            self.outbox.workers.get_mut(key)?.arming.as_mut()?.ordered.get_or_insert(Fallback::OverCap);
+            self.fall_back(cx, key, Fallback::OverCap);
+            return None;
+        }
+        let gap = self.admission.gap_before(cx.machine, at, batch);
+        let worker = self.outbox.workers.get_mut(key)?;
+        let due_ms = cx.now.mono_ms.saturating_add(self.settings.outbox.flush_ms);
+        if worker.stage.is_none() {
+            let ticket = self.proposals.reserve();
+            worker.stage =
+                Some(Stage { ticket, batches: Vec::new(), gaps: Vec::new(), bytes: 0, due_ms, overdue: false });
+            self.outbox.due.insert((due_ms, key.clone()));
+        }
+        let stage = worker.stage.as_mut()?;
+        self.admission.proposed(cx.machine, stage.ticket, stage.batches.len(), at, batch);
+        stage.batches.push(staged_batch);
+        stage.gaps.extend(gap);
+        stage.bytes += cost;
+        self.outbox.staged_bytes += cost;
+        Some(Ok(staged(cx.machine, at, batch, None)))
+    }
+
+    /// Writes the stage without a commit.
+    pub(super) fn flush(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+        if let Some(stage) = self.outbox.take_stage(key) {
+            self.outbox.stats.flushes += 1;
+            self.propose_fused(cx, key, Some(stage), None);
+        }
+    }
+
+    /// Flushes the stage with the earliest deadline. Returns false if there is none.
+    pub(in crate::leader) fn flush_first(&mut self, cx: &mut EventContext<'_>) -> bool {
+        let first = self.outbox.due.first().map(|(_, key)| key.clone());
+        first.inspect(|key| self.flush(cx, key)).is_some()
+    }
+
+    /// Handles flush deadlines. An overdue stage is flushed with its member's next heartbeat. If the member is dead,
+    /// the stage is dropped, and the next owner produces the records again. At the latest it is flushed one session
+    /// timeout later. Only a member that waits for a rebalance survives that long without a heartbeat.
+    pub(in crate::leader) fn flush_due(&mut self, cx: &mut EventContext<'_>) {
+        while let Some((due_ms, key)) = self.outbox.due.first().cloned() {
+            if due_ms > cx.now.mono_ms {
+                return;
+            }
+            self.outbox.due.pop_first();
+            let Some(worker) = self.outbox.workers.get_mut(&key) else { continue };
+            let Some(stage) = worker.stage.as_mut() else { continue };
+            if std::mem::replace(&mut stage.overdue, true) {
+                self.flush(cx, &key);
+            } else {
+                stage.due_ms = cx.now.mono_ms.saturating_add(worker.session_timeout_ms.max(1));
+                self.outbox.due.insert((stage.due_ms, key));
+            }
+        }
+    }
+
+    /// Processes a heartbeat: the member is alive, so an overdue stage is flushed.
+    pub(in crate::leader) fn outbox_heartbeat(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        member: &Arc<str>,
+    ) {
+        if self.outbox.workers.is_empty() {
+            return;
+        }
+        let key = key(caller);
+        let Some(worker) = self.outbox.workers.get_mut(&key) else { return };
+        let Some(arming) = worker.arming.as_mut().filter(|arming| arming.member == *member) else { return };
+        arming.heartbeat_connection = caller.connection;
+        if worker.stage.as_ref().is_some_and(|stage| stage.overdue) {
+            self.flush(cx, &key);
+        }
+    }
+
+    /// Proposes the next entry of a worker's arming.
+    pub(super) fn propose_fused(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        key: &ClientKey,
+        stage: Option<Stage>,
+        offsets: Option<GroupOffsets>,
+    ) -> Option<Ticket> {
+        let ticket_of_stage = stage.as_ref().map(|stage| stage.ticket);
+        let (gaps, mut batches) = stage.map_or_else(Default::default, |stage| (stage.gaps, stage.batches));
+        let keys = self.deduplicate_staged(cx, &mut batches);
+        let worker = self.outbox.workers.get_mut(key)?;
+        let arming = worker.arming.as_mut().expect("only an armed worker has a stage or a fused commit");
+        let (armed, number) = (arming.index, arming.next);
+        arming.next += 1;
+        let fused = Fused { worker: worker_id(key), armed, number, gaps, batches, offsets };
+        let ticket = self.proposals.propose(cx, Command::Fused(fused), Purpose::Fused(key.clone()));
+        let entry = InFlight { incarnation: worker.incarnation, stage: ticket_of_stage, commit: None };
+        worker.in_flight.insert(ticket, entry);
+        self.keys_proposed(ticket, keys);
+        Some(ticket)
+    }
+
+    /// Drops the worker's stage and ends its arming. If records were lost, its next commit gets UNKNOWN_MEMBER_ID.
+    pub(super) fn taint(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, why: Taint) {
+        self.drop_stage(cx, key);
+        let Some(worker) = self.outbox.workers.get_mut(key) else { return };
+        // An entry in flight may still fail, and would not taint the next incarnation.
+        if why != Taint::MemberGone || !worker.in_flight.is_empty() {
+            worker.note_loss(cx.now.mono_ms);
+        }
+        worker.lift_taint();
+        worker.taint = Some(why);
+        worker.fetched.clear();
+        worker.arming = None;
+        worker.incarnation += 1;
+        worker.drop_for_a_while(cx.now.mono_ms);
+        worker.noted = None;
+        Outbox::note(cx, key, Change::Tainted(why));
+    }
+
+    /// Drops the stage without writing it.
+    pub(super) fn drop_stage(&mut self, cx: &EventContext<'_>, key: &ClientKey) {
+        if let Some(stage) = self.outbox.take_stage(key) {
+            self.outbox.stats.dropped_batches += stage.batches.len() as u64;
+            self.admission.dropped(cx.machine, stage.ticket);
+            if let Some(worker) = self.outbox.workers.get_mut(key) {
+                worker.note_loss(cx.now.mono_ms);
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Handles Produce outside transactions. A request becomes one entry, or several if it exceeds the entry size limit.
+//!
+//! The response is sent when every batch has its result. Sequences are validated (`admission`) before duplicate records
+//! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
+
+pub(super) mod dedupe;
+pub(super) mod sequences;
+
+use super::outbox::ProduceMode;
+use super::proposals::Purpose;
+use super::request::{Acked, Caller, Produce, Response, Token};
+use super::{EventContext, Leader, Ticket};
+use crate::config::limits;
+use crate::state::Machine;
+use crate::state::command::{Batch, Command, Gap, Outcome, ProduceBehind};
+use crate::types::{RecordBatch, Refusal, TopicPartition};
+use sequences::Admitted;
+
+/// A Produce that waits for entries.
+#[derive(Debug)]
+pub(super) struct ProduceCall {
+    parts: Vec<Option<Result<Acked, Refusal>>>,
+    missing: usize,
+    /// A batch of it was applied, which proves that this node was the leader when it decided the others.
+    proved: bool,
+}
+
+/// One batch of a request that is to be proposed.
+struct Part {
+    /// Its index in the request.
+    number: usize,
+    /// The batch as the producer sent it, for recognising retries.
+    sent: RecordBatch,
+    /// The batch to propose, without duplicate records.
+    batch: Batch,
+}
+
+/// Checks that the partition exists and accepts a batch of this size. `node_max` is this node's `message.max.bytes`.
+pub(super) fn check_size(
+    machine: &Machine,
+    at: TopicPartition,
+    batch: &RecordBatch,
+    node_max: u32,
+) -> Result<(), Refusal> {
+    let topic = machine.topics().get(at.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
+    if usize::try_from(at.partition).map_or(true, |number| number >= topic.partitions.len()) {
+        return Err(Refusal::UnknownTopicOrPartition);
+    }
+    // A batch cannot be split across entries, so the entry size limit applies whatever the topic allows.
+    let most = topic.message_bytes_max(machine.configs(), node_max) as usize;
+    if batch.size_bytes() > most.min(limits::ENTRY_BYTES_MAX) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
+}
+
+impl Leader {
+    /// Handles a Produce without a transactional id.
+    pub(super) fn produce(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, mut request: Produce) {
+        if self.calls.len() >= limits::WAITING_PRODUCES_MAX {
+            return self.produce_later(cx, token, &request);
+        }
+        let mode = self.produce_mode(cx, caller, &request);
+        if mode == ProduceMode::Late {
+            return cx.reply(token, Response::Close);
+        }
+        let mut parts = vec![None; request.batches.len()];
+        let mut proposed = Vec::new();
+        for (part, (at, batch)) in request.batches.into_iter().enumerate() {
+            let keys = request.keys.remove(&part);
+            if let Some(taken) = self.stage_or_drop(cx, &mode, at, &batch, keys.as_ref()) {
+                parts[part] = Some(taken);
+                continue;
+            }
+            match self.admit(cx.machine, at, &batch) {
+                Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, &batch) => {
+                    parts[part] = Some(Err(Refusal::Overloaded));
+                }
+                Admitted::Propose => match self.deduplicate(cx, at, &batch, keys) {
+                    Ok(filtered) => proposed.push(Part { number: part, sent: batch, batch: filtered }),
+                    Err(stored) => parts[part] = Some(Ok(stored)),
+                },
+                Admitted::Written(outcome) => parts[part] = Some(Ok(Acked::Written(outcome))),
+                // These sequences were dropped for an outbox worker, but this request is not served as a worker's.
+                Admitted::Dropped => parts[part] = Some(Err(Refusal::OutOfOrderSequenceNumber)),
+                Admitted::Refused(refusal) => parts[part] = Some(Err(refusal)),
+                Admitted::InFlight(ticket, slot) => {
+                    if self.unknown_produces.contains(&ticket) || !self.proposals.join(ticket, slot, (token, part)) {
+                        parts[part] = Some(Err(Refusal::FateUnknown));
+                    }
+                }
+            }
+        }
+        self.count_fenced(parts.iter().flatten());
+        let missing = parts.iter().filter(|part| part.is_none()).count();
+        if missing == 0 {
+            return cx.reply(token, Response::Produced(parts.into_iter().flatten().collect()));
+        }
+        self.calls.insert(token, ProduceCall { parts, missing, proved: false });
+        self.propose_split(cx, token, proposed);
+    }
+
+    /// Refuses a Produce with a retriable error.
+    pub(super) fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
+        for (at, batch) in &request.batches {
+            self.admission.wait_for(cx.machine, cx.now.mono_ms, *at, batch);
+        }
+        cx.reply(token, Response::Refused(Refusal::Overloaded));
+    }
+
+    pub(super) fn admit(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
+        if let Err(refusal) = check_size(machine, at, batch, self.settings.message_max_bytes) {
+            return Admitted::Refused(refusal);
+        }
+        if batch.is_transactional() {
+            return Admitted::Refused(Refusal::InvalidTxnState);
+        }
+        self.admission.validate(machine, at, batch)
+    }
+
+    /// Proposes batches in as few entries as the entry size limit allows.
+    fn propose_split(&mut self, cx: &mut EventContext<'_>, token: Token, parts: Vec<Part>) {
+        let mut entry: Vec<Part> = Vec::new();
+        let mut entry_bytes = 0;
+        for part in parts {
+            let cost = part.batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
+            if !entry.is_empty() && entry_bytes + cost > self.settings.entry_bytes_max {
+                self.propose_batches(cx, token, std::mem::take(&mut entry));
+                entry_bytes = 0;
+            }
+            entry_bytes += cost;
+            entry.push(part);
+        }
+        if !entry.is_empty() {
+            self.propose_batches(cx, token, entry);
+        }
+    }
+
+    fn propose_batches(&mut self, cx: &mut EventContext<'_>, token: Token, entry: Vec<Part>) {
+        let batches = entry.iter().map(|part| part.batch.clone()).collect();
+        let gap = |part: &Part| self.admission.gap_before(cx.machine, part.batch.to, &part.sent);
+        let gaps: Vec<Gap> = entry.iter().filter_map(gap).collect();
+        let waiters = entry.iter().map(|part| vec![(token, part.number)]).collect();
+        let command = match gaps.is_empty() {
+            true => Command::Produce(batches),
+            false => Command::ProduceBehind(ProduceBehind { gaps, batches }),
+        };
+        let ticket = self.proposals.propose(cx, command, Purpose::Produce(waiters));
+        self.dedupe.proposed(ticket, entry.iter().map(|part| &part.batch));
+        for (slot, part) in entry.iter().enumerate() {
+            self.admission.proposed(cx.machine, ticket, slot, part.batch.to, &part.sent);
+            if part.batch.keys.as_ref().is_some_and(|keys| !keys.dropped().is_empty()) {
+                self.admission.was_cut(part.batch.to, &part.sent);
+            }
+        }
+    }
+
+    /// Handles an applied Produce entry.
+    pub(super) fn produce_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        ticket: Ticket,
+        slots: Vec<Vec<(Token, usize)>>,
+        outcome: Outcome,
+    ) {
+        let Outcome::Produced(mut results) = outcome else { unreachable!("a Produce entry has a Produced outcome") };
+        let gap = Err(Refusal::OutOfOrderSequenceNumber);
+        if results.contains(&gap) {
+            // If the broker dropped the missing batches, return a retriable error: a gap is fatal for some producers.
+            let behind = self.admission.behind_dropped(cx.machine, ticket);
+            let ours = results.iter_mut().enumerate().filter(|(slot, result)| **result == gap && behind.contains(slot));
+            ours.for_each(|(_, result)| *result = Err(Refusal::Overloaded));
+        }
+        self.settle_produce(cx.machine, ticket);
+        self.count_fenced(results.iter());
+        for (waiters, result) in slots.into_iter().zip(results) {
+            for (token, part) in waiters {
+                if let Some(call) = self.calls.get_mut(&token) {
+                    call.proved = true;
+                }
+                self.resolve(cx, token, part, result.map(Acked::Written));
+            }
+        }
+    }
+
+    /// Refuses the requests that wait for a Produce entry that was discarded or timed out.
+    pub(super) fn produce_failed(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        slots: impl IntoIterator<Item = Vec<(Token, usize)>>,
+        refusal: Refusal,
+    ) {
+        for (token, part) in slots.into_iter().flatten() {
+            self.resolve(cx, token, part, Err(refusal));
+        }
+    }
+
+    /// Stops tracking a Produce entry that was applied or discarded.
+    pub(super) fn settle_produce(&mut self, machine: &Machine, ticket: Ticket) {
+        self.unknown_produces.remove(&ticket);
+        self.admission.settled(machine, ticket);
+    }
+
+    fn resolve(&mut self, cx: &mut EventContext<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
+        let Some(call) = self.calls.get_mut(&token) else { return };
+        if call.parts[part].replace(result).is_none() {
+            call.missing -= 1;
+        }
+        if call.missing == 0
+            && let Some(call) = self.calls.remove(&token)
+        {
+            let response = Response::Produced(call.parts.into_iter().flatten().collect());
+            // Unless an applied batch proves leadership, the response must wait for the lease.
+            if call.proved { cx.reply_applied(token, response) } else { cx.reply(token, response) }
+        }
+    }
+
+    /// Counts parts refused because the producer was fenced.
+    pub(super) fn count_fenced<'a, T: 'a>(&mut self, parts: impl Iterator<Item = &'a Result<T, Refusal>>) {
+        let fenced = parts.filter(|part| matches!(part, Err(Refusal::InvalidProducerEpoch | Refusal::ProducerFenced)));
+        self.stats.fenced += fenced.count() as u64;
+    }
+}

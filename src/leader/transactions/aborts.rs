@@ -1,0 +1,140 @@
+//! Transactions that the broker aborts, with each cause and its remedy for operators.
+//!
+//! An aborted stage frees its data but stays in place, marked abort-only. Its client learns of the abort when it tries
+//! to commit.
+
+use std::sync::Arc;
+
+use crate::leader::{EventContext, Leader};
+
+/// The most aborts kept until the sequencer logs them, which it does after every event. Further ones are only counted.
+const REPORTS_MAX: usize = 1_024;
+
+/// Why a transaction is abort-only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AbortCause {
+    /// An earlier leader may have acknowledged a part of it from memory.
+    LeaderLost,
+    /// The log had it as aborted when this term began.
+    Inherited,
+    /// `transaction.timeout.ms` passed.
+    TimedOut,
+    /// Two different batches came under the same sequences.
+    Overlap,
+    /// A sequence is missing at the commit.
+    Hole,
+    /// It exceeds the size limit of a transaction.
+    TooLarge,
+    /// It names more partitions and groups than an entry may list.
+    TooWide,
+    /// The group expelled the member that staged its offsets.
+    MemberExpelled,
+    /// The next owner of a partition read the offset that it would have replaced.
+    OffsetsRead,
+    /// Its commit was refused when it was applied.
+    Refused,
+    /// Its begin marker or a step of its promotion did not reach the log.
+    EntryLost,
+}
+
+impl AbortCause {
+    /// Every cause, in the order of their discriminants.
+    pub(crate) const ALL: [Self; 11] = [
+        Self::LeaderLost,
+        Self::Inherited,
+        Self::TimedOut,
+        Self::Overlap,
+        Self::Hole,
+        Self::TooLarge,
+        Self::TooWide,
+        Self::MemberExpelled,
+        Self::OffsetsRead,
+        Self::Refused,
+        Self::EntryLost,
+    ];
+
+    /// Returns its name in logs and metrics.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::LeaderLost => "leader_lost",
+            Self::Inherited => "aborted_under_earlier_leader",
+            Self::TimedOut => "timeout",
+            Self::Overlap => "sequence_overlap",
+            Self::Hole => "sequence_gap",
+            Self::TooLarge => "too_large",
+            Self::TooWide => "too_many_partitions",
+            Self::MemberExpelled => "member_expelled",
+            Self::OffsetsRead => "offsets_read_by_next_owner",
+            Self::Refused => "commit_refused",
+            Self::EntryLost => "entry_lost",
+        }
+    }
+
+    /// Returns advice for operators on how to prevent it.
+    pub(crate) fn remedy(self) -> &'static str {
+        match self {
+            Self::LeaderLost => "run the transaction again, or list its id in katomic.txn.logged.id.prefixes",
+            Self::Inherited => "run the transaction again; the earlier leader crashed, or its log names the cause",
+            Self::TimedOut => "commit sooner, or raise the producer's transaction.timeout.ms",
+            Self::Overlap | Self::Hole => "abort after a failed send, and use one producer for each transactional id",
+            Self::TooLarge => {
+                "commit more often, raise the producer's batch.size or katomic.txn.bytes.max, or finish the rolling upgrade"
+            }
+            Self::TooWide => "write to fewer partitions in one transaction",
+            Self::MemberExpelled => "raise the consumer's session.timeout.ms or max.poll.interval.ms",
+            Self::OffsetsRead => "set isolation.level=read_committed on the group's consumers",
+            Self::Refused => "run the transaction again; check that its topics still exist",
+            Self::EntryLost => "run the transaction again; the leader was overloaded or lost its quorum",
+        }
+    }
+}
+
+/// The aborts of this node, over all of its terms.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Aborts {
+    unreported: Vec<(Arc<str>, AbortCause)>,
+    /// The number of aborts per cause, in the order of [`AbortCause::ALL`].
+    pub counts: [u64; AbortCause::ALL.len()],
+}
+
+impl Aborts {
+    /// Counts an abort and keeps it for the server log.
+    pub fn report(&mut self, id: &Arc<str>, cause: AbortCause) {
+        self.counts[cause as usize] += 1;
+        if self.unreported.len() < REPORTS_MAX {
+            self.unreported.push((id.clone(), cause));
+        }
+    }
+}
+
+impl Leader {
+    /// Takes the transactional ids and causes of the aborts since the last call.
+    pub(crate) fn take_aborts(&mut self) -> Vec<(Arc<str>, AbortCause)> {
+        std::mem::take(&mut self.aborts.unreported)
+    }
+
+    /// Aborts a live stage, unless its EndTxn or InitProducerId is in flight.
+    pub(super) fn abort_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, cause: AbortCause) {
+        let Some(transaction) = self.transactions.by_id.get(id) else { return };
+        if transaction.live().is_none() || transaction.pending_end.is_some() {
+            return;
+        }
+        self.transactions.abort(id, cause);
+        self.aborts.report(id, cause);
+        self.stats.timed_out += u64::from(cause == AbortCause::TimedOut);
+        self.write_step(cx, id);
+    }
+
+    /// Aborts the transactions whose timeout has passed. Their producers are not fenced.
+    pub(in crate::leader) fn abort_expired(&mut self, cx: &mut EventContext<'_>) {
+        while let Some(&(deadline_ms, number)) = self.transactions.deadlines.first() {
+            if deadline_ms > cx.now.mono_ms {
+                return;
+            }
+            self.transactions.deadlines.pop_first();
+            if let Some(id) = self.transactions.by_number.get(&number).cloned() {
+                self.abort_stage(cx, &id, AbortCause::TimedOut);
+            }
+        }
+    }
+}

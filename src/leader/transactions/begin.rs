@@ -1,0 +1,67 @@
+//! The begin marker: a small entry that records the start of an in-memory TV1 transaction.
+//!
+//! Every acknowledgement waits until the marker is applied. TV1 transactions share an epoch, so only the marker lets a
+//! new leader distinguish the EndTxn of a lost transaction from a retry of the previous EndTxn.
+
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::stage::Begin;
+use crate::leader::request::Response;
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::Outcome;
+use crate::types::{LogIndex, Refusal};
+
+impl Leader {
+    /// Sends the acknowledgements that waited for the marker.
+    pub(in crate::leader) fn begin_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        index: LogIndex,
+        outcome: &Outcome,
+    ) {
+        if let Outcome::Staged(Err(refusal)) = outcome {
+            return self.begin_failed(cx, id, *refusal);
+        }
+        self.stats.raft_entries += 1;
+        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+            stage.begin = Begin::Applied(index);
+            stage.active_ms = cx.now.mono_ms;
+            for (token, response) in std::mem::take(&mut stage.acks) {
+                stage.acknowledged = true;
+                cx.reply(token, response);
+            }
+        }
+        self.promote_if_large(cx, id);
+        self.run_queue(cx, id);
+    }
+
+    /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
+    /// it never began.
+    pub(in crate::leader) fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
+        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+            stage.begin = Begin::Absent;
+            for (token, _) in std::mem::take(&mut stage.acks) {
+                cx.reply(token, Response::Refused(refusal));
+            }
+            if stage.acknowledged {
+                self.abort_stage(cx, id, AbortCause::EntryLost);
+            } else {
+                self.close_stage(id);
+            }
+        }
+        self.run_queue(cx, id);
+    }
+
+    /// Handles a marker that timed out. The id is blocked until the result is known or the term ends.
+    pub(in crate::leader) fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
+        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+            stage.begin = Begin::Unknown(ticket);
+            for (token, _) in std::mem::take(&mut stage.acks) {
+                cx.reply(token, Response::Refused(Refusal::FateUnknown));
+            }
+        }
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+    }
+}

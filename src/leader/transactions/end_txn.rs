@@ -1,0 +1,290 @@
+//! Handles EndTxn. A commit is one entry. An abort drops the stage and proposes a small entry.
+//!
+//! TV2 (v5) bumps the epoch with every EndTxn, so a retry is recognised by its previous epoch. TV1 keeps one epoch for
+//! many transactions, so a retry is recognised by the replicated `last_end`, and a lost transaction by its begin
+//! marker.
+//!
+//! A response that needs no entry first confirms leadership with a quorum. Otherwise a deposed leader could mistake the
+//! commit of a newer transaction for a retry, and report success. See `docs/transactions.md`.
+
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::connections::Class;
+use super::stage::Stage;
+use super::{PendingEndKind, PendingEndTxn, TxnCaller, is_lost, validate_producer};
+use crate::leader::proposals::Purpose;
+use crate::leader::request::{Caller, EndTxn, Response, Token};
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::{Command, Outcome, TxnAbort};
+use crate::state::transactions::{TransactionalId, TxnResult};
+use crate::types::{ProducerIdAndEpoch, Refusal};
+
+/// EndTxn from this version on bumps the epoch (KIP-890).
+const END_TXN_TV2: i16 = 5;
+
+/// The decision on an EndTxn with the current producer id and epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Propose it.
+    Propose,
+    /// It is done already, or there is nothing to do.
+    Done,
+    /// Refused.
+    Refused(Refusal),
+}
+
+impl Leader {
+    /// Handles EndTxn.
+    pub(in crate::leader) fn end_txn(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        request: &EndTxn,
+    ) {
+        let state = cx.machine.transactions().get(id);
+        if let Err(refusal) = validate_producer(state, request.producer) {
+            let answer = if request.version >= END_TXN_TV2 { retry(state, request) } else { Err(refusal) };
+            self.stats.fenced += u64::from(answer == Err(Refusal::ProducerFenced));
+            return confirmed(cx, token, answer);
+        }
+        let Some(state) = state else { unreachable!("validated above") };
+        let tv1 = request.version < END_TXN_TV2;
+        let txn_caller =
+            TxnCaller { producer: request.producer, tv1, class: Class::Coordinator, connection: caller.connection };
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
+        }
+        let verdict = self.decide_end(cx, id, state, request);
+        self.transactions.entry(id).handled = Some(request.producer);
+        match verdict {
+            Verdict::Propose => self.propose_end(cx, id, state, (caller, token), request),
+            Verdict::Done => confirmed(cx, token, Ok(state.producer)),
+            Verdict::Refused(refusal) => confirmed(cx, token, Err(refusal)),
+        }
+    }
+
+    fn decide_end(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        state: &TransactionalId,
+        request: &EndTxn,
+    ) -> Verdict {
+        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        let tv2 = request.version >= END_TXN_TV2;
+        if let Some(stage) = stage.filter(|stage| stage.is_live()) {
+            if !request.commit || stage.is_whole() {
+                return Verdict::Propose;
+            }
+            self.abort_stage(cx, id, AbortCause::Hole);
+            return Verdict::Refused(Refusal::TransactionLost);
+        }
+        if stage.is_some() || is_lost(cx, id, state, !tv2) {
+            if !request.commit {
+                return Verdict::Propose;
+            }
+            // This leader has reported the other causes already.
+            match stage.map(|stage| stage.aborted) {
+                None => self.aborts.report(id, AbortCause::LeaderLost),
+                Some(Some(AbortCause::Inherited)) => self.aborts.report(id, AbortCause::Inherited),
+                Some(_) => {}
+            }
+            return Verdict::Refused(Refusal::TransactionLost);
+        }
+        if tv2 {
+            return if request.commit { Verdict::Refused(Refusal::InvalidTxnState) } else { Verdict::Propose };
+        }
+        // TV1 without a transaction: the retry of the last EndTxn of this epoch, or of one that never began.
+        let last = state.last_end.filter(|last| last.epoch == request.producer.epoch).map(|last| last.result);
+        let same = last.map_or(!request.commit, |last| last == result_of(request.commit));
+        if same { Verdict::Done } else { Verdict::Refused(Refusal::InvalidTxnState) }
+    }
+
+    fn propose_end(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        state: &TransactionalId,
+        (caller, token): (&Caller, Token),
+        request: &EndTxn,
+    ) {
+        let bump = request.version >= END_TXN_TV2;
+        let is_busy = self.note_end(cx, id, caller, request.commit);
+        let transaction = self.transactions.entry(id);
+        let stage = transaction.stage.as_ref();
+        // An in-memory TV2 transaction has its grant already, and keeps it.
+        let grants = is_busy && bump && stage.is_some_and(|stage| stage.steps.is_some());
+        let mut held = Vec::new();
+        let mut command = match stage.filter(|_| request.commit) {
+            Some(stage) => {
+                held.extend(stage.offsets.keys().cloned());
+                Command::TxnCommit(stage.commit(cx.machine, id, bump))
+            }
+            None => Command::TxnAbort(TxnAbort {
+                transactional_id: id.to_string(),
+                producer: request.producer,
+                begin: state.open_begin.map(|begin| begin.index),
+                bump,
+                skipped: stage.filter(|_| !bump).map(Stage::skipped).unwrap_or_default(),
+                skips_unknown: !bump
+                    && (state.open_begin.is_some_and(|begin| begin.term != cx.term)
+                        || stage.is_some_and(|stage| stage.skips_unknown)),
+            }),
+        };
+        self.transactions.stop_clock(id);
+        held.iter().for_each(|group| self.groups.hold(group));
+        let keyed = self.deduplicate_commit(cx, id, &mut command);
+        let command = match command {
+            Command::TxnCommit(commit) if grants => {
+                self.note_grant(cx, id);
+                Command::TxnCommitAndGrant(commit)
+            }
+            other => other,
+        };
+        let ticket = self.proposals.propose(cx, command, Purpose::PendingEndTxn(id.clone()));
+        self.keys_proposed(ticket, keyed);
+        let kind = PendingEndKind::End { producer: request.producer, commit: request.commit, bump };
+        let pending_end =
+            PendingEndTxn { ticket, kind, waiters: vec![token], held, proposed_ms: cx.now.mono_ms, unknown: false };
+        self.transactions.entry(id).pending_end = Some(pending_end);
+    }
+
+    /// Handles an applied EndTxn or InitProducerId.
+    pub(in crate::leader) fn pending_end_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+        outcome: &Outcome,
+    ) {
+        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+        match pending_end.kind {
+            PendingEndKind::Init => self.init_applied(cx, id, &pending_end, outcome),
+            PendingEndKind::End { commit, .. } => self.end_applied(cx, id, &pending_end, commit, outcome),
+        }
+        self.release(cx, &pending_end);
+        self.run_queue(cx, id);
+    }
+
+    fn end_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        pending_end: &PendingEndTxn,
+        commit: bool,
+        outcome: &Outcome,
+    ) {
+        let Outcome::Ended(result) = outcome else { unreachable!("an EndTxn entry has an Ended outcome") };
+        self.placement.note_latency(cx.now.mono_ms.saturating_sub(pending_end.proposed_ms));
+        let response = match *result {
+            Ok(producer) => {
+                let stage = self.close_stage(id);
+                self.transactions.entry(id).handled = Some(producer);
+                if commit {
+                    self.stats.committed += 1;
+                    self.stats.raft_entries += 1;
+                    self.staging_stats.logged_commits += u64::from(stage.is_some_and(|stage| stage.steps.is_some()));
+                } else if stage.is_some_and(|stage| stage.aborted != Some(AbortCause::TimedOut)) {
+                    self.stats.aborted += 1;
+                }
+                Response::Ended(producer)
+            }
+            Err(refusal) => {
+                // The entry changed nothing. Mark the stage abort-only, so that a retry gets an abortable error too.
+                self.abort_stage(cx, id, AbortCause::Refused);
+                self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
+                Response::Refused(refusal)
+            }
+        };
+        for token in &pending_end.waiters {
+            cx.reply_applied(*token, response.clone());
+        }
+    }
+
+    /// Handles an EndTxn or InitProducerId that will never be applied. Its stage is unchanged.
+    pub(in crate::leader) fn pending_end_discarded(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+    ) {
+        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+        self.resume_stage(cx, id);
+        self.forget_if_unknown(cx, id);
+        for token in &pending_end.waiters {
+            cx.reply(*token, Response::Refused(Refusal::NotLeader));
+        }
+        self.release(cx, &pending_end);
+        self.run_queue(cx, id);
+    }
+
+    /// Handles an EndTxn or InitProducerId that timed out but may still be applied. Blocks the id until the result is
+    /// known or the term ends. It is never proposed again, because both entries could be applied.
+    pub(in crate::leader) fn pending_end_timed_out(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+    ) {
+        let pending_end =
+            self.transactions.entry(id).pending_end.as_mut().filter(|pending_end| pending_end.ticket == ticket);
+        let Some(pending_end) = pending_end else { return };
+        pending_end.unknown = true;
+        for token in std::mem::take(&mut pending_end.waiters) {
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
+        }
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+        self.answer_fetches(cx);
+    }
+
+    /// Removes the state of an id whose first InitProducerId was discarded. Such ids would otherwise accumulate.
+    fn forget_if_unknown(&mut self, cx: &EventContext<'_>, id: &str) {
+        let idle = |transaction: &super::Transaction| {
+            transaction.stage.is_none() && transaction.queue.is_empty() && transaction.pending_end.is_none()
+        };
+        if cx.machine.transactions().get(id).is_none() && self.transactions.by_id.get(id).is_some_and(idle) {
+            self.transactions.by_id.remove(id);
+        }
+    }
+
+    fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<PendingEndTxn> {
+        let transaction = self.transactions.by_id.get_mut(id)?;
+        transaction.pending_end.take_if(|pending_end| pending_end.ticket == ticket)
+    }
+
+    /// Resumes the rebalances and OffsetFetches that waited for the result.
+    fn release(&mut self, cx: &mut EventContext<'_>, pending_end: &PendingEndTxn) {
+        for group in &pending_end.held {
+            self.groups.release(cx.now, group, &mut cx.out);
+        }
+        self.answer_fetches(cx);
+        if !pending_end.held.is_empty() {
+            self.follow_groups(cx);
+        }
+    }
+}
+
+fn result_of(commit: bool) -> TxnResult {
+    if commit { TxnResult::Commit } else { TxnResult::Abort }
+}
+
+/// Handles a TV2 EndTxn with an outdated producer id or epoch. It may be a retry of the one that bumped the epoch.
+fn retry(state: Option<&TransactionalId>, request: &EndTxn) -> Result<ProducerIdAndEpoch, Refusal> {
+    let state = state.ok_or(Refusal::InvalidProducerIdMapping)?;
+    if state.previous == Some(request.producer) {
+        let last = state.last_end.filter(|last| last.epoch == request.producer.epoch);
+        // If no EndTxn ended that epoch, InitProducerId bumped it, and the caller is fenced.
+        let last = last.ok_or(Refusal::ProducerFenced)?;
+        let same = last.result == result_of(request.commit);
+        return if same { Ok(state.producer) } else { Err(Refusal::InvalidTxnState) };
+    }
+    validate_producer(Some(state), request.producer).map(|state| state.producer)
+}
+
+fn confirmed(cx: &mut EventContext<'_>, token: Token, answer: Result<ProducerIdAndEpoch, Refusal>) {
+    let response = answer.map_or_else(Response::Refused, Response::Ended);
+    cx.reply_confirmed(token, response);
+}

@@ -1,0 +1,497 @@
+//! The leader's state for each transactional id in this term: its open stage, the EndTxn or InitProducerId in flight,
+//! and the queued requests.
+//!
+//! While an EndTxn or InitProducerId is in flight, every other request of that id is queued and later validated against
+//! the applied state. An EndTxn or InitProducerId also waits for a begin marker or step in flight, so that its entry
+//! can refer to them. A proposal that timed out blocks the id until its result is known or the term ends.
+
+pub(super) mod aborts;
+mod begin;
+pub(super) mod connections;
+pub mod describe;
+mod end_txn;
+pub(super) mod handover;
+mod init_producer_id;
+pub(super) mod placement;
+mod promotion;
+mod replicated;
+pub(super) mod stage;
+mod staged_offsets;
+pub(super) mod writes;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::proposals::Purpose;
+use super::request::{Caller, Request, Response, Token};
+use super::{EventContext, Leader, Ticket};
+use crate::config::limits;
+use crate::state::command::{Command, TxnBegin};
+use crate::state::transactions::TransactionalId;
+use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal};
+use aborts::AbortCause;
+use connections::{Class, Newest};
+use handover::HandoverState;
+use placement::Activity;
+use replicated::Steps;
+use stage::{Begin, Stage, Usage};
+
+/// An EndTxn or InitProducerId in flight.
+#[derive(Debug)]
+pub(super) struct PendingEndTxn {
+    /// The proposal's ticket.
+    pub ticket: Ticket,
+    /// The request that was proposed.
+    pub kind: PendingEndKind,
+    /// The requests that wait for the outcome.
+    pub waiters: Vec<Token>,
+    /// Groups whose rebalances wait for the result.
+    pub held: Vec<Arc<str>>,
+    /// When it was proposed (monotonic).
+    pub proposed_ms: u64,
+    /// The proposal timed out, so the id is blocked.
+    pub unknown: bool,
+}
+
+/// The request behind a [`PendingEndTxn`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PendingEndKind {
+    /// EndTxn.
+    End {
+        /// The producer id and epoch in the request.
+        producer: ProducerIdAndEpoch,
+        /// True to commit, false to abort.
+        commit: bool,
+        /// Whether it bumps the epoch (TV2).
+        bump: bool,
+    },
+    /// InitProducerId.
+    Init,
+}
+
+/// A queued request.
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub caller: Caller,
+    pub token: Token,
+    pub request: Request,
+}
+
+/// One transactional id in this term.
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    /// The open transaction, live or aborted.
+    pub stage: Option<Stage>,
+    /// The EndTxn or InitProducerId in flight.
+    pub pending_end: Option<PendingEndTxn>,
+    /// Requests that wait for a proposal, in arrival order.
+    pub queue: VecDeque<Queued>,
+    /// The producer id and epoch after the last EndTxn or InitProducerId of this term. Used to detect late TV1
+    /// requests.
+    pub handled: Option<ProducerIdAndEpoch>,
+    /// Its recent transactions.
+    pub activity: Activity,
+    /// Its producer's connections.
+    pub connections: Newest,
+}
+
+impl Transaction {
+    /// Returns whether a proposal of this id timed out and its result is still unknown.
+    pub fn is_blocked(&self) -> bool {
+        let is_unknown = |stage: &Stage| {
+            matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(|steps| steps.unknown)
+        };
+        self.pending_end.as_ref().is_some_and(|pending_end| pending_end.unknown)
+            || self.stage.as_ref().is_some_and(is_unknown)
+    }
+
+    /// Returns whether this request must wait for a proposal in flight.
+    fn must_wait(&self, request: &Request) -> bool {
+        let ends = matches!(request, Request::EndTxn(_) | Request::InitProducerId(_));
+        let is_writing = |stage: &Stage| {
+            matches!(stage.begin, Begin::Proposed(_)) || stage.steps.as_ref().is_some_and(|of| of.in_flight.is_some())
+        };
+        self.pending_end.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
+    }
+
+    /// Counts the requests that wait in the queue, for the EndTxn in flight, or for a step.
+    fn waiting(&self) -> usize {
+        let end = self.pending_end.as_ref().map_or(0, |end| end.waiters.len());
+        self.queue.len() + end + self.stage.as_ref().map_or(0, Stage::awaits_steps)
+    }
+
+    /// Returns the stage, if it may still commit.
+    pub fn live(&self) -> Option<&Stage> {
+        self.stage.as_ref().filter(|stage| stage.is_live())
+    }
+}
+
+/// The transactional ids used in this term. Bounded by the ids in the replicated state.
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    /// By transactional id.
+    pub by_id: BTreeMap<Arc<str>, Transaction>,
+    /// Live stages by order of opening.
+    pub by_number: BTreeMap<u64, Arc<str>>,
+    /// (deadline, number) of the live stages, except those whose EndTxn is in flight.
+    pub deadlines: BTreeSet<(u64, u64)>,
+    /// By group, the ids that have staged its offsets, in a live stage or in one whose abort is not logged yet.
+    pub by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    /// In-memory stages by the time at which they are checked for promotion.
+    promotions: BTreeSet<(u64, u64)>,
+    /// The sum over all stages.
+    pub usage: Usage,
+    last_number: u64,
+}
+
+impl Transactions {
+    /// Returns the number for a new stage.
+    pub fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    /// Returns the id's state, creating it if necessary.
+    pub fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
+        self.by_id.entry(id.clone()).or_default()
+    }
+
+    /// Returns the id's stage, if it may still commit.
+    pub fn live(&self, id: &str) -> Option<&Stage> {
+        self.by_id.get(id)?.live()
+    }
+
+    /// Returns the id's stage, for changes that leave its usage as it is.
+    pub fn stage_mut(&mut self, id: &str) -> Option<&mut Stage> {
+        self.by_id.get_mut(id)?.stage.as_mut()
+    }
+
+    /// Changes the id's stage and updates the total usage.
+    pub fn update<T>(&mut self, id: &str, change: impl FnOnce(&mut Stage) -> T) -> Option<T> {
+        let stage = self.by_id.get_mut(id)?.stage.as_mut()?;
+        let before = stage.usage();
+        let result = change(stage);
+        self.usage.replace(before, stage.usage());
+        Some(result)
+    }
+
+    /// Returns when the next stage is checked for promotion.
+    pub fn next_promotion_ms(&self) -> Option<u64> {
+        self.promotions.first().map(|(check_ms, _)| *check_ms)
+    }
+
+    /// Sets the promotion timer of a stage that has none.
+    pub fn check_promotion_at(&mut self, id: &str, check_ms: u64) {
+        let Some(stage) = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut()) else { return };
+        stage.promotion_check_ms = Some(check_ms);
+        self.promotions.insert((check_ms, stage.number));
+    }
+
+    /// Takes the next promotion timer that is due, and returns its id.
+    pub fn take_due_promotion(&mut self, now_ms: u64) -> Option<Arc<str>> {
+        self.next_promotion_ms().filter(|check_ms| *check_ms <= now_ms)?;
+        let (_, number) = self.promotions.pop_first()?;
+        self.by_number.get(&number).cloned()
+    }
+
+    /// Suspends the timeout while an EndTxn or InitProducerId is in flight, so that it cannot race with a commit.
+    pub fn stop_clock(&mut self, id: &str) {
+        let stage = self.by_id.get(id).and_then(Transaction::live);
+        if let Some(deadline) = stage.map(|stage| (stage.deadline_ms, stage.number)) {
+            self.deadlines.remove(&deadline);
+        }
+    }
+
+    /// Resumes the timeout after such a proposal left the stage unchanged.
+    pub fn start_clock(&mut self, id: &str) {
+        let stage = self.by_id.get(id).and_then(Transaction::live);
+        self.deadlines.extend(stage.map(|stage| (stage.deadline_ms, stage.number)));
+    }
+
+    /// Puts a live stage into every index.
+    pub fn list(&mut self, id: &Arc<str>) {
+        let Some(stage) = self.by_id.get(id).and_then(Transaction::live) else { return };
+        self.by_number.insert(stage.number, id.clone());
+        self.deadlines.insert((stage.deadline_ms, stage.number));
+        self.usage.replace(Usage::default(), stage.usage());
+        for group in stage.offsets.keys() {
+            self.by_group.entry(group.clone()).or_default().insert(id.clone());
+        }
+    }
+
+    /// Removes a stage from every index. Call this before its data is dropped.
+    pub fn unlist(&mut self, id: &str) {
+        let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref()) else { return };
+        self.by_number.remove(&stage.number);
+        self.deadlines.remove(&(stage.deadline_ms, stage.number));
+        if let Some(check_ms) = stage.promotion_check_ms {
+            self.promotions.remove(&(check_ms, stage.number));
+        }
+        self.usage.replace(stage.usage(), Usage::default());
+        let groups: Vec<Arc<str>> = stage.offsets.keys().cloned().collect();
+        self.leave_groups(id, &groups);
+    }
+
+    /// Removes the id from the index of these groups.
+    pub fn leave_groups(&mut self, id: &str, groups: &[Arc<str>]) {
+        for group in groups {
+            if let Some(ids) = self.by_group.get_mut(group) {
+                ids.remove(id);
+                if ids.is_empty() {
+                    self.by_group.remove(group);
+                }
+            }
+        }
+    }
+}
+
+/// The producer and connection of a transactional request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TxnCaller {
+    /// The producer id and epoch in the request.
+    pub producer: ProducerIdAndEpoch,
+    /// Whether the request's version is TV1.
+    pub tv1: bool,
+    /// The request's connection class.
+    pub class: Class,
+    /// The connection on which it arrived.
+    pub connection: ConnectionId,
+}
+
+/// Returns the id's replicated state if `producer` is its current producer id and epoch.
+pub(super) fn validate_producer(
+    state: Option<&TransactionalId>,
+    producer: ProducerIdAndEpoch,
+) -> Result<&TransactionalId, Refusal> {
+    match state {
+        Some(state) if state.producer == producer => Ok(state),
+        Some(state) if state.producer.producer_id == producer.producer_id => Err(Refusal::ProducerFenced),
+        Some(_) | None => Err(Refusal::InvalidProducerIdMapping),
+    }
+}
+
+/// For an id without a stage, returns whether an earlier leader may have acknowledged part of its transaction from
+/// memory.
+pub(super) fn is_lost(cx: &EventContext<'_>, id: &str, state: &TransactionalId, tv1: bool) -> bool {
+    let transactions = cx.machine.transactions();
+    state.open_begin.is_some()
+        || transactions.has_inherited_grant(id, cx.term)
+        || !tv1 && !transactions.is_clean(id, state, cx.term)
+}
+
+fn transactional_id(request: &Request) -> Option<&Arc<str>> {
+    match request {
+        Request::Produce(produce) => produce.transactional_id.as_ref(),
+        Request::InitProducerId(init) => init.transactional_id.as_ref(),
+        Request::AddPartitionsToTxn(add) => Some(&add.transactional_id),
+        Request::AddOffsetsToTxn(add) => Some(&add.transactional_id),
+        Request::TxnOffsetCommit(commit) => Some(&commit.transactional_id),
+        Request::EndTxn(end) => Some(&end.transactional_id),
+        Request::JoinGroup(_)
+        | Request::SyncGroup(_)
+        | Request::Heartbeat(_)
+        | Request::LeaveGroup(_)
+        | Request::ConsumerGroupHeartbeat(_)
+        | Request::OffsetCommit(_)
+        | Request::OffsetFetch(_)
+        | Request::ListGroups
+        | Request::DescribeGroups(_)
+        | Request::DescribeConsumerGroups(_)
+        | Request::DeleteGroups(_)
+        | Request::DeleteOffsets(_)
+        | Request::CreateTopics(_)
+        | Request::DeleteTopics(_)
+        | Request::DeleteRecords(_)
+        | Request::CreatePartitions(_)
+        | Request::AlterConfigs(_)
+        | Request::ListTransactions
+        | Request::DescribeTransactions(_) => None,
+    }
+}
+
+impl Leader {
+    /// Runs a request of a transactional producer, or queues it.
+    pub(super) fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
+        let Some(id) = transactional_id(&request).cloned() else { unreachable!("dispatched as transactional") };
+        if !self.earlier_terms.note(caller.connection) {
+            return cx.reply(token, Response::Close);
+        }
+        if self.handover == HandoverState::HandedOver {
+            return cx.reply(token, Response::Refused(Refusal::NotLeader));
+        }
+        if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
+            if transaction.is_blocked() {
+                return cx.reply(token, Response::Refused(Refusal::FateUnknown));
+            }
+            if transaction.waiting() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
+                return cx.reply(token, Response::Refused(Refusal::Overloaded));
+            }
+            // With other requests queued, an identical EndTxn may belong to the next TV1 transaction.
+            let pending_end = transaction.pending_end.as_mut().filter(|_| transaction.queue.is_empty());
+            if let Some(pending_end) = pending_end.filter(|pending_end| pending_end.is_same(&request)) {
+                return pending_end.waiters.push(token);
+            }
+            if !transaction.queue.is_empty() || transaction.must_wait(&request) {
+                let caller = caller.clone();
+                return transaction.queue.push_back(Queued { caller, token, request });
+            }
+        }
+        self.run(cx, &id, caller, token, request);
+    }
+
+    /// Runs the id's queued requests until one has to wait.
+    pub(super) fn run_queue(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+        while let Some(transaction) = self.transactions.by_id.get_mut(id) {
+            if transaction.is_blocked() {
+                return self.refuse_queue(cx, id, Refusal::FateUnknown);
+            }
+            let Some(next) = transaction.queue.pop_front() else { return };
+            // A queued retry joins the identical EndTxn that was just proposed.
+            if let Some(pending_end) =
+                transaction.pending_end.as_mut().filter(|pending_end| pending_end.is_same(&next.request))
+            {
+                pending_end.waiters.push(next.token);
+                continue;
+            }
+            if transaction.must_wait(&next.request) {
+                return transaction.queue.push_front(next);
+            }
+            self.run(cx, id, &next.caller, next.token, next.request);
+        }
+    }
+
+    /// Refuses all queued requests of the id.
+    pub(super) fn refuse_queue(&mut self, cx: &mut EventContext<'_>, id: &str, refusal: Refusal) {
+        let Some(transaction) = self.transactions.by_id.get_mut(id) else { return };
+        for queued in std::mem::take(&mut transaction.queue) {
+            cx.reply(queued.token, Response::Refused(refusal));
+        }
+    }
+
+    fn run(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
+        match request {
+            Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
+            Request::InitProducerId(init) => self.init_transactional(cx, id, token, &init),
+            Request::AddPartitionsToTxn(add) => self.add_partitions(cx, id, caller, token, add),
+            Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
+            Request::TxnOffsetCommit(commit) => self.stage_offsets(cx, id, caller, token, commit),
+            Request::EndTxn(end) => self.end_txn(cx, id, caller, token, &end),
+            Request::JoinGroup(_)
+            | Request::SyncGroup(_)
+            | Request::Heartbeat(_)
+            | Request::LeaveGroup(_)
+            | Request::ConsumerGroupHeartbeat(_)
+            | Request::OffsetCommit(_)
+            | Request::OffsetFetch(_)
+            | Request::ListGroups
+            | Request::DescribeGroups(_)
+            | Request::DescribeConsumerGroups(_)
+            | Request::DeleteGroups(_)
+            | Request::DeleteOffsets(_)
+            | Request::CreateTopics(_)
+            | Request::DeleteTopics(_)
+            | Request::DeleteRecords(_)
+            | Request::CreatePartitions(_)
+            | Request::AlterConfigs(_)
+            | Request::ListTransactions
+            | Request::DescribeTransactions(_) => unreachable!("dispatched as transactional"),
+        }
+    }
+
+    /// Records the connection of a validated request. Returns false for a stale TV1 request, which must not be
+    /// executed.
+    pub(super) fn is_in_time(&mut self, id: &Arc<str>, txn_caller: TxnCaller) -> bool {
+        let newest =
+            self.transactions.entry(id).connections.note(txn_caller.producer, txn_caller.class, txn_caller.connection);
+        newest || !txn_caller.tv1
+    }
+
+    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction.
+    pub(super) fn open_stage(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        txn_caller: TxnCaller,
+    ) -> Result<(), Refusal> {
+        let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
+        let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
+            if self.expiry.expiring.contains(id) {
+                return Err(Refusal::Overloaded);
+            }
+            // Close the stage of an older epoch. Its waiting requests get a retriable error.
+            for (token, _) in self.close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default() {
+                cx.reply(token, Response::Refused(Refusal::FateUnknown));
+            }
+            let lost = is_lost(cx, id, state, txn_caller.tv1);
+            if !lost && self.transactions.by_number.len() >= limits::STAGES_MAX {
+                return Err(Refusal::Overloaded);
+            }
+            let number = self.transactions.next_number();
+            let deadline_ms = cx.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
+            let mut stage = Stage::new(txn_caller.producer, number, cx.now, deadline_ms);
+            if lost {
+                stage.abort(AbortCause::LeaderLost);
+                self.aborts.report(id, AbortCause::LeaderLost);
+            } else if !self.opens_in_memory(cx, id, txn_caller.tv1) {
+                stage.steps = Some(Steps::default());
+            }
+            let promotion_ms = self.promotion_ms(&stage).filter(|_| !lost);
+            self.transactions.entry(id).stage = Some(stage);
+            self.transactions.list(id);
+            if let Some(check_ms) = promotion_ms {
+                self.transactions.check_promotion_at(id, check_ms);
+            }
+        }
+        let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
+        if txn_caller.tv1 && !stage.gated {
+            stage.gated = true;
+            // A logged stage needs no begin marker: its steps show that it was open.
+            if stage.is_live() && stage.steps.is_none() {
+                let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
+                let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
+                stage.begin = Begin::Proposed(ticket);
+            }
+        }
+        Ok(())
+    }
+
+    /// Acknowledges a staged request: at once, when the begin marker is applied, or when the log has what it staged.
+    pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
+        let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut());
+        match stage {
+            Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
+            Some(stage) if matches!(stage.begin, Begin::Proposed(_)) => {
+                if stage.acks.len() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
+                    return cx.reply(token, Response::Refused(Refusal::Overloaded));
+                }
+                stage.acks.push((token, response));
+            }
+            Some(stage) => {
+                (stage.acknowledged, stage.active_ms) = (true, cx.now.mono_ms);
+                cx.reply(token, response);
+            }
+            None => cx.reply(token, response),
+        }
+    }
+
+    /// Removes the stage of a transaction that has ended or never began.
+    pub(super) fn close_stage(&mut self, id: &str) -> Option<Stage> {
+        if self.transactions.by_id.get(id)?.live().is_some() {
+            self.transactions.unlist(id);
+        }
+        self.transactions.free_aborted_offsets(id);
+        let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
+        self.admission.ended(stage.producer.producer_id);
+        Some(stage)
+    }
+}
+
+impl PendingEndTxn {
+    /// Returns whether `request` is a retry of the EndTxn in flight.
+    fn is_same(&self, request: &Request) -> bool {
+        let Request::EndTxn(end) = request else { return false };
+        let same = PendingEndKind::End { producer: end.producer, commit: end.commit, bump: end.version >= 5 };
+        self.kind == same && !self.unknown
+    }
+}

@@ -1,0 +1,260 @@
+//! Decides whether an open transaction is kept in the leader's memory or in the Raft log (`katomic.txn.staging`).
+//!
+//! Under `auto`, memory is only for *busy* producers: those with three short commits in a row, whose client can repeat
+//! a lost transaction. A TV2 producer also needs a *grant* (`state/grants.rs`), a replicated permission that comes with
+//! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
+//! because each of its in-memory transactions writes a begin marker.
+//!
+//! A grant is revoked by InitProducerId, by a promotion, when its id is idle, and before a planned stop.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use crate::config::limits;
+use crate::leader::proposals::Purpose;
+use crate::leader::request::Caller;
+use crate::leader::{EventContext, Leader};
+use crate::state::Machine;
+use crate::state::command::{Command, FeatureLevel};
+
+/// Short commits in a row that make a producer busy.
+const BUSY_AFTER_COMMITS: u8 = 3;
+/// Time without a transaction after which a producer is idle. With the sweep, its grant is gone within 10 s.
+const IDLE_MS: u64 = 9_000;
+/// How often grants are checked for idle producers, and how soon a revocation that was not applied is repeated.
+const SWEEP_MS: u64 = 500;
+/// The base threshold: a transaction is short below this time, and a client is silent beyond it.
+const THRESHOLD_MS: u64 = 100;
+/// The upper limit of that threshold, which grows with commit latency.
+const THRESHOLD_MS_MAX: u64 = 2_000;
+/// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
+const TIMEOUT_MS_MAX: i32 = 60_000;
+/// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
+const LOGGED_ID_PREFIXES: [&str; 2] = ["jet.job-", "connect-cluster-"];
+
+/// How a leader stages transactions, beyond [`LeaderSettings`](crate::leader::LeaderSettings).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StagingSettings {
+    /// `katomic.txn.staging=auto`. [`replicated_staging`](crate::leader::LeaderSettings::replicated_staging) takes precedence.
+    pub auto: bool,
+    /// `katomic.txn.logged.id.prefixes`: transactional ids whose transactions are always logged.
+    pub logged_id_prefixes: Vec<String>,
+    /// `katomic.txn.bytes.max`: the size limit of one transaction.
+    pub txn_bytes_max: usize,
+}
+
+impl Default for StagingSettings {
+    fn default() -> Self {
+        Self { auto: false, logged_id_prefixes: Vec::new(), txn_bytes_max: limits::TXN_BYTES_DEFAULT }
+    }
+}
+
+/// The value of `katomic.txn.staging` for one term.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::leader) enum Mode {
+    Auto,
+    Memory,
+    #[default]
+    Replicated,
+}
+
+/// Counts for metrics about where transactions are kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StagingStats {
+    /// Commits of logged transactions.
+    pub logged_commits: u64,
+    /// Transactions moved from memory to the log.
+    pub promotions: u64,
+    /// Duplicates that logged transactions stored, because the original was committed after their step.
+    pub stored_duplicates: u64,
+    /// Gauge: bytes of open logged transactions.
+    pub logged_bytes: u64,
+    /// Aborts by the broker, in the order of [`AbortCause::ALL`].
+    pub aborts: [u64; AbortCause::ALL.len()],
+}
+
+/// The recent transactions of one id in this term.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Activity {
+    /// Short commits in a row, up to [`BUSY_AFTER_COMMITS`].
+    short_commits: u8,
+    /// When its last EndTxn was proposed.
+    ended_ms: u64,
+    /// A revocation of its grant is not repeated before this time.
+    revoking_until_ms: u64,
+}
+
+impl Activity {
+    /// Resets the count, so that the producer is no longer busy.
+    pub fn reset(&mut self) {
+        self.short_commits = 0;
+    }
+
+    fn is_idle(&self, now_ms: u64) -> bool {
+        now_ms >= self.ended_ms + IDLE_MS
+    }
+
+    fn is_busy(&self, now_ms: u64) -> bool {
+        self.short_commits >= BUSY_AFTER_COMMITS && !self.is_idle(now_ms)
+    }
+}
+
+/// The placement state of one term.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Placement {
+    /// Fixed when the term begins.
+    pub mode: Mode,
+    /// Ids that hold a grant of this term, or whose granting commit is in flight. The sweep removes the others.
+    pub granted: BTreeSet<Arc<str>>,
+    /// When the next sweep of `granted` is due.
+    pub sweep_ms: Option<u64>,
+    /// Eight times the moving average of the time that an EndTxn entry takes.
+    latency_x8_ms: u64,
+}
+
+impl Placement {
+    /// Notes how long an EndTxn entry took.
+    pub fn note_latency(&mut self, latency_ms: u64) {
+        self.latency_x8_ms = self.latency_x8_ms - self.latency_x8_ms / 8 + latency_ms;
+    }
+
+    /// Returns the time below which a transaction is short, and beyond which its client is silent.
+    ///
+    /// It grows with the log's latency. Otherwise an overloaded leader would log more transactions and slow down
+    /// further.
+    pub fn threshold_ms(&self) -> u64 {
+        (THRESHOLD_MS + self.latency_x8_ms).min(THRESHOLD_MS_MAX)
+    }
+}
+
+/// Returns whether this client reports a lost transaction as an abortable error, and its application then repeats it.
+fn repeats_lost_transactions(caller: &Caller) -> bool {
+    let software = &*caller.software;
+    let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka-");
+    let is_framework = caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
+    (is_librdkafka || matches!(software, "apache-kafka-java" | "kgo" | "sarama")) && !is_framework
+}
+
+impl Leader {
+    /// Replaces the staging settings. A change of mode takes effect in the next term.
+    pub fn change_staging(&mut self, staging: StagingSettings) {
+        self.staging = staging;
+    }
+
+    /// Returns counts for metrics.
+    pub(crate) fn staging_stats(&self) -> StagingStats {
+        let logged_bytes = self.transactions.usage.logged_bytes as u64;
+        StagingStats { logged_bytes, aborts: self.aborts.counts, ..self.staging_stats }
+    }
+
+    /// Fixes the mode of a term that starts.
+    pub(in crate::leader) fn start_placement(&mut self, cx: &mut EventContext<'_>) {
+        let mode = match (self.settings.replicated_staging, self.staging.auto) {
+            (true, _) => Mode::Replicated,
+            (false, true) => Mode::Auto,
+            (false, false) => Mode::Memory,
+        };
+        self.placement = Placement { mode, ..Placement::default() };
+        self.declare_staging(cx);
+    }
+
+    /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
+    pub(in crate::leader) fn mode(&self, machine: &Machine) -> Mode {
+        if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
+    }
+
+    /// Proposes this leader's staging mode, unless the log has it already. A repeated entry changes nothing.
+    pub(in crate::leader) fn declare_staging(&mut self, cx: &mut EventContext<'_>) {
+        let replicated = self.mode(cx.machine) != Mode::Memory;
+        if cx.machine.transactions().staging_is_replicated() != replicated {
+            self.proposals.propose(cx, Command::TxnStaging { replicated }, Purpose::Nothing);
+        }
+    }
+
+    /// Returns whether a transaction that this id opens now is kept in memory.
+    pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
+        let transactions = cx.machine.transactions();
+        match self.mode(cx.machine) {
+            _ if self.is_draining() => false,
+            Mode::Replicated => false,
+            Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
+            Mode::Auto => {
+                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
+                busy && (tv1 || transactions.grant(id) == Some(cx.term))
+            }
+        }
+    }
+
+    /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
+    pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
+        if self.mode(cx.machine) != Mode::Auto {
+            return false;
+        }
+        let (now_ms, threshold_ms) = (cx.now.mono_ms, self.placement.threshold_ms());
+        let eligible = !self.is_draining() && self.is_eligible(cx.machine, id, caller);
+        let transaction = self.transactions.entry(id);
+        let stage = transaction.live();
+        let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
+        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
+        let activity = &mut transaction.activity;
+        activity.short_commits = match (eligible, in_memory, short) {
+            (true, true, _) => BUSY_AFTER_COMMITS,
+            (true, false, true) if activity.is_idle(now_ms) => 1,
+            (true, false, true) => (activity.short_commits + 1).min(BUSY_AFTER_COMMITS),
+            (true, false, false) | (false, ..) => 0,
+        };
+        activity.ended_ms = now_ms;
+        activity.is_busy(now_ms)
+    }
+
+    fn is_eligible(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
+        repeats_lost_transactions(caller)
+            && machine.transactions().get(id).is_some_and(|state| state.timeout_ms <= TIMEOUT_MS_MAX)
+            && !LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix))
+            && !self.is_listed(id)
+    }
+
+    fn is_listed(&self, id: &str) -> bool {
+        self.staging.logged_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+    }
+
+    /// Notes that a commit with a grant is proposed.
+    pub(super) fn note_grant(&mut self, cx: &EventContext<'_>, id: &Arc<str>) {
+        self.placement.granted.insert(id.clone());
+        self.placement.sweep_ms.get_or_insert(cx.now.mono_ms + SWEEP_MS);
+    }
+
+    /// Revokes the grants of idle ids, or of all ids before a planned stop.
+    ///
+    /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
+    /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
+    pub(in crate::leader) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
+        let (now_ms, draining) = (cx.now.mono_ms, self.is_draining());
+        let (mut ids, mut bytes) = (Vec::new(), 0);
+        self.placement.granted.retain(|id| {
+            let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
+            if transaction.pending_end.is_some() {
+                return true;
+            }
+            if cx.machine.transactions().grant(id) != Some(cx.term) {
+                return false;
+            }
+            let activity = &mut transaction.activity;
+            let due = (draining || activity.is_idle(now_ms)) && now_ms >= activity.revoking_until_ms;
+            if due && transaction.stage.is_none() && bytes < limits::EXPIRED_NAME_BYTES_MAX {
+                activity.reset();
+                activity.revoking_until_ms = now_ms + SWEEP_MS;
+                bytes += id.len() + size_of::<u32>();
+                ids.push(id.to_string());
+            }
+            true
+        });
+        if !ids.is_empty() {
+            self.proposals.propose(cx, Command::RevokeGrants(ids), Purpose::Nothing);
+        }
+        let next_ms = if bytes < limits::EXPIRED_NAME_BYTES_MAX { now_ms + SWEEP_MS } else { now_ms };
+        self.placement.sweep_ms = (!self.placement.granted.is_empty()).then_some(next_ms);
+    }
+}

@@ -1,0 +1,230 @@
+//! Writes a logged transaction to the Raft log in steps, so that it survives this leader (see `state/stages.rs`).
+//!
+//! A step is an entry with everything that the transaction staged since the previous step. Each acknowledgement waits
+//! until its step is applied. A stage has one step in flight at a time, and requests that arrive meanwhile share the
+//! next.
+//!
+//! An abort by the broker is a step too. Until it is applied, no batch is acknowledged and dropped, because the next
+//! leader could commit the transaction without that batch.
+//!
+//! A new leader resumes every stage in the log, regardless of its own `katomic.txn.staging`.
+
+mod queue;
+
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::stage::Stage;
+use super::{Transaction, Transactions};
+use crate::config::limits;
+use crate::leader::proposals::Purpose;
+use crate::leader::request::{Response, Token};
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::{Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
+use crate::types::{LogIndex, Refusal};
+pub(in crate::leader) use queue::{Arrival, Steps};
+
+impl Transactions {
+    /// Aborts a live stage and takes it out of every index. OffsetFetch waits for the offsets of a logged one until the
+    /// log has the abort, because the next leader might still commit them.
+    pub fn abort(&mut self, id: &Arc<str>, cause: AbortCause) {
+        self.unlist(id);
+        let Some(stage) = self.stage_mut(id) else { return };
+        let groups: Vec<Arc<str>> = stage.offsets.keys().cloned().collect();
+        stage.abort(cause);
+        let Some(steps) = &mut stage.steps else { return };
+        steps.aborted_groups.clone_from(&groups);
+        for group in groups {
+            self.by_group.entry(group).or_default().insert(id.clone());
+        }
+    }
+
+    /// Unlists the aborted offsets once the abort is logged or the transaction has ended. Returns whether an
+    /// OffsetFetch may be waiting for that.
+    pub fn free_aborted_offsets(&mut self, id: &str) -> bool {
+        let steps = self.stage_mut(id).and_then(|stage| stage.steps.as_mut());
+        let groups = steps.map(|steps| std::mem::take(&mut steps.aborted_groups)).unwrap_or_default();
+        self.leave_groups(id, &groups);
+        !groups.is_empty()
+    }
+
+    /// Returns the stages with offsets of this group whose abort the log does not have yet.
+    fn aborting<'a>(&'a self, group: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Transaction, &'a Steps)> {
+        self.by_group.get(group).into_iter().flatten().filter_map(|id| {
+            let transaction = self.by_id.get(id)?;
+            let stage = transaction.stage.as_ref().filter(|stage| !stage.is_live())?;
+            Some((id, transaction, stage.steps.as_ref()?))
+        })
+    }
+}
+
+/// Returns the entry for a step. At feature level 0 nothing is promoted, and the step's log index stamps its offsets.
+fn step_command(level: FeatureLevel, stamped: StampedStep) -> Command {
+    if level >= FeatureLevel::RESTARTS {
+        return Command::StampedStep(stamped);
+    }
+    let staged = stamped.offsets.into_iter().map(|of| of.staged);
+    let offsets = staged.map(|staged| GroupOffsets { group: staged.group, offsets: staged.offsets }).collect();
+    Command::TxnStep(TxnStep { offsets, ..stamped.step })
+}
+
+impl Leader {
+    /// Resumes the logged transactions when a term starts, each with its full timeout.
+    pub(in crate::leader) fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
+        let machine = cx.machine;
+        for (id, _) in machine.transactions().replicated_stages() {
+            self.recover(cx, &id.into(), None);
+        }
+    }
+
+    /// Rebuilds the id's stage from the replicated state, or removes it if the log has none.
+    fn recover(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, deadline_ms: Option<u64>) {
+        self.close_stage(id);
+        let transactions = cx.machine.transactions();
+        let (Some(state), Some(replicated)) = (transactions.get(id), transactions.replicated_stage(id)) else { return };
+        let timeout_ms = u64::try_from(state.timeout_ms).unwrap_or(0);
+        let deadline_ms = deadline_ms.unwrap_or(cx.now.mono_ms + timeout_ms);
+        let mut stage = Stage::new(replicated.producer, self.transactions.next_number(), cx.now, deadline_ms);
+        stage.recover(cx.machine, id, replicated);
+        self.transactions.entry(id).stage = Some(stage);
+        self.transactions.list(id);
+    }
+
+    /// Sends a response once everything staged before it is applied.
+    pub(super) fn acknowledge_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        token: Token,
+        response: Response,
+    ) {
+        let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.steps.as_mut()) else { return };
+        steps.arrive(Arrival::Ack(token, response));
+        self.write_step(cx, id);
+    }
+
+    /// Proposes the next step of a logged stage, unless one is in flight.
+    pub(super) fn write_step(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+        let Some(stage) = self.transactions.stage_mut(id) else { return };
+        let Some(steps) = stage.steps.as_mut().filter(|steps| steps.in_flight.is_none()) else { return };
+        let (stamped, acks) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
+        let Some(mut stamped) = stamped else {
+            return acks.into_iter().for_each(|(token, response)| cx.reply(token, response));
+        };
+        stage.acks = acks;
+        self.stats.duplicates +=
+            crate::leader::produce::dedupe::deduplicate_step(cx, &mut stamped.step.batches, &mut stage.logged_keys);
+        steps.note_proposed(&stamped.step.batches);
+        let command = step_command(cx.machine.feature_level(), stamped);
+        steps.in_flight = Some(self.proposals.propose(cx, command, Purpose::Step(id.clone())));
+    }
+
+    /// Answers the requests that waited for a step, and proposes the next.
+    pub(in crate::leader) fn step_applied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+        (index, outcome): (LogIndex, &Outcome),
+    ) {
+        if let Outcome::Staged(Err(refusal)) = outcome {
+            return self.step_lost(cx, id, ticket, *refusal);
+        }
+        let Some(stage) = self.stage_of_step(id, ticket) else { return };
+        for (token, response) in std::mem::take(&mut stage.acks) {
+            cx.reply_applied(token, response);
+        }
+        let live = stage.is_live();
+        let Some(steps) = &mut stage.steps else { return };
+        steps.note_applied(index);
+        let abort_is_logged = !live && !steps.owes_abort();
+        self.stats.raft_entries += 1;
+        if abort_is_logged && self.transactions.free_aborted_offsets(id) {
+            self.answer_fetches(cx);
+        }
+        self.write_step(cx, id);
+        self.run_queue(cx, id);
+    }
+
+    /// Handles a step that was discarded or refused.
+    ///
+    /// An ordinary step was not acknowledged yet, so the stage reverts to the logged state and the client retries. A
+    /// step of a promotion held acknowledged data, so the transaction is aborted. The abort is written with the next
+    /// request, or by the periodic expiry check.
+    pub(in crate::leader) fn step_lost(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        ticket: Ticket,
+        refusal: Refusal,
+    ) {
+        let Some(stage) = self.stage_of_step(id, ticket) else { return };
+        for (token, _) in stage.take_acks() {
+            cx.reply(token, Response::Refused(refusal));
+        }
+        let (aborted, deadline_ms) = (stage.aborted, stage.deadline_ms);
+        let cause = match stage.steps.as_mut().filter(|steps| steps.promoting) {
+            Some(steps) => {
+                steps.rewind(cx.machine.transactions().replicated_stage(id).map(|replicated| replicated.named()));
+                Some(aborted.unwrap_or(AbortCause::EntryLost))
+            }
+            None => {
+                self.recover(cx, id, Some(deadline_ms));
+                aborted
+            }
+        };
+        if let Some(cause) = cause.filter(|_| self.transactions.live(id).is_some()) {
+            self.transactions.abort(id, cause);
+            if aborted.is_none() {
+                self.aborts.report(id, cause);
+            }
+        }
+        self.answer_fetches(cx);
+        self.refuse_queue(cx, id, refusal);
+    }
+
+    /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
+    pub(in crate::leader) fn step_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
+        let Some(stage) = self.stage_of_step(id, ticket) else { return };
+        stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
+        for (token, _) in stage.take_acks() {
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
+        }
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+        self.answer_fetches(cx);
+    }
+
+    /// Proposes again the lost aborts that an OffsetFetch of this group would wait for.
+    pub(in crate::leader) fn write_lost_aborts(&mut self, cx: &mut EventContext<'_>, group: &str) {
+        let aborting =
+            self.transactions.aborting(group).filter(|(_, transaction, _)| transaction.pending_end.is_none());
+        let ids: Vec<Arc<str>> = aborting.map(|(id, ..)| id.clone()).collect();
+        ids.iter().for_each(|id| self.write_step(cx, id));
+    }
+
+    /// Repeats lost proposals that no request waits for: the staging mode, and aborts. Without the abort, the log would
+    /// keep the batches of a client that is gone.
+    pub(in crate::leader) fn write_again(&mut self, cx: &mut EventContext<'_>) {
+        self.declare_staging(cx);
+        let is_lost = |transaction: &Transaction| {
+            let steps = transaction.stage.as_ref().and_then(|stage| stage.steps.as_ref());
+            steps.is_some_and(|steps| steps.in_flight.is_none() && steps.owes_abort())
+                && transaction.pending_end.is_none()
+        };
+        let lost = self.transactions.by_id.iter().filter(|(_, transaction)| is_lost(transaction));
+        let capacity = limits::PROPOSALS_IN_FLIGHT_MAX.saturating_sub(self.proposals.len());
+        let ids: Vec<Arc<str>> = lost.map(|(id, _)| id.clone()).take(capacity).collect();
+        ids.iter().for_each(|id| self.write_step(cx, id));
+    }
+
+    /// Returns whether an abort with offsets of this group is not logged yet, and whether one was lost or timed out.
+    pub(in crate::leader) fn abort_in_flight(&self, group: &str) -> (bool, bool) {
+        let lost = self.transactions.aborting(group).map(|(.., steps)| steps.unknown || steps.in_flight.is_none());
+        lost.fold((false, false), |(_, unknown), lost| (true, unknown || lost))
+    }
+
+    fn stage_of_step(&mut self, id: &str, ticket: Ticket) -> Option<&mut Stage> {
+        let stage = self.transactions.stage_mut(id)?;
+        Some(stage).filter(|stage| stage.steps.as_ref().is_some_and(|steps| steps.in_flight == Some(ticket)))
+    }
+}

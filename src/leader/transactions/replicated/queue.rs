@@ -1,0 +1,201 @@
+//! The queue of what a logged stage has not proposed yet, and the count and checksum of the steps that it has proposed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::config::limits;
+use crate::leader::Ticket;
+use crate::leader::request::{Response, Token};
+use crate::leader::transactions::stage::StagedOffset;
+use crate::state::command::{Batch, Chunks, MemberOffsets, StagedOffsets, StagingMember, StampedStep, TxnStep};
+use crate::state::transactions::chunks_crc;
+use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
+
+/// An item in the queue: data to write, or a response to send.
+#[derive(Debug)]
+pub(in crate::leader) enum Arrival {
+    Partition(TopicPartition),
+    Group(Arc<str>),
+    Offset(StagedOffset),
+    Batch(Batch),
+    Abort,
+    /// Marks the end of the data that was staged in memory before a promotion.
+    Promoted,
+    /// Sent once everything queued before it is applied.
+    Ack(Token, Response),
+}
+
+impl Arrival {
+    /// Returns its size in an entry.
+    fn size_bytes(&self) -> usize {
+        let bytes = match self {
+            Arrival::Group(group) => group.len(),
+            Arrival::Offset(StagedOffset { write, member, .. }) => {
+                member.group.len() + member.member_id.len() + write.metadata.len()
+            }
+            Arrival::Batch(batch) => batch.size_bytes(),
+            Arrival::Partition(_) | Arrival::Abort => 0,
+            Arrival::Ack(..) | Arrival::Promoted => return 0,
+        };
+        bytes + limits::ENTRY_OVERHEAD_BYTES
+    }
+}
+
+/// The steps of one stage. The queue is bounded by the requests that wait for it
+/// ([`limits::QUEUED_PER_TRANSACTIONAL_ID_MAX`]), and none is accepted after a step has timed out.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Steps {
+    waiting: VecDeque<Arrival>,
+    acks: usize,
+    /// The index of the first step, once it is applied.
+    stage_id: Option<LogIndex>,
+    /// Steps proposed.
+    count: u32,
+    /// CRC-32C over their batches, in order.
+    crc: u32,
+    /// [`Arrival::Promoted`] is still in the queue.
+    partial: bool,
+    /// The log does not have everything that was acknowledged from memory yet.
+    pub promoting: bool,
+    /// The step in flight. The next waits for it.
+    pub in_flight: Option<Ticket>,
+    /// The step in flight timed out.
+    pub unknown: bool,
+    /// Groups whose staged offsets were dropped by an abort that is not logged yet.
+    pub aborted_groups: Vec<Arc<str>>,
+}
+
+impl Steps {
+    /// Returns the steps of a stage that is promoted with this content.
+    pub fn promoting(content: impl Iterator<Item = Arrival>) -> Self {
+        Self {
+            waiting: content.chain([Arrival::Promoted]).collect(),
+            partial: true,
+            promoting: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the state for continuing after the steps that are already logged.
+    pub fn continuing(logged: Chunks) -> Self {
+        Self { stage_id: Some(logged.stage_id), count: logged.count, crc: logged.crc, ..Self::default() }
+    }
+
+    /// Returns the stage id, step count and checksum that the commit entry must carry.
+    pub fn named(&self) -> Option<Chunks> {
+        self.stage_id.map(|stage_id| Chunks { stage_id, count: self.count, crc: self.crc })
+    }
+
+    /// Queues data to write, or a response.
+    pub fn arrive(&mut self, arrival: Arrival) {
+        self.acks += usize::from(matches!(arrival, Arrival::Ack(..)));
+        self.waiting.push_back(arrival);
+    }
+
+    /// Replaces all queued data with an abort.
+    pub fn abort(&mut self) {
+        self.waiting.retain(|arrival| matches!(arrival, Arrival::Ack(..)));
+        self.waiting.push_front(Arrival::Abort);
+        self.partial = false;
+    }
+
+    /// Falls back to the steps that the log has after a step of a promotion was lost. Only the abort can follow them.
+    pub fn rewind(&mut self, logged: Option<Chunks>) {
+        let aborted_groups = std::mem::take(&mut self.aborted_groups);
+        *self = Self { promoting: true, aborted_groups, ..logged.map(Self::continuing).unwrap_or_default() };
+        self.abort();
+    }
+
+    /// Counts the responses that wait for steps that are not proposed yet.
+    pub fn acks(&self) -> usize {
+        self.acks
+    }
+
+    /// Returns whether an abort waits for its step.
+    pub fn owes_abort(&self) -> bool {
+        matches!(self.waiting.front(), Some(Arrival::Abort))
+    }
+
+    /// Takes the responses that wait for steps that are not proposed yet.
+    pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
+        self.acks = 0;
+        let mut acks = Vec::new();
+        for arrival in std::mem::take(&mut self.waiting) {
+            match arrival {
+                Arrival::Ack(token, response) => acks.push((token, response)),
+                other => self.waiting.push_back(other),
+            }
+        }
+        acks
+    }
+
+    /// Takes the next step, up to `capacity` bytes, and the responses to send when it is applied.
+    ///
+    /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the response
+    /// to EndTxn depends on whether a transaction is open.
+    pub fn take(
+        &mut self,
+        id: &str,
+        producer: ProducerIdAndEpoch,
+        mut capacity: usize,
+    ) -> (Option<StampedStep>, Vec<(Token, Response)>) {
+        let mut step = TxnStep {
+            transactional_id: id.to_owned(),
+            producer,
+            stage_id: self.stage_id,
+            number: self.count,
+            doomed: false,
+            partitions: Vec::new(),
+            groups: Vec::new(),
+            offsets: Vec::new(),
+            batches: Vec::new(),
+        };
+        let (mut offsets, mut acks, mut is_empty) = (Vec::new(), Vec::new(), true);
+        while let Some(next) = self.waiting.pop_front() {
+            let cost = next.size_bytes();
+            // An item larger than the entry size limit gets a step of its own.
+            if cost > capacity && !is_empty {
+                self.waiting.push_front(next);
+                break;
+            }
+            capacity = capacity.saturating_sub(cost);
+            is_empty &= cost == 0;
+            match next {
+                Arrival::Partition(at) => step.partitions.push(at),
+                Arrival::Group(group) => step.groups.push(group.to_string()),
+                Arrival::Offset(offset) => push_offset(&mut offsets, offset),
+                Arrival::Batch(batch) => step.batches.push(batch),
+                Arrival::Abort => step.doomed = true,
+                Arrival::Promoted => self.partial = false,
+                Arrival::Ack(token, response) => acks.push((token, response)),
+            }
+        }
+        self.acks -= acks.len();
+        let is_needed = !is_empty || self.stage_id.is_none();
+        (is_needed.then_some(StampedStep { step, offsets, partial: self.partial }), acks)
+    }
+
+    /// Counts a step with these batches.
+    pub fn note_proposed(&mut self, batches: &[Batch]) {
+        self.count += 1;
+        self.crc = chunks_crc(self.crc, batches);
+    }
+
+    /// Notes that the step in flight was applied at `index`.
+    pub fn note_applied(&mut self, index: LogIndex) {
+        (self.in_flight, self.unknown) = (None, false);
+        self.stage_id.get_or_insert(index);
+        self.promoting &= self.partial || self.owes_abort();
+    }
+}
+
+/// Adds an offset to the list of its stamp.
+fn push_offset(lists: &mut Vec<MemberOffsets>, StagedOffset { write, member, stamp }: StagedOffset) {
+    match lists.last_mut().filter(|last| last.staged.staged_at == stamp) {
+        Some(last) => last.staged.offsets.push(write),
+        None => lists.push(MemberOffsets {
+            staged: StagedOffsets { group: member.group.to_string(), staged_at: stamp, offsets: vec![write] },
+            member: StagingMember { member_id: member.member_id.to_string(), generation: member.generation },
+        }),
+    }
+}

@@ -1,0 +1,356 @@
+//! A stage: the batches and group offsets of one open transaction on the leader.
+//!
+//! An in-memory stage holds the record bytes until its commit. A logged stage passes them to its [`Steps`], which write
+//! them to the Raft log, and keeps only what it needs to detect retries and sequence gaps. This file proposes nothing.
+
+mod partition;
+mod recover;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::replicated::{Arrival, Steps};
+use crate::config::limits;
+use crate::leader::Ticket;
+use crate::leader::request::{MemberRef, Response, Token};
+use crate::state::Machine;
+use crate::state::command::{Batch, OffsetWrite, StagedOffsets, TxnCommit, TxnFence};
+use crate::types::keys::KeySet;
+use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
+pub(in crate::leader) use partition::Inserted;
+use partition::StagedPartition;
+
+/// The state of a TV1 transaction's begin marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::leader) enum Begin {
+    /// Not proposed: the transaction is TV2, logged, or was aborted from the start.
+    Absent,
+    /// Proposed: every acknowledgement waits.
+    Proposed(Ticket),
+    /// Proposed and timed out. It may still be applied.
+    Unknown(Ticket),
+    /// Applied. Its log index identifies the transaction.
+    Applied(LogIndex),
+}
+
+/// An offset staged for a group.
+#[derive(Clone, Debug)]
+pub(in crate::leader) struct StagedOffset {
+    /// What to commit.
+    pub write: OffsetWrite,
+    /// The group and the member that staged it, with the member's generation at that time.
+    pub member: MemberRef,
+    /// Orders it among the other commits of its partition.
+    pub stamp: LogIndex,
+}
+
+/// Returns the bytes that a staged offset takes in memory and in its entry. The group name may be stored with each one.
+pub(super) fn offset_cost(group: &str, write: &OffsetWrite) -> usize {
+    group.len() + write.metadata.len() + limits::STAGED_OVERHEAD_BYTES
+}
+
+/// The memory that stages use, for enforcing limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::leader) struct Usage {
+    /// Bytes of in-memory stages.
+    pub memory_bytes: usize,
+    /// Bytes of logged stages.
+    pub logged_bytes: usize,
+    /// Memory that each node needs to keep track of the logged batches.
+    pub index_bytes: usize,
+}
+
+impl Usage {
+    /// Replaces one stage's share of a sum.
+    pub fn replace(&mut self, old: Self, new: Self) {
+        self.memory_bytes = self.memory_bytes + new.memory_bytes - old.memory_bytes;
+        self.logged_bytes = self.logged_bytes + new.logged_bytes - old.logged_bytes;
+        self.index_bytes = self.index_bytes + new.index_bytes - old.index_bytes;
+    }
+}
+
+/// One open transaction.
+#[derive(Debug)]
+pub(in crate::leader) struct Stage {
+    /// The producer id and epoch that opened it.
+    pub producer: ProducerIdAndEpoch,
+    /// It contains a TV1 request, so it needs a begin marker while it is in memory.
+    pub gated: bool,
+    /// The state of that marker.
+    pub begin: Begin,
+    /// If set, the transaction is abort-only and its data has been freed.
+    pub aborted: Option<AbortCause>,
+    /// The group expelled a member that staged offsets in it.
+    pub member_expelled: bool,
+    /// It may have acknowledged sequences that it has no record of.
+    pub skips_unknown: bool,
+    /// Order of opening.
+    pub number: u64,
+    /// When it was opened (monotonic).
+    pub opened_ms: u64,
+    /// When it was opened (wall clock), for DescribeTransactions.
+    pub opened_wall_ms: i64,
+    /// When it times out (monotonic).
+    pub deadline_ms: u64,
+    /// When its client last got an answer from memory (monotonic).
+    pub active_ms: u64,
+    /// When it is checked for promotion next (monotonic).
+    pub promotion_check_ms: Option<u64>,
+    /// Whether any of its requests was acknowledged from memory.
+    pub acknowledged: bool,
+    /// Partitions added by AddPartitionsToTxn.
+    pub added_partitions: BTreeSet<TopicPartition>,
+    /// Groups added by AddOffsetsToTxn.
+    pub added_groups: BTreeSet<Arc<str>>,
+    partitions: BTreeMap<TopicPartition, StagedPartition>,
+    /// Offsets by group.
+    pub offsets: BTreeMap<Arc<str>, BTreeMap<TopicPartition, StagedOffset>>,
+    /// Bytes of everything staged, including overhead.
+    pub bytes: usize,
+    /// Memory needed to index its batches once they are logged.
+    pub index_bytes: usize,
+    /// Record bytes and metadata that its commit entry carries if it stays in memory.
+    pub entry_bytes: usize,
+    /// The part of `entry_bytes` that is offsets. The commit of a logged stage carries these too.
+    pub offset_bytes: usize,
+    /// Deduplication keys of the records in its steps.
+    pub logged_keys: BTreeMap<TopicPartition, KeySet>,
+    /// Responses that wait for the begin marker or for the step in flight.
+    pub acks: Vec<(Token, Response)>,
+    /// Present if the stage is logged or being promoted.
+    pub steps: Option<Steps>,
+}
+
+impl Stage {
+    /// Creates an empty stage.
+    pub fn new(producer: ProducerIdAndEpoch, number: u64, opened: Now, deadline_ms: u64) -> Self {
+        Self {
+            producer,
+            gated: false,
+            begin: Begin::Absent,
+            aborted: None,
+            member_expelled: false,
+            skips_unknown: false,
+            number,
+            opened_ms: opened.mono_ms,
+            opened_wall_ms: opened.wall_ms,
+            deadline_ms,
+            active_ms: opened.mono_ms,
+            promotion_check_ms: None,
+            acknowledged: false,
+            added_partitions: BTreeSet::new(),
+            added_groups: BTreeSet::new(),
+            partitions: BTreeMap::new(),
+            offsets: BTreeMap::new(),
+            bytes: 0,
+            index_bytes: 0,
+            entry_bytes: 0,
+            offset_bytes: 0,
+            logged_keys: BTreeMap::new(),
+            acks: Vec::new(),
+            steps: None,
+        }
+    }
+
+    /// Returns whether it may still commit.
+    pub fn is_live(&self) -> bool {
+        self.aborted.is_none()
+    }
+
+    /// Returns whether the log has everything that was acknowledged to the client.
+    pub fn is_logged(&self) -> bool {
+        self.steps.as_ref().is_some_and(|steps| !steps.promoting)
+    }
+
+    /// Returns its memory usage.
+    pub fn usage(&self) -> Usage {
+        match self.steps {
+            Some(_) => Usage { memory_bytes: 0, logged_bytes: self.bytes, index_bytes: self.index_bytes },
+            None => Usage { memory_bytes: self.bytes, ..Usage::default() },
+        }
+    }
+
+    /// Returns whether it has more partitions, groups and offsets than one entry may list.
+    pub fn is_too_wide(&self) -> bool {
+        let offsets: usize = self.offsets.values().map(BTreeMap::len).sum();
+        let names = self.added_partitions.len() + self.added_groups.len() + self.partitions.len() + offsets;
+        names > limits::STAGE_PARTITIONS_MAX
+    }
+
+    /// Stores a batch. An aborted transaction notes only its sequences.
+    pub fn insert(
+        &mut self,
+        machine: &Machine,
+        to: TopicPartition,
+        batch: &RecordBatch,
+        keys: Option<&SentKeys>,
+    ) -> Inserted {
+        let (producer, live) = (self.producer, self.is_live());
+        if !live && self.partitions.len() >= limits::DOOMED_PARTITIONS_MAX && !self.partitions.contains_key(&to) {
+            self.skips_unknown = true;
+            return Inserted::Duplicate;
+        }
+        let partition = self.partitions.entry(to).or_insert_with(|| StagedPartition::new(machine, producer, to));
+        if !live {
+            partition.acknowledge(batch);
+            return Inserted::Duplicate;
+        }
+        let stored = Batch::new(to, batch).with_sent_keys(keys);
+        let inserted = partition.insert(batch, self.steps.is_none().then(|| stored.clone()));
+        if inserted == Inserted::Stored {
+            self.count_batch(&stored);
+            self.log(|| Arrival::Batch(stored));
+        }
+        inserted
+    }
+
+    fn count_batch(&mut self, batch: &Batch) {
+        let keys = batch.keys.as_ref().map(|keys| &keys.keys);
+        let bytes = batch.records_len as usize + keys.map_or(0, |keys| keys.size_bytes());
+        self.bytes += bytes + limits::STAGED_OVERHEAD_BYTES;
+        self.entry_bytes += bytes + limits::ENTRY_OVERHEAD_BYTES;
+        self.index_bytes += limits::LOGGED_BATCH_BYTES + keys.map_or(0, |keys| keys.len() * limits::LOGGED_KEY_BYTES);
+    }
+
+    /// Queues something for the next step, if the stage is logged.
+    fn log(&mut self, arrival: impl FnOnce() -> Arrival) {
+        if let Some(steps) = &mut self.steps {
+            steps.arrive(arrival());
+        }
+    }
+
+    /// Returns whether a batch would be the first for its partition, does not continue the committed sequences, and is
+    /// allowed only because an aborted transaction used unknown sequences. Earlier batches may then have been refused.
+    pub fn begins_in_the_unknown(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> bool {
+        self.is_live()
+            && !self.partitions.contains_key(&at)
+            && StagedPartition::new(machine, self.producer, at).begins_in_the_unknown(batch)
+    }
+
+    /// Returns a lower bound for the offset of an inserted batch: the partition's end offset plus the records that this
+    /// transaction writes there before it. Returns `None` if the batch is not stored or the topic is deduplicated.
+    ///
+    /// Kafka Streams checkpoints changelog offsets, and mirroring tools map offsets. A lower bound is safe for both.
+    pub fn least_offset(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Offset> {
+        let staged = self.partitions.get(&at).filter(|_| self.is_live())?;
+        let topic = machine.topics().get(at.topic).filter(|topic| topic.settings.dedupe_header.is_none())?;
+        staged.offset_from(topic.partitions.get(usize::try_from(at.partition).ok()?)?.next_offset, batch)
+    }
+
+    /// Records the partitions of an AddPartitionsToTxn, unless the stage is aborted.
+    pub fn add_partitions(&mut self, partitions: impl Iterator<Item = TopicPartition>) {
+        for at in partitions {
+            if self.is_live() && self.added_partitions.insert(at) {
+                self.bytes += limits::STAGED_OVERHEAD_BYTES;
+                self.log(|| Arrival::Partition(at));
+            }
+        }
+    }
+
+    /// Returns its partitions, added either by AddPartitionsToTxn or implicitly by a Produce (KIP-890).
+    pub fn partitions(&self) -> BTreeSet<TopicPartition> {
+        self.added_partitions.iter().chain(self.partitions.keys()).copied().collect()
+    }
+
+    /// Records the group of an AddOffsetsToTxn, unless the stage is aborted.
+    pub fn add_group(&mut self, group: &Arc<str>) {
+        if self.is_live() && self.added_groups.insert(group.clone()) {
+            self.bytes += group.len() + limits::STAGED_OVERHEAD_BYTES;
+            self.log(|| Arrival::Group(group.clone()));
+        }
+    }
+
+    /// Stages an offset; a later one for the same partition replaces it.
+    pub fn insert_offset(&mut self, offset: StagedOffset) {
+        let group = offset.member.group.clone();
+        let cost = offset_cost(&group, &offset.write);
+        self.log(|| Arrival::Offset(offset.clone()));
+        let replaced = self.offsets.entry(group.clone()).or_default().insert(offset.write.of, offset);
+        let freed = replaced.map_or(0, |old| offset_cost(&group, &old.write));
+        self.bytes = self.bytes + cost - freed;
+        self.entry_bytes = self.entry_bytes + cost - freed;
+        self.offset_bytes = self.offset_bytes + cost - freed;
+    }
+
+    /// Returns whether no sequence is missing in any partition.
+    pub fn is_whole(&self) -> bool {
+        self.partitions.values().all(StagedPartition::is_whole)
+    }
+
+    /// Turns what it holds in memory into its first steps.
+    pub fn promote(&mut self) {
+        let partitions = self.added_partitions.iter().copied().map(Arrival::Partition);
+        let groups = self.added_groups.iter().cloned().map(Arrival::Group);
+        let offsets = self.offsets.values().flat_map(BTreeMap::values).cloned().map(Arrival::Offset);
+        let batches = self.partitions.values_mut().flat_map(|staged| std::mem::take(&mut staged.batches));
+        self.steps = Some(Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch))));
+    }
+
+    /// Marks the transaction abort-only and frees its data. The first cause is kept.
+    pub fn abort(&mut self, cause: AbortCause) {
+        self.aborted.get_or_insert(cause);
+        self.steps.iter_mut().for_each(Steps::abort);
+        if cause == AbortCause::LeaderLost || self.partitions.len() > limits::DOOMED_PARTITIONS_MAX {
+            self.skips_unknown = true;
+            self.partitions.clear();
+        }
+        self.partitions.values_mut().for_each(StagedPartition::clear);
+        self.offsets.clear();
+        self.logged_keys.clear();
+        self.added_partitions.clear();
+        self.added_groups.clear();
+        (self.bytes, self.index_bytes, self.entry_bytes, self.offset_bytes) = (0, 0, 0, 0);
+    }
+
+    /// Counts the responses that wait for a step to be applied.
+    pub fn awaits_steps(&self) -> usize {
+        self.steps.as_ref().map_or(0, |steps| steps.acks() + self.acks.len())
+    }
+
+    /// Takes all waiting responses.
+    pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
+        let mut acks = std::mem::take(&mut self.acks);
+        acks.extend(self.steps.iter_mut().flat_map(Steps::take_acks));
+        acks
+    }
+
+    /// Returns the acknowledged sequence range of each partition, for the abort entry.
+    pub fn skipped(&self) -> Vec<(TopicPartition, i32, i32)> {
+        let ranges = self.partitions.iter();
+        ranges.filter_map(|(at, staged)| staged.skipped().map(|(first, last)| (*at, first, last))).collect()
+    }
+
+    /// Returns the commit entry. For a logged stage it refers to the steps, and takes the offsets from the replicated
+    /// state, which has their stamps at every feature level.
+    pub fn commit(&self, machine: &Machine, transactional_id: &str, bump: bool) -> TxnCommit {
+        let fence = match (self.begin, &self.steps) {
+            (Begin::Applied(index), None) => TxnFence::Begin(index),
+            _ => TxnFence::Epoch,
+        };
+        let logged = machine.transactions().replicated_stage(transactional_id);
+        TxnCommit {
+            transactional_id: transactional_id.to_owned(),
+            producer: self.producer,
+            fence,
+            bump,
+            batches: self.partitions.values().flat_map(|staged| staged.batches.iter().cloned()).collect(),
+            chunks: self.steps.as_ref().and_then(Steps::named),
+            offsets: logged.map_or_else(|| self.staged_offsets(), |logged| logged.offsets.clone()),
+        }
+    }
+
+    /// Returns its offsets, one list for each group and stamp.
+    fn staged_offsets(&self) -> Vec<StagedOffsets> {
+        let mut lists: BTreeMap<(&str, LogIndex), Vec<OffsetWrite>> = BTreeMap::new();
+        for (group, offsets) in &self.offsets {
+            for offset in offsets.values() {
+                lists.entry((group, offset.stamp)).or_default().push(offset.write.clone());
+            }
+        }
+        let lists = lists.into_iter();
+        lists
+            .map(|((group, staged_at), offsets)| StagedOffsets { group: group.to_owned(), staged_at, offsets })
+            .collect()
+    }
+}

@@ -1,0 +1,45 @@
+//! Rebuilds a stage from the log, so that a new leader recognises retries and gaps and can commit it.
+
+use super::{Stage, StagedOffset, StagedPartition};
+use crate::leader::request::MemberRef;
+use crate::leader::transactions::aborts::AbortCause;
+use crate::leader::transactions::replicated::Steps;
+use crate::state::Machine;
+use crate::state::stages::ReplicatedStage;
+
+impl Stage {
+    /// Fills a new stage with what the log has of the transaction.
+    pub fn recover(&mut self, machine: &Machine, id: &str, kept: &ReplicatedStage) {
+        self.opened_wall_ms = kept.started_ms;
+        // The sequences that the client sent to the earlier leader are not all known.
+        self.skips_unknown = true;
+        if kept.doomed {
+            self.abort(AbortCause::Inherited);
+        }
+        for batch in kept.batches.iter() {
+            let fresh = || StagedPartition::new(machine, kept.producer, batch.to);
+            self.partitions.entry(batch.to).or_insert_with(fresh).insert(&batch.as_sent(), None);
+            self.count_batch(batch);
+            if let Some(keys) = &batch.keys {
+                self.logged_keys.entry(batch.to).or_default().extend(keys.kept().map(|(_, key)| key));
+            }
+        }
+        self.add_partitions(kept.partitions.iter().copied());
+        kept.groups.iter().for_each(|group| self.add_group(&group.as_str().into()));
+        for staged in &kept.offsets {
+            let logged = machine.transactions().staging_member(id, staged.staged_at);
+            let (member_id, generation) = logged.map_or(("", -1), |member| (&member.member_id, member.generation));
+            let group = staged.group.as_str().into();
+            let member = MemberRef { group, generation, member_id: member_id.into(), instance_id: None };
+            for write in &staged.offsets {
+                self.insert_offset(StagedOffset {
+                    write: write.clone(),
+                    member: member.clone(),
+                    stamp: staged.staged_at,
+                });
+            }
+        }
+        // Set last, so that the data above is not logged again.
+        self.steps = Some(Steps::continuing(kept.named()));
+    }
+}

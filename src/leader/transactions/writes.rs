@@ -1,0 +1,321 @@
+//! Handles the requests that add to an open transaction: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and
+//! transactional Produce.
+//!
+//! A transaction that the broker has aborted acknowledges everything and stores nothing. Only its EndTxn fails, because
+//! some clients reset their sequences after a failed Produce and then commit. For the same reason a transactional
+//! Produce never returns UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The exception is a transaction over the
+//! size limit: its Produce is refused too, so that the client stops sending.
+
+use std::sync::Arc;
+
+use super::aborts::AbortCause;
+use super::connections::Class;
+use super::stage::{Inserted, Stage, StagedOffset, offset_cost};
+use super::{TxnCaller, validate_producer};
+use crate::config::limits;
+use crate::leader::produce::check_size;
+use crate::leader::request::{
+    Acked, AddOffsetsToTxn, AddPartitionsToTxn, Caller, Produce, Response, Token, TxnOffsetCommit,
+};
+use crate::leader::{EventContext, Leader};
+use crate::state::Machine;
+use crate::state::command::{FeatureLevel, OffsetWrite};
+use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
+
+/// Produce up to this version is TV1 (KIP-890).
+const PRODUCE_TV1_MAX: i16 = 11;
+/// TxnOffsetCommit up to this version is TV1 (KIP-890).
+const TXN_OFFSET_COMMIT_TV1_MAX: i16 = 4;
+
+impl Leader {
+    /// Handles AddPartitionsToTxn.
+    pub(super) fn add_partitions(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        request: AddPartitionsToTxn,
+    ) {
+        let txn_caller = coordinator(caller, request.producer, true);
+        if !self.enter(cx, id, token, txn_caller) {
+            return;
+        }
+        let topics = cx.machine.topics();
+        let known = |at: &TopicPartition| topics.partition(*at).is_some();
+        let parts = request.partitions.iter().map(|at| known(at).then_some(()).ok_or(Refusal::UnknownTopicOrPartition));
+        let response = Response::Parts(parts.collect());
+        self.transactions.update(id, |stage| stage.add_partitions(request.partitions.into_iter().filter(known)));
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, response);
+    }
+
+    /// Handles AddOffsetsToTxn.
+    pub(super) fn add_offsets(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        request: &AddOffsetsToTxn,
+    ) {
+        let txn_caller = coordinator(caller, request.producer, true);
+        if !self.enter(cx, id, token, txn_caller) {
+            return;
+        }
+        self.transactions.update(id, |stage| stage.add_group(&request.group));
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Done);
+    }
+
+    /// Handles TxnOffsetCommit (KIP-447).
+    pub(super) fn stage_offsets(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        request: TxnOffsetCommit,
+    ) {
+        let tv1 = request.version <= TXN_OFFSET_COMMIT_TV1_MAX;
+        let txn_caller = TxnCaller { class: Class::Offsets, ..coordinator(caller, request.producer, tv1) };
+        let group = request.member.group.clone();
+        if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
+            return self.refuse_producer(cx, token, refusal);
+        }
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
+        }
+        let added = |stage: &Stage| stage.added_groups.contains(&group);
+        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, added) {
+            return cx.reply(token, Response::Refused(Refusal::InvalidTxnState));
+        }
+        if let Err(refusal) = self.open_stage(cx, id, txn_caller) {
+            return cx.reply(token, Response::Refused(refusal));
+        }
+        let partitions = request.offsets.iter().map(|write| write.of);
+        if let Err(refusal) = self.groups.check_txn_offset_commit(&request.member, partitions) {
+            return self.answer_opened(cx, id, token, Response::Refused(refusal));
+        }
+        let Some(staged_bytes) = self.transactions.live(id).map(|stage| stage.offset_bytes) else {
+            return self.acknowledge(cx, id, token, Response::Parts(vec![Ok(()); request.offsets.len()]));
+        };
+        let stamp = self.proposals.next_stamp();
+        let metadata_max = self.settings.offset_metadata_max_bytes;
+        let request_bytes: usize = request.offsets.iter().map(|write| offset_cost(&group, write)).sum();
+        if staged_bytes + request_bytes > self.settings.entry_bytes_max {
+            // All offsets must fit into the commit entry, and these would not.
+            let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
+            return self.acknowledge(cx, id, token, Response::Parts(parts));
+        }
+        let mut parts = Vec::with_capacity(request.offsets.len());
+        for write in request.offsets {
+            let part = check_offset(cx.machine, metadata_max, &group, &write);
+            parts.push(part);
+            if part.is_ok() {
+                let offset = StagedOffset { write, member: request.member.clone(), stamp };
+                self.transactions.update(id, |stage| stage.insert_offset(offset));
+                self.transactions.by_group.entry(group.clone()).or_default().insert(id.clone());
+            }
+        }
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Parts(parts));
+    }
+
+    /// Handles a transactional Produce.
+    pub(super) fn stage_produce(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        request: Produce,
+    ) {
+        let tv1 = request.version <= PRODUCE_TV1_MAX;
+        let validate = |(_, batch): &(TopicPartition, RecordBatch)| validate_batch(cx.machine, id, batch);
+        let validated: Vec<Result<ProducerIdAndEpoch, Refusal>> = request.batches.iter().map(validate).collect();
+        self.count_fenced(validated.iter());
+        let Some(producer) = validated.iter().find_map(|part| part.ok()) else {
+            if let Some(producer) = request.refused.filter(|_| !tv1) {
+                self.open_empty(cx, id, caller, producer);
+            }
+            let parts = validated.into_iter().map(|part| part.map(|_| unreachable!("none was accepted")));
+            return self.answer_opened(cx, id, token, Response::Produced(parts.collect()));
+        };
+        let txn_caller = TxnCaller { producer, tv1, class: Class::Produce, connection: caller.connection };
+        if !self.is_in_time(id, txn_caller) {
+            return cx.reply(token, Response::Close);
+        }
+        let mut parts = Vec::with_capacity(validated.len());
+        for (number, ((at, batch), producer_epoch)) in request.batches.iter().zip(validated).enumerate() {
+            let keys = request.keys.get(&number);
+            parts.push(producer_epoch.and_then(|_| self.stage_batch(cx, id, txn_caller, (*at, batch), keys)));
+        }
+        self.bound_staged(cx, id);
+        self.acknowledge(cx, id, token, Response::Produced(parts));
+    }
+
+    /// Opens the transaction for a TV2 Produce whose batches were all refused, so that its EndTxn finds one.
+    fn open_empty(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
+        let txn_caller = TxnCaller { producer, tv1: false, class: Class::Produce, connection: caller.connection };
+        if validate_producer(cx.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, txn_caller) {
+            // If this fails there is no transaction, and the batches keep their own errors.
+            let _opened = self.open_stage(cx, id, txn_caller);
+        }
+    }
+
+    /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
+    /// response waits until the log shows it as open.
+    fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
+        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        if stage.is_some_and(|stage| stage.steps.is_some()) {
+            self.acknowledge(cx, id, token, response);
+        } else {
+            cx.reply(token, response);
+        }
+    }
+
+    fn stage_batch(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        txn_caller: TxnCaller,
+        (at, batch): (TopicPartition, &RecordBatch),
+        keys: Option<&SentKeys>,
+    ) -> Result<Acked, Refusal> {
+        if let Some(written) = committed_before(cx.machine, at, batch) {
+            return Ok(written);
+        }
+        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, |stage| stage.added_partitions.contains(&at)) {
+            return Err(Refusal::InvalidTxnState);
+        }
+        self.open_stage(cx, id, txn_caller)?;
+        check_size(cx.machine, at, batch, self.settings.message_max_bytes)?;
+        let Some(stage) = self.transactions.entry(id).stage.as_mut() else { unreachable!("opened above") };
+        // librdkafka treats an ack as covering all earlier batches, and would commit without any that were refused.
+        if stage.begins_in_the_unknown(cx.machine, at, batch)
+            && !self.admission.may_begin_staged(cx.now.mono_ms, at, batch)
+        {
+            return Err(Refusal::Overloaded);
+        }
+        let insert = |stage: &mut Stage| (stage.insert(cx.machine, at, batch, keys), stage.aborted);
+        let Some((inserted, aborted)) = self.transactions.update(id, insert) else { unreachable!("opened above") };
+        if inserted == Inserted::Overlap {
+            self.abort_stage(cx, id, AbortCause::Overlap);
+        }
+        if aborted == Some(AbortCause::TooLarge) || inserted == Inserted::Stored && self.is_too_large(cx.machine, id) {
+            self.abort_stage(cx, id, AbortCause::TooLarge);
+            return Err(Refusal::PolicyViolation);
+        }
+        let least_offset = self.transactions.live(id).and_then(|stage| stage.least_offset(cx.machine, at, batch));
+        Ok(staged(cx.machine, at, batch, least_offset))
+    }
+
+    /// Returns whether a stage that has just grown is over a size limit.
+    ///
+    /// The limits shared by all stages apply only to a stage that is large itself, so that one large transaction aborts
+    /// no small one. At feature level 0 every node keeps logged batches in memory.
+    fn is_too_large(&self, machine: &Machine, id: &str) -> bool {
+        let Some(stage) = self.transactions.live(id) else { return false };
+        let is_over = |own: usize, all: usize, max: usize| all > max && own > max / limits::LARGE_SHARE;
+        let all = self.transactions.usage;
+        stage.bytes > self.staging.txn_bytes_max
+            || stage.index_bytes > limits::LOGGED_INDEX_BYTES_MAX / 2
+            || is_over(stage.index_bytes, all.index_bytes, limits::LOGGED_INDEX_BYTES_MAX)
+            || machine.feature_level() < FeatureLevel::RESTARTS
+                && is_over(stage.bytes, all.logged_bytes, self.settings.staged_bytes_max)
+    }
+
+    /// Validates the producer and the connection, and opens the stage. Returns false if the request was refused.
+    fn enter(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, txn_caller: TxnCaller) -> bool {
+        if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
+            self.refuse_producer(cx, token, refusal);
+            return false;
+        }
+        if !self.is_in_time(id, txn_caller) {
+            cx.reply(token, Response::Close);
+            return false;
+        }
+        if let Err(refusal) = self.open_stage(cx, id, txn_caller) {
+            cx.reply(token, Response::Refused(refusal));
+            return false;
+        }
+        true
+    }
+
+    pub(super) fn refuse_producer(&mut self, cx: &mut EventContext<'_>, token: Token, refusal: Refusal) {
+        self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
+        cx.reply(token, Response::Refused(refusal));
+    }
+
+    /// Returns whether a TV1 Produce or TxnOffsetCommit arrived after its transaction ended. That is so if this term
+    /// has handled an EndTxn or InitProducerId for this epoch, and the request's partition or group was not added
+    /// since.
+    fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&Stage) -> bool) -> bool {
+        let Some(transaction) = self.transactions.by_id.get(id) else { return false };
+        // An aborted stage has forgotten what was added. It stores nothing, so any request may join it.
+        let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
+        transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
+    }
+
+    /// Aborts or promotes a stage that has grown beyond a limit.
+    fn bound_staged(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+        if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
+            self.abort_stage(cx, id, AbortCause::TooWide);
+        }
+        self.promote_if_large(cx, id);
+    }
+}
+
+fn coordinator(caller: &Caller, producer: ProducerIdAndEpoch, tv1: bool) -> TxnCaller {
+    TxnCaller { producer, tv1, class: Class::Coordinator, connection: caller.connection }
+}
+
+/// Validates one offset of a commit.
+pub(in crate::leader) fn check_offset(
+    machine: &Machine,
+    metadata_bytes_max: usize,
+    group: &str,
+    write: &OffsetWrite,
+) -> Result<(), Refusal> {
+    let committed = machine.group_offsets();
+    if machine.topics().partition(write.of).is_none() {
+        Err(Refusal::UnknownTopicOrPartition)
+    } else if write.metadata.len() > metadata_bytes_max {
+        Err(Refusal::OffsetMetadataTooLarge)
+    } else if committed.bytes() > limits::COMMITTED_OFFSETS_BYTES_MAX && committed.get(group, write.of).is_none() {
+        Err(Refusal::Overloaded)
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the producer id and epoch of a transactional batch, if they are exactly the id's current ones.
+fn validate_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<ProducerIdAndEpoch, Refusal> {
+    let state = machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
+    let producer_epoch = batch.producer().filter(|_| batch.is_transactional()).ok_or(Refusal::InvalidTxnState)?;
+    if producer_epoch == state.producer {
+        return Ok(producer_epoch);
+    }
+    let fenced = producer_epoch.producer_id == state.producer.producer_id
+        || state.previous.is_some_and(|previous| previous.producer_id == producer_epoch.producer_id)
+        || machine.transactions().owner_of(producer_epoch.producer_id) == Some(id);
+    Err(if fenced { Refusal::InvalidProducerEpoch } else { Refusal::InvalidProducerIdMapping })
+}
+
+/// Returns the original ack if the batch is a late retry of one that an earlier transaction of this epoch committed.
+fn committed_before(machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Acked> {
+    let written = machine.producers().at(batch.producer_id(), at)?.find(batch)?;
+    Some(Acked::Written(crate::leader::produce::sequences::duplicate(machine, at, batch, written.base_offset)))
+}
+
+/// Returns the ack for a staged batch.
+pub(in crate::leader) fn staged(
+    machine: &Machine,
+    at: TopicPartition,
+    batch: &RecordBatch,
+    least_offset: Option<Offset>,
+) -> Acked {
+    let log_start_offset = machine.topics().partition(at).map_or(Offset(-1), |partition| partition.log_start_offset);
+    Acked::Staged { log_start_offset, record_count: batch.record_count(), least_offset }
+}

@@ -1,0 +1,223 @@
+//! Raises the cluster's feature level once every member, learners included, can read the new kinds of entries.
+//!
+//! - Nothing is remembered about a member's build. Each check opens a new connection to every member and reads its
+//!   capabilities, so a member that is down or was rolled back holds the level back.
+//! - A raise and a join exclude each other through [`Membership::one`]. The raise checks that the members are still
+//!   those that responded. The join also takes a proposed raise into account.
+//! - A member can still be rolled back between its response and the entry's arrival. The handshake then refuses it,
+//!   like any other build below the cluster's level, until it is upgraded again.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use super::membership::{Membership, MembershipError, TEND_EVERY};
+use crate::log::Log;
+use crate::log::entry::{EntryError, Node};
+use crate::log::fatal::Fatal;
+use crate::log::peers::handshake::{Capabilities, VERSION_MAX};
+use crate::log::peers::link::Link;
+use crate::log::peers::message::Class;
+use crate::os::Instant;
+use crate::state::command::FeatureLevel;
+use crate::types::Term;
+
+/// How often the leader logs which members hold the level back, while they stay the same.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+/// The minimum time between two such lines.
+const REPORT_CHANGE_AFTER: Duration = Duration::from_secs(5);
+/// How long a join waits for a newly elected leader to start its term.
+const TERM_STARTS_WITHIN: Duration = Duration::from_secs(2);
+
+/// This node's feature levels, for handshakes. They are read without the state's lock.
+pub(crate) struct Features {
+    /// Follows the state machine within [`TEND_EVERY`].
+    current: AtomicU16,
+    allowed: AtomicU16,
+    fatal: OnceLock<Fatal>,
+}
+
+impl Default for Features {
+    fn default() -> Self {
+        Self { current: AtomicU16::new(0), allowed: AtomicU16::new(FeatureLevel::LATEST.0), fatal: OnceLock::new() }
+    }
+}
+
+impl Features {
+    /// Sets the level that the replay reached. Called before the first connection.
+    pub fn start(&self, current: FeatureLevel, allowed: FeatureLevel, fatal: &Fatal) {
+        self.current.store(current.0, Ordering::Relaxed);
+        self.fatal.get_or_init(|| fatal.clone());
+        self.allow(allowed);
+    }
+
+    /// Applies `katomic.feature.level.max`.
+    pub fn allow(&self, max: FeatureLevel) {
+        self.allowed.store(max.min(FeatureLevel::LATEST).0, Ordering::Relaxed);
+        let level = self.capabilities().current;
+        if max < level {
+            tracing::warn!(%level, %max, "katomic.feature.level.max is below the feature level, which never goes down");
+        }
+    }
+
+    /// Returns what this node announces to its peers.
+    pub fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            version_max: VERSION_MAX,
+            supported: FeatureLevel::LATEST,
+            allowed: FeatureLevel(self.allowed.load(Ordering::Relaxed)),
+            current: FeatureLevel(self.current.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Stops this node if another node of its cluster has applied a level that this build cannot read.
+    pub fn stop_if_unsupported(&self, level: FeatureLevel) {
+        if let (Err(error), Some(fatal)) = (check_supported(level), self.fatal.get()) {
+            fatal.report(error.to_string());
+        }
+    }
+
+    fn note_applied(&self, level: FeatureLevel) {
+        let previous = FeatureLevel(self.current.fetch_max(level.0, Ordering::Relaxed));
+        if previous < level {
+            tracing::info!(%previous, %level, "the feature level is raised");
+        }
+    }
+}
+
+/// Checks that this build can read a log or checkpoint of `level`.
+pub(in crate::log) fn check_supported(level: FeatureLevel) -> Result<(), EntryError> {
+    if level > FeatureLevel::LATEST { Err(EntryError::FeatureLevel(level)) } else { Ok(()) }
+}
+
+/// The highest level that the members allow.
+#[derive(Debug, PartialEq, Eq)]
+struct Limit {
+    level: FeatureLevel,
+    /// The members that allow less than the latest level, with the reason.
+    held_by: BTreeMap<u64, String>,
+}
+
+impl Limit {
+    fn of(answers: impl IntoIterator<Item = (u64, std::io::Result<Capabilities>)>) -> Self {
+        let mut limit = Self { level: FeatureLevel::LATEST, held_by: BTreeMap::new() };
+        for (id, answer) in answers {
+            let (level, reason) = match answer {
+                Ok(Capabilities { supported, allowed, .. }) if allowed < supported => {
+                    (allowed, format!("allows level {allowed} (katomic.feature.level.max)"))
+                }
+                Ok(Capabilities { supported, .. }) => (supported, format!("its build supports level {supported}")),
+                Err(error) => (FeatureLevel::INITIAL, format!("unreachable: {error}")),
+            };
+            if level < FeatureLevel::LATEST {
+                limit.level = limit.level.min(level);
+                limit.held_by.insert(id, reason);
+            }
+        }
+        limit
+    }
+}
+
+/// Limits how often the members that hold the level back are logged.
+#[derive(Default)]
+struct HeldBackLog(Option<(Instant, Vec<u64>)>);
+
+impl HeldBackLog {
+    fn report(&mut self, level: FeatureLevel, limit: &Limit) {
+        let members: Vec<u64> = limit.held_by.keys().copied().collect();
+        let is_due = self.0.as_ref().is_none_or(|(at, reported)| {
+            at.elapsed() >= if *reported == members { REPORT_EVERY } else { REPORT_CHANGE_AFTER }
+        });
+        if is_due && !members.is_empty() {
+            let supported = FeatureLevel::LATEST;
+            tracing::info!(%level, %supported, members = ?limit.held_by, "members hold the feature level back");
+            self.0 = Some((Instant::now(), members));
+        }
+    }
+}
+
+impl Membership {
+    /// Tracks the feature level, and raises it while this node is the leader. Returns at the latest level.
+    pub(in crate::log) async fn raise_feature_level(self: Arc<Self>) {
+        let sequencer = &self.transfer.sequencer;
+        let mut held_back = HeldBackLog::default();
+        loop {
+            if let Some(term) = sequencer.term_to_raise_in() {
+                let members = self.peers.named();
+                let limit = self.ask_members(&members).await;
+                self.raise_to(term, limit.level, &members).await;
+                sequencer.end_feature_check(term);
+                held_back.report(sequencer.feature_level(), &limit);
+            }
+            let level = sequencer.feature_level();
+            self.peers.features().note_applied(level);
+            if level >= FeatureLevel::LATEST {
+                return;
+            }
+            // The timeout is the usual case: it is the pause between two checks.
+            let _ = tokio::time::timeout(TEND_EVERY, sequencer.feature_check_wanted()).await;
+        }
+    }
+
+    async fn ask_members(&self, members: &BTreeMap<u64, Node>) -> Limit {
+        let mine = self.peers.features().capabilities();
+        let own = (self.me(), Ok(mine));
+        if mine.allowed <= mine.current {
+            return Limit::of([own]);
+        }
+        let others = members.iter().filter(|(id, _)| **id != self.me()).map(|(id, node)| async move {
+            let link = Link::to(self.peers.clone(), *id, node, Class::Control).await;
+            (*id, link.map(|link| link.agreement().peer))
+        });
+        Limit::of(futures_util::future::join_all(others).await.into_iter().chain([own]))
+    }
+
+    /// Proposes `level` if `asked` are still the members. Otherwise the next check tries again.
+    async fn raise_to(&self, term: Term, level: FeatureLevel, asked: &BTreeMap<u64, Node>) {
+        let sequencer = &self.transfer.sequencer;
+        if level <= sequencer.feature_level() {
+            return;
+        }
+        let Ok(one) = self.one.try_lock() else { return };
+        if !asked.contains_key(&self.me()) || self.peers.named() != *asked {
+            return;
+        }
+        let before_term = sequencer.raise_feature_level(term, level);
+        drop(one);
+        let Some(mut ended) = before_term else { return };
+        while sequencer.leads(term) && tokio::time::timeout(TEND_EVERY, &mut ended).await.is_err() {}
+    }
+
+    /// Checks that the node at `address` can read this cluster's log. The caller holds [`Membership::one`].
+    pub(super) async fn check_joining(&self, address: &str, joining: Capabilities) -> Result<(), MembershipError> {
+        let began = Instant::now();
+        // Until the term has started, a raise by the previous leader may be in the log and not applied.
+        let level = loop {
+            match self.transfer.sequencer.feature_level_for_joining() {
+                Some(level) => break level,
+                None if began.elapsed() >= TERM_STARTS_WITHIN => return Err(MembershipError::NoLeader),
+                None => tokio::time::sleep(TEND_EVERY / 10).await,
+            }
+        };
+        if joining.supported < level {
+            let supported = joining.supported;
+            let why =
+                format!("the cluster is at feature level {level}, and its build supports {supported}: upgrade it");
+            return Err(MembershipError::NotAddable { address: address.to_owned(), why });
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Returns this node's feature levels: applied, supported and allowed.
+    pub(crate) fn feature_levels(&self) -> Capabilities {
+        Capabilities { current: self.node.sequencer.feature_level(), ..self.node.peers.features().capabilities() }
+    }
+
+    /// Applies a reloaded `katomic.feature.level.max`.
+    pub(crate) fn allow_feature_level(&self, max: FeatureLevel) {
+        self.node.peers.features().allow(max);
+    }
+}

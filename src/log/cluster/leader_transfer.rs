@@ -1,0 +1,214 @@
+//! Planned leadership transfers, before a node stops or on an operator's request.
+//!
+//! ```text
+//!  drain ───────────▶ hand over ──────▶ step down ───────────▶ elected
+//!  transactions in    new requests      the lease is revoked,  parked requests are
+//!  memory are logged  are parked        openraft transfers     sent to the new leader
+//! ```
+//!
+//! - The transfer can be cancelled until the handover. After it, the leader always steps down. If the chosen node does
+//!   not take over, a normal election follows.
+//! - The leader waits for proposals in flight before it steps down, so that no client is left with an unknown result.
+//! - A node that stops without a successor also drains, so that its own next term resumes the transactions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+
+use crate::log::Log;
+use crate::log::peers::seen_by_leader;
+use crate::log::sequencer::{Raft, Sequencer};
+use crate::os::Instant;
+use crate::types::Term;
+
+/// How long the leader waits for proposals in flight before it steps down anyway.
+const IN_FLIGHT_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for a new leader. It normally takes milliseconds, but may need an election.
+const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+/// How long to wait for the requested node to be in sync. A new leader may not have heard from it yet.
+const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
+const IN_SYNC_POLL: Duration = Duration::from_millis(50);
+
+/// How long to wait for the new leader's first entry.
+const SERVES_WITHIN: Duration = Duration::from_secs(1);
+
+/// Why leadership was not transferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TransferError {
+    /// This node is not the leader.
+    #[error("this node does not lead")]
+    NotLeader,
+    /// There is no other voter.
+    #[error("no other voter follows closely enough")]
+    NobodyElse,
+    /// The requested node is not a voter, or is this node.
+    #[error("node {0} is not another voter")]
+    NotAVoter(u64),
+    /// The requested node is in maintenance.
+    #[error("node {0} is in maintenance")]
+    InMaintenance(u64),
+    /// The requested node is down or lags too far behind to take over.
+    #[error("node {0} does not follow closely enough to lead")]
+    NotInSync(u64),
+    /// Another transfer is running.
+    #[error("a transfer is under way")]
+    Busy,
+    /// This node stepped down, and no other node was elected in time.
+    #[error("no other node was elected in time")]
+    NotElected,
+}
+
+impl Log {
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader. Open transactions are
+    /// written to the log first ([`LogOptions::transfer_drain`](crate::log::LogOptions::transfer_drain)).
+    ///
+    /// # Errors
+    /// If this node is not the leader, no other node can take over, or none does in time.
+    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, TransferError> {
+        let node = &self.node;
+        let (raft, sequencer) = (node.raft.clone(), node.sequencer.clone());
+        let transfer = Transfer { me: node.me.node_id, raft, sequencer, drain: node.transfer_drain };
+        let Some(runtime) = &node.runtime.0 else { return Err(TransferError::NotLeader) };
+        // Use a separate task, so that a cancelled caller does not leave the transfer incomplete.
+        let running = runtime.spawn(async move { transfer.run(to).await });
+        running.await.unwrap_or(Err(TransferError::NotElected))
+    }
+
+    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it.
+    pub async fn step_aside(&self) {
+        if self.serving().is_none() {
+            return;
+        }
+        match self.transfer_leadership(None).await {
+            Ok(leader) => return tracing::info!(leader, "leadership was given away before the stop"),
+            Err(TransferError::NobodyElse | TransferError::NotLeader) => {}
+            Err(error) => tracing::warn!(%error, "leadership was not given away before the stop"),
+        }
+        let sequencer = &self.node.sequencer;
+        if let Some(term) = sequencer.leased()
+            && drain(sequencer, term, self.node.transfer_drain).await.is_ok()
+            && sequencer.hand_over(term)
+        {
+            sequencer.end_transfer();
+        }
+    }
+}
+
+/// Waits until the leader has logged the transactions in its memory and revoked its grants, or `within` has passed.
+async fn drain(sequencer: &Arc<Sequencer>, term: Term, within: Duration) -> Result<(), TransferError> {
+    let drained = sequencer.begin_drain(term).ok_or(TransferError::Busy)?;
+    if tokio::time::timeout(within, drained.notified()).await.is_err() {
+        tracing::warn!(
+            ?within,
+            "some transactions are not logged yet and will be aborted; see katomic.transfer.drain.ms"
+        );
+    }
+    Ok(())
+}
+
+/// A planned transfer.
+pub struct Transfer {
+    /// This node's id.
+    pub me: u64,
+    /// The Raft node.
+    pub raft: Raft,
+    /// The node's sequencer.
+    pub sequencer: Arc<Sequencer>,
+    /// How long open transactions may take to be logged.
+    pub drain: Duration,
+}
+
+impl Transfer {
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader.
+    ///
+    /// # Errors
+    /// See [`TransferError`].
+    pub async fn run(&self, to: Option<u64>) -> Result<u64, TransferError> {
+        let term = self.sequencer.leased().ok_or(TransferError::NotLeader)?;
+        let began = Instant::now();
+        while let Err(error) = self.choose(to) {
+            if !matches!(error, TransferError::NotInSync(_)) || began.elapsed() >= IN_SYNC_WITHIN {
+                return Err(error);
+            }
+            tokio::time::sleep(IN_SYNC_POLL).await;
+            self.still_leads(term)?;
+        }
+        drain(&self.sequencer, term, self.drain).await?;
+        let to = match self.still_leads(term).and_then(|()| self.choose(to)) {
+            Ok(to) => to,
+            Err(error) => {
+                self.sequencer.end_drain();
+                return Err(error);
+            }
+        };
+        if !self.sequencer.hand_over(term) {
+            return Err(TransferError::NotLeader);
+        }
+        let led = self.let_go(term, to).await;
+        self.sequencer.end_transfer();
+        led
+    }
+
+    /// Fails unless this node still has the lease of `term`. A former leader's view of the followers is outdated.
+    fn still_leads(&self, term: Term) -> Result<(), TransferError> {
+        if self.sequencer.leased() == Some(term) { Ok(()) } else { Err(TransferError::NotLeader) }
+    }
+
+    /// Steps down and waits for the new leader. This cannot be undone.
+    async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
+        if tokio::time::timeout(IN_FLIGHT_WITHIN, self.sequencer.drained()).await.is_err() {
+            tracing::warn!("stepping down with proposals in flight");
+        }
+        self.sequencer.let_go(term);
+        if self.sequencer.leads(term) {
+            tracing::info!(to, term = term.0, "leadership is transferred");
+            self.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::NotLeader)?;
+        }
+        let mut metrics = self.raft.server_metrics();
+        let elected = async {
+            loop {
+                if let Some(leader) = metrics.borrow_watched().current_leader.filter(|leader| *leader != self.me) {
+                    return Some(leader);
+                }
+                metrics.changed().await.ok()?;
+            }
+        };
+        let Ok(Some(leader)) = tokio::time::timeout(ELECTED_WITHIN, elected).await else {
+            return Err(TransferError::NotElected);
+        };
+        // The new leader serves once its first entry is applied, which may need this node's acknowledgement. So neither
+        // shut down nor redirect the parked requests before that.
+        let wait = self.raft.wait(Some(SERVES_WITHIN));
+        let serves = wait.metrics(
+            |metrics| metrics.last_applied.is_some_and(|id| id.committed_leader_id().term > term.0),
+            "the next leader's first entry",
+        );
+        if let Err(error) = serves.await {
+            tracing::info!(leader, %error, "the next leader does not serve yet");
+        }
+        Ok(leader)
+    }
+
+    /// Chooses the next leader: `wanted` if it is eligible, otherwise the voter with the most entries. In-sync voters
+    /// that are not in maintenance are preferred. A node in maintenance cannot be requested by id.
+    fn choose(&self, wanted: Option<u64>) -> Result<u64, TransferError> {
+        let maintained = self.sequencer.maintenance();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.membership_config.voter_ids().filter(|id| *id != self.me);
+        let close = seen_by_leader(&metrics).in_sync;
+        if let Some(wanted) = wanted {
+            return match voters.find(|id| *id == wanted) {
+                Some(id) if maintained == Some(id) => Err(TransferError::InMaintenance(id)),
+                Some(id) if !close.contains(&id) => Err(TransferError::NotInSync(id)),
+                found => found.ok_or(TransferError::NotAVoter(wanted)),
+            };
+        }
+        let replicated = metrics.replication.as_ref();
+        let matched = |id: &u64| replicated.and_then(|all| all.get(id)).and_then(Option::as_ref);
+        let rank = |id: &u64| (close.contains(id) && maintained != Some(*id), matched(id));
+        let best = voters.max_by(|one, other| rank(one).cmp(&rank(other)));
+        best.ok_or(TransferError::NobodyElse)
+    }
+}

@@ -1,0 +1,483 @@
+//! Cluster membership: adding, removing and replacing nodes.
+//!
+//! ```text
+//!  add:     query the node's identity ─▶ learner ─▶ (checkpoint, log) ─▶ caught up ─▶ voter
+//!  remove:  transfer leadership if the node is the leader ─▶ joint consensus without it ─▶ notify it
+//!  replace: add, then remove
+//! ```
+//!
+//! The leader makes each change, and other nodes forward requests to it. Changes run one at a time and are idempotent.
+//! Every leader promotes learners that have caught up and finishes a change that its predecessor left incomplete
+//! ([`Membership::tend`]), so an operator needs only one request. For address changes, see [`moving`](super::address_change).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, MutexGuard, watch};
+
+use super::leader_transfer::Transfer;
+use crate::log::Log;
+use crate::log::entry::Node;
+use crate::log::peers::link::Link;
+use crate::log::peers::message::{self, Answer, Ask, Class, Discovered, Standing};
+use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
+use crate::log::raft::types::RaftMetrics;
+use crate::log::sequencer::Raft;
+use crate::os::Instant;
+pub use error::MembershipError;
+pub(in crate::log) use error::ended;
+
+mod discovery;
+mod error;
+
+/// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
+const CAUGHT_UP_ENTRIES: u64 = 1024;
+/// How long a change waits for another one to end.
+const BUSY_WITHIN: Duration = Duration::from_secs(5);
+/// How long a change may take to commit before its result counts as unknown.
+pub(super) const CHANGED_WITHIN: Duration = Duration::from_secs(20);
+/// How long a node waits for the leader's response to a forwarded change, which may include a leadership transfer.
+const FORWARD_WITHIN: Duration = Duration::from_secs(30);
+
+/// The interval of the periodic membership checks.
+pub(in crate::log) const TEND_EVERY: Duration = Duration::from_millis(200);
+/// A node that hears from no leader asks at this interval whether it is still a member.
+const ASK_EVERY: Duration = Duration::from_secs(5);
+/// The delay before a node first logs that it waits to be added. A founding member normally joins sooner.
+const LOG_AFTER: Duration = Duration::from_secs(2);
+/// How often that line is repeated.
+const LOG_EVERY: Duration = Duration::from_secs(30);
+
+/// A requested change of the membership or the leadership.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Add the node at a peer address.
+    Add {
+        /// The id that it must have, if given.
+        id: Option<u64>,
+        /// Its peer address.
+        address: String,
+    },
+    /// Remove a node.
+    Remove(u64),
+    /// Transfer leadership to this node, or to any other if None.
+    Transfer(Option<u64>),
+    /// Update a member's addresses. The member sends this itself.
+    Move {
+        /// The member's id.
+        id: u64,
+        /// Its new addresses.
+        node: Node,
+    },
+    /// Start or end a node's [`maintenance`](super::maintenance).
+    Maintain {
+        /// The node's id.
+        id: u64,
+        /// True to start maintenance, false to end it.
+        begins: bool,
+    },
+}
+
+/// The result of a [`Change`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Changed {
+    /// The node is a learner, and becomes a voter once it has caught up.
+    Learns(u64),
+    /// The node is a voter.
+    Votes(u64),
+    /// The node is not a member.
+    Gone,
+    /// The node is the leader.
+    Leads(u64),
+    /// The node is in maintenance.
+    InMaintenance(u64),
+    /// The node is not in maintenance.
+    Available(u64),
+}
+
+/// Runs membership changes on the leader, and forwards them on other nodes.
+pub struct Membership {
+    /// The Raft node.
+    pub raft: Raft,
+    /// The connections to other nodes.
+    pub peers: Arc<Peers>,
+    /// Transfers leadership.
+    pub transfer: Transfer,
+    /// Held during a change, so that only one runs at a time.
+    pub one: Mutex<()>,
+    /// Whether this node has applied everything that was committed when it started.
+    pub caught_up: watch::Sender<bool>,
+}
+
+impl Membership {
+    pub(in crate::log) fn me(&self) -> u64 {
+        self.peers.identity().node_id
+    }
+
+    /// Reads Raft's current metrics.
+    pub(in crate::log) fn metrics<T>(&self, read: impl FnOnce(&RaftMetrics) -> T) -> T {
+        let metrics = self.raft.metrics();
+        read(&metrics.borrow_watched())
+    }
+
+    /// Makes a change, or forwards it to the leader.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn change(&self, change: &Change) -> Result<Changed, MembershipError> {
+        let (leader, node) = self.metrics(|metrics| {
+            let leader = metrics.current_leader;
+            (leader, leader.and_then(|id| metrics.membership_config.membership().get_node(&id).cloned()))
+        });
+        match (leader, node) {
+            (Some(leader), _) if leader == self.me() => self.change_here(change).await,
+            (Some(leader), Some(node)) => self.forward(leader, &node, change).await,
+            _ => Err(MembershipError::NoLeader),
+        }
+    }
+
+    async fn forward(&self, leader: u64, node: &Node, change: &Change) -> Result<Changed, MembershipError> {
+        let response = match Link::to(self.peers.clone(), leader, node, Class::Control).await {
+            Ok(mut link) => link.ask(&Ask::Change(change.clone()), None, FORWARD_WITHIN).await,
+            // Nothing was sent. Without a majority, Raft goes on naming the last leader.
+            Err(_) if self.peers.is_leader_gone() => return Err(MembershipError::NoLeader),
+            Err(error) => Err(error),
+        };
+        match response {
+            Ok((Answer::Changed(changed), _)) => changed,
+            Ok((Answer::No(why), _)) => Err(MembershipError::Unknown(format!("node {leader}: {why}"))),
+            Ok((other, _)) => Err(MembershipError::Unknown(format!("node {leader} answers {other:?}"))),
+            Err(error) => Err(MembershipError::Unknown(format!("node {leader}, the leader, cannot be asked: {error}"))),
+        }
+    }
+
+    /// Makes a change on the leader. Fails on any other node.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn change_here(&self, change: &Change) -> Result<Changed, MembershipError> {
+        if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
+            return Err(MembershipError::NoLeader);
+        }
+        match change {
+            Change::Add { id, address } => self.add(*id, address).await,
+            Change::Remove(id) if *id == self.me() => self.remove_myself().await,
+            Change::Remove(id) => self.remove(*id).await,
+            Change::Transfer(to) => self.transfer_to(*to).await.map(Changed::Leads),
+            Change::Move { id, node } => self.moved(*id, node).await,
+            Change::Maintain { id, begins } => self.maintain(*id, *begins).await,
+        }
+    }
+
+    /// Waits for any running change to finish, often the promotion of a learner, and takes the lock.
+    pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
+        tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)
+    }
+
+    pub(super) async fn transfer_to(&self, to: Option<u64>) -> Result<u64, MembershipError> {
+        use super::leader_transfer::TransferError as Error;
+        if to == Some(self.me()) {
+            return Ok(self.me());
+        }
+        self.transfer.run(to).await.map_err(|error| match error {
+            Error::NotLeader => MembershipError::NoLeader,
+            Error::Busy => MembershipError::Busy,
+            Error::NobodyElse => MembershipError::LastVoter(self.me()),
+            Error::NotAVoter(id) => MembershipError::NotAVoter(id),
+            Error::InMaintenance(id) => MembershipError::InMaintenance(id),
+            Error::NotInSync(id) => MembershipError::NotInSync(id),
+            Error::NotElected => MembershipError::Unknown(error.to_string()),
+        })
+    }
+
+    /// Returns whether joint consensus is in effect. A new change could then undo part of the unfinished one.
+    pub(in crate::log) fn is_joint(&self) -> bool {
+        self.metrics(|metrics| metrics.membership_config.membership().get_joint_config().len() > 1)
+    }
+
+    async fn add(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
+        let _one = self.lock_changes().await?;
+        if self.is_joint() {
+            return Err(MembershipError::Busy);
+        }
+        let not = |why: String| MembershipError::NotAddable { address: address.to_owned(), why };
+        let (found, capabilities) = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
+        let (found_id, node) = (found.node_id, found.node);
+        if id.is_some_and(|id| id != found_id) {
+            return Err(not(format!("it is node {found_id}")));
+        }
+        let (known, voter) = self.metrics(|metrics| {
+            let membership = metrics.membership_config.membership();
+            (membership.get_node(&found_id).cloned(), membership.voter_ids().any(|voter| voter == found_id))
+        });
+        match (known, found.standing) {
+            (Some(known), _) if known.rpc != node.rpc => {
+                return Err(MembershipError::Taken { id: found_id, address: known.rpc });
+            }
+            (Some(_), _) if voter => return Ok(Changed::Votes(found_id)),
+            (Some(_), _) => return Ok(Changed::Learns(found_id)),
+            (None, Standing::Empty) => {
+                return Err(not("it still looks for a cluster; give it these nodes as --seeds".into()));
+            }
+            (None, Standing::Invited(cluster) | Standing::Formed(cluster, _) | Standing::Removed(cluster))
+                if cluster != self.peers.identity().cluster_id =>
+            {
+                return Err(not(format!("it belongs to cluster {}", uuid::Uuid::from_bytes(cluster))));
+            }
+            (None, Standing::Invited(_) | Standing::Formed(..) | Standing::Removed(_)) => {}
+        }
+        self.check_joining(address, capabilities).await?;
+        tracing::info!(node = found_id, address = node.rpc, "adding a node as a learner");
+        let added = self.raft.add_learner(found_id, node, false);
+        ended(tokio::time::timeout(CHANGED_WITHIN, added).await, found_id)?;
+        Ok(Changed::Learns(found_id))
+    }
+
+    /// Returns the change that removes a node, or None if it is not a member.
+    fn removal(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
+        let (node, voters, close) = self.metrics(|metrics| {
+            let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+            let node = metrics.membership_config.membership().get_node(&id).cloned();
+            (node, voters, seen_by_leader(metrics).in_sync)
+        });
+        let Some(node) = node else { return Ok(None) };
+        if !voters.contains(&id) {
+            return Ok(Some((node, ChangeMembers::RemoveNodes(BTreeSet::from([id])))));
+        }
+        let remaining = voters.len() - 1;
+        if remaining == 0 {
+            return Err(MembershipError::LastVoter(id));
+        }
+        let close = close.iter().filter(|voter| **voter != id).count();
+        if close <= remaining / 2 {
+            return Err(MembershipError::NoMajority { id, close, remaining });
+        }
+        Ok(Some((node, ChangeMembers::RemoveVoters(BTreeSet::from([id])))))
+    }
+
+    /// Retries `removal` briefly if there is no majority: a new leader has not heard from its followers yet.
+    async fn removal_soon(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
+        let began = Instant::now();
+        loop {
+            match self.removal(id) {
+                Err(MembershipError::NoMajority { .. }) if began.elapsed() < IN_SYNC_WITHIN => {
+                    tokio::time::sleep(TEND_EVERY).await;
+                }
+                Err(MembershipError::NoMajority { .. }) if self.transfer.sequencer.is_alone() => {
+                    return Err(MembershipError::NoLeader);
+                }
+                decided => return decided,
+            }
+        }
+    }
+
+    async fn remove(&self, id: u64) -> Result<Changed, MembershipError> {
+        let _one = self.lock_changes().await?;
+        let Some((node, removal)) = self.removal_soon(id).await? else { return Ok(Changed::Gone) };
+        tracing::info!(node = id, "a node is removed");
+        let removed = self.raft.change_membership(removal, false);
+        ended(tokio::time::timeout(CHANGED_WITHIN, removed).await, id)?;
+        self.notify_removed(id, &node).await;
+        Ok(Changed::Gone)
+    }
+
+    /// Transfers leadership, then asks the new leader to remove this node.
+    async fn remove_myself(&self) -> Result<Changed, MembershipError> {
+        self.removal_soon(self.me()).await?;
+        let leader = self.transfer_to(None).await?;
+        let node = self.metrics(|metrics| metrics.membership_config.membership().get_node(&leader).cloned());
+        let node = node.ok_or(MembershipError::NoLeader)?;
+        self.forward(leader, &node, &Change::Remove(self.me())).await
+    }
+
+    /// Notifies a removed node, which does not receive the entry that removed it. An unreachable node finds out later
+    /// through `is_removed`.
+    async fn notify_removed(&self, id: u64, node: &Node) {
+        let notified = async {
+            let mut link = Link::to(self.peers.clone(), id, node, Class::Control).await?;
+            link.ask(&Ask::Removed, None, ANSWER_WITHIN).await
+        };
+        if let Err(error) = notified.await {
+            tracing::info!(node = id, %error, "the removed node could not be notified");
+        }
+    }
+
+    /// Runs the periodic checks. The leader maintains the membership, and other nodes check that they are members.
+    pub async fn run(self: Arc<Self>) {
+        let (mut checked, mut logged) = (Instant::now(), Instant::now());
+        let (mut log_after, mut failed_at) = (LOG_AFTER, None);
+        loop {
+            tokio::time::sleep(TEND_EVERY).await;
+            let (leads, member) = self.metrics(|metrics| {
+                let member = metrics.membership_config.membership().get_node(&self.me()).is_some();
+                (metrics.current_leader == Some(self.me()), member)
+            });
+            if leads {
+                self.peers.note_removed(false);
+                self.tend().await;
+                self.enforce_maintenance(&mut failed_at).await;
+            } else if self.peers.heard_within(ASK_EVERY) {
+                self.peers.note_removed(false);
+            } else if member && checked.elapsed() >= ASK_EVERY {
+                if self.is_removed().await {
+                    self.peers.note_removed(true);
+                }
+                checked = Instant::now();
+            } else if !member && logged.elapsed() >= log_after {
+                (logged, log_after) = (Instant::now(), LOG_EVERY);
+                let command = format!("katomic cluster add {}", self.peers.me().rpc);
+                tracing::info!(command, "this node is not a member yet; it waits to be added");
+            }
+        }
+    }
+
+    /// Promotes learners that have caught up, or finishes an incomplete change. Runs on the leader and makes at most
+    /// one change. The next call retries after an error.
+    pub async fn tend(&self) {
+        let Ok(_one) = self.one.try_lock() else { return };
+        let Some(change) = self.metrics(due) else { return };
+        if let ChangeMembers::ReplaceAllVoters(voters) = &change
+            && !voters.contains(&self.me())
+        {
+            // Let the next leader finish the change. openraft would remove this leader without revoking its lease.
+            let given = self.transfer_to(None).await;
+            return tracing::info!(?given, "this node is being removed, and gives leadership away first");
+        }
+        let what = format!("{change:?}");
+        let changed = self.raft.change_membership(change, false);
+        match ended(tokio::time::timeout(CHANGED_WITHIN, changed).await, self.me()) {
+            Ok(()) => tracing::info!(what, "the members changed"),
+            Err(error) => tracing::warn!(what, %error, "the members could not be changed"),
+        }
+    }
+
+    /// Returns whether another member's newer membership omits this node. Called when no leader is heard.
+    pub async fn is_removed(&self) -> bool {
+        let me = self.me();
+        let (others, known): (BTreeMap<u64, Node>, _) = self.metrics(|metrics| {
+            let members = &metrics.membership_config;
+            let others = members.nodes().map(|(id, node)| (*id, node.clone())).collect();
+            (others, members.log_id().as_ref().map(message::id_of))
+        });
+        for (id, node) in others.into_iter().filter(|(id, _)| *id != me) {
+            let node = self.peers.whereabouts(id, &node);
+            if let Ok(Discovered { standing: Standing::Formed(cluster, members), .. }) =
+                self.discover(Some(id), &node.rpc).await
+                && cluster == self.peers.identity().cluster_id
+                && !members.nodes.contains_key(&me)
+                // A lagging member may still have the membership from before this node was added.
+                && Some(members.at) > known
+            {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Returns the change that the leader should make next, if any.
+fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
+    metrics.replication.as_ref()?;
+    let effective = &metrics.membership_config;
+    if effective.log_id() != metrics.committed_membership_config.log_id() {
+        return None;
+    }
+    let joint = effective.membership().get_joint_config();
+    if joint.len() > 1 {
+        return joint.last().cloned().map(ChangeMembers::ReplaceAllVoters);
+    }
+    let last = metrics.last_log_index.unwrap_or(0);
+    let progress = seen_by_leader(metrics);
+    // A dead learner still has a matched index. Promoting it would only enlarge the quorum, so it must respond too.
+    let ready = |id: &u64| {
+        let close = progress.matched.get(id).is_some_and(|at| at.0.saturating_add(CAUGHT_UP_ENTRIES) >= last);
+        let heard = progress.heard_ms.get(id).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
+        close && heard
+    };
+    let ready: BTreeSet<u64> = effective.membership().learner_ids().filter(ready).collect();
+    let voters = effective.voter_ids().collect::<BTreeSet<_>>().len() + ready.len();
+    let majority = progress.in_sync.len() + ready.len() > voters / 2;
+    (!ready.is_empty() && majority).then_some(ChangeMembers::AddVoterIds(ready))
+}
+
+/// A member, and the change that removes it.
+type Removal = (Node, ChangeMembers<u64, Node>);
+
+impl Log {
+    /// Adds the node at the peer address `address`, which must have the id `id` if one is given. It joins as a learner
+    /// and becomes a voter once it has caught up. Can be called on any node, and is idempotent.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn add_node(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
+        self.change_members(Change::Add { id, address: address.to_owned() }).await
+    }
+
+    /// Removes a node. Can be called on any node, including that one, and is idempotent.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn remove_node(&self, id: u64) -> Result<Changed, MembershipError> {
+        self.change_members(Change::Remove(id)).await
+    }
+
+    /// Changes the membership or the leadership. Can be called on any node.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn change_members(&self, change: Change) -> Result<Changed, MembershipError> {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return Err(MembershipError::NoLeader) };
+        // Use a separate task, so that a cancelled caller does not leave the change incomplete.
+        let running = runtime.spawn(async move { membership.change(&change).await });
+        running.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::type_config::TypeConfigExt;
+
+    use super::*;
+    use crate::log::peers::message::of_id;
+    use crate::log::raft::types::TypeConfig;
+
+    /// Returns the metrics of leader 1 with these voters and learner 4. All have the whole log, and `heard` respond.
+    fn seen(voters: &[u64], heard: &[u64]) -> RaftMetrics {
+        let voters: BTreeSet<u64> = voters.iter().copied().collect();
+        let node = |id: u64| (id, Node { rpc: format!("n{id}:1"), host: format!("n{id}"), port: 1, ..Node::default() });
+        let nodes: BTreeMap<u64, Node> = voters.iter().copied().chain([4]).map(node).collect();
+        let membership = openraft::Membership::new(vec![voters], nodes.clone()).expect("they have a node each");
+        let entry = std::sync::Arc::new(openraft::StoredMembership::new(Some(of_id((1, 3))), membership));
+        let now = TypeConfig::now();
+        let long_ago = now - 2 * IN_SYNC_WITHIN;
+        let heard = |id: &u64| (*id, Some((if heard.contains(id) { now } else { long_ago }).into()));
+        RaftMetrics {
+            last_log_index: Some(9),
+            replication: Some(nodes.keys().map(|id| (*id, Some(of_id((1, 9))))).collect()),
+            heartbeat: Some(nodes.keys().map(heard).collect()),
+            membership_config: entry.clone(),
+            committed_membership_config: entry,
+            ..RaftMetrics::new_initial(1)
+        }
+    }
+
+    #[test]
+    fn a_learner_that_is_not_heard_does_not_become_a_voter() {
+        let promoted = Some(ChangeMembers::AddVoterIds(BTreeSet::from([4])));
+        assert_eq!(due(&seen(&[1, 2, 3], &[2, 3, 4])), promoted);
+        assert_eq!(due(&seen(&[1, 2, 3], &[2, 3])), None);
+        assert_eq!(due(&seen(&[1], &[])), None);
+        assert_eq!(due(&seen(&[1], &[4])), promoted);
+    }
+
+    #[test]
+    fn nobody_becomes_a_voter_of_a_cluster_without_a_majority() {
+        assert_eq!(due(&seen(&[1, 2, 3], &[4])), None, "two of four");
+        assert!(due(&seen(&[1, 2, 3], &[2, 4])).is_some(), "three of four");
+    }
+}

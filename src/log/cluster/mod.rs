@@ -1,0 +1,13 @@
+//! Forms the cluster, changes its members and its leader, and reports their status.
+
+pub mod address_change;
+pub mod bootstrap;
+pub(super) mod features;
+pub mod identity;
+pub mod leader_transfer;
+pub mod listeners;
+pub mod maintenance;
+pub mod membership;
+pub mod overview;
+pub(crate) mod probe;
+mod wait;

@@ -1,0 +1,64 @@
+//! Asks the other members directly whether they are up and how full their disks are.
+//!
+//! Raft shows only which followers lag, and only on the leader. The disk status travels as the attachment
+//! of an overview, which older builds neither send nor read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::log::Log;
+use crate::log::entry::Node;
+use crate::log::peers::Peers;
+use crate::log::peers::link::Link;
+use crate::log::peers::message::{Ask, Class};
+
+/// How full the disk of a node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskStatus {
+    /// The node stores no more records: a leader refuses them, and a follower falls behind.
+    pub is_full: bool,
+    pub free_bytes: Option<u64>,
+    pub total_bytes: Option<u64>,
+    /// `katomic.disk.free.bytes.min`.
+    pub min_free_bytes: u64,
+}
+
+impl DiskStatus {
+    /// Encodes the status for a peer.
+    pub fn encode(&self) -> Bytes {
+        postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
+    }
+}
+
+/// The members that answered, each with its disk status if its build sends one.
+pub(crate) type Reached = BTreeMap<u64, Option<DiskStatus>>;
+
+impl Log {
+    /// Returns how full this node's disk is.
+    pub(crate) fn disk_status(&self) -> DiskStatus {
+        self.node.sequencer.disk_status()
+    }
+
+    /// Asks the selected members at once, and waits for each at most `within`. The result includes this node.
+    pub(crate) async fn probe(&self, selected: impl Fn(u64) -> bool, within: Duration) -> Reached {
+        let (me, peers) = (self.node.me.node_id, &self.node.peers);
+        let others = peers.named().into_iter().filter(|(id, _)| *id != me && selected(*id));
+        let probes = others.map(|(id, node)| async move {
+            let answer = tokio::time::timeout(within, ask(peers.clone(), id, &node, within)).await;
+            Some((id, answer.ok()?.ok()?))
+        });
+        let mut reached: Reached = futures_util::future::join_all(probes).await.into_iter().flatten().collect();
+        reached.insert(me, Some(self.disk_status()));
+        reached
+    }
+}
+
+async fn ask(peers: Arc<Peers>, id: u64, node: &Node, within: Duration) -> std::io::Result<Option<DiskStatus>> {
+    let mut link = Link::to(peers, id, node, Class::Control).await?;
+    let (_, attached) = link.ask(&Ask::Overview, None, within).await?;
+    Ok(postcard::from_bytes(&attached).ok())
+}

@@ -1,0 +1,122 @@
+//! Waits for changes of the log's state: for a leader, for a leader change, and for an entry to be applied on this
+//! node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::Instant;
+
+use super::membership::Membership;
+use crate::log::Log;
+use crate::segments::Segments;
+use crate::types::{LogIndex, Term};
+
+/// How often the applied index is polled, because Raft's metrics may report it late.
+const APPLY_POLL: Duration = Duration::from_millis(5);
+
+/// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
+const LEADER_POLL: Duration = Duration::from_millis(20);
+
+/// How long a starting node waits to reach the leader's last index before it requests that index again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+impl Membership {
+    /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
+    /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
+    pub(in crate::log) async fn catch_up(self: Arc<Self>, segments: Segments) {
+        while self.transfer.sequencer.serving().is_none() {
+            let there = self.overview_there().await.filter(|seen| seen.leader == Some(seen.seen_by));
+            if let Some(there) = there {
+                let deadline = Instant::now() + ASK_AGAIN_AFTER;
+                while segments.visible() < there.last.map(LogIndex) && Instant::now() < deadline {
+                    tokio::time::sleep(LEADER_POLL).await;
+                }
+                if segments.visible() >= there.last.map(LogIndex) {
+                    break;
+                }
+            }
+            tokio::time::sleep(LEADER_POLL).await;
+        }
+        self.caught_up.send_replace(true);
+    }
+}
+
+impl Log {
+    /// Returns whether this node has applied everything that was committed when it started. Until then, it cannot
+    /// conclude that a topic does not exist.
+    pub fn is_caught_up(&self) -> bool {
+        *self.node.membership.caught_up.borrow() || self.serving().is_some()
+    }
+
+    /// Returns at once if this node knows a membership, and otherwise waits until it has caught up. A node with an
+    /// empty directory would advertise only itself, and clients would forget the other brokers.
+    pub async fn introduced(&self) {
+        if self.node.raft.metrics().borrow_watched().membership_config.nodes().next().is_none() {
+            // An error means that the node has stopped.
+            drop(self.node.membership.caught_up.subscribe().wait_for(|is_so| *is_so).await);
+        }
+    }
+
+    /// Waits at most `within` until [`Log::is_led`] is true.
+    pub async fn led(&self, within: Duration) {
+        let deadline = Instant::now() + within;
+        let mut metrics = self.node.raft.server_metrics();
+        while !self.is_led() && Instant::now() < deadline {
+            if let Ok(Err(_)) = tokio::time::timeout(LEADER_POLL, metrics.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether this node serves as the leader, or knows another leader that is not gone.
+    pub fn is_led(&self) -> bool {
+        let leader = self.node.raft.server_metrics().borrow_watched().current_leader;
+        if leader == Some(self.node.me.node_id) {
+            return self.serving().is_some();
+        }
+        leader.is_some() && !self.node.peers.is_leader_gone()
+    }
+
+    /// Waits until this node sees a leader or term other than `leader` and `term`, or stops. A node that is cut off
+    /// sees no change.
+    pub async fn led_otherwise(&self, leader: u64, term: Term) {
+        let mut metrics = self.node.raft.server_metrics();
+        loop {
+            {
+                let now = metrics.borrow_watched();
+                if (now.current_leader, Term(now.vote.leader_id.term)) != (Some(leader), term) {
+                    return;
+                }
+            }
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns the last index in this node's log, committed or not. On the leader, no other node has applied a later
+    /// entry, because replication reads from this log. Raft's metrics may be older: its core can append, commit and
+    /// notify the followers before it updates them.
+    pub fn written(&self) -> LogIndex {
+        LogIndex(self.node.store.stored().last.map_or(0, |last| last.index()))
+    }
+
+    /// Waits at most `within` until the changes of entry `index` are readable here. Returns whether they are.
+    pub async fn readable(&self, index: LogIndex, within: Duration) -> bool {
+        let deadline = Instant::now() + within;
+        let mut metrics = self.node.raft.metrics();
+        while !self.is_readable(index) {
+            let ended = matches!(tokio::time::timeout(APPLY_POLL, metrics.changed()).await, Ok(Err(_)));
+            if ended || Instant::now() >= deadline {
+                return self.is_readable(index);
+            }
+        }
+        true
+    }
+
+    /// Returns whether the changes of entry `index` are readable here.
+    pub fn is_readable(&self, index: LogIndex) -> bool {
+        self.node.replica.segments().visible() >= Some(index)
+    }
+}

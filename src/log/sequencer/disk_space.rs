@@ -1,0 +1,107 @@
+//! Decides which requests are refused on a nearly full disk. A node stops if it cannot write its log, so requests are
+//! refused before the space runs out.
+
+use std::sync::atomic::Ordering;
+
+use super::Sequencer;
+use crate::leader::request::Request;
+use crate::log::cluster::probe::DiskStatus;
+
+impl Sequencer {
+    /// Returns how full the disk is. It counts as full while a refused write would be refused again. Writes stop
+    /// shortly before the free space reaches its minimum, so the free space alone would never show a full disk.
+    pub(crate) fn disk_status(&self) -> DiskStatus {
+        let segments = self.replica.segments();
+        let available = segments.room_bytes();
+        let fits = |refused| (refused <= available).then_some(0);
+        let still_refused = self.refused_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
+        DiskStatus {
+            is_full: still_refused || segments.is_out_of_space(),
+            free_bytes: segments.free_bytes().ok(),
+            total_bytes: segments.total_bytes().ok(),
+            min_free_bytes: segments.min_free_bytes(),
+        }
+    }
+
+    /// Returns whether a request must be refused because its entry might not fit on the disk. It is not queued, because
+    /// space may never become free. Requests that only read or that free space are always admitted.
+    pub(super) fn lacks_space(&self, request: &Request) -> bool {
+        let segments = self.replica.segments();
+        if uses_reserve(request) {
+            return !segments.has_reserve();
+        }
+        if !takes_space(request) {
+            return false;
+        }
+        let requested = match request {
+            Request::Produce(produce) => {
+                let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
+                // Written to the log and the segments. A large transaction also goes to its hidden partition.
+                bytes * if produce.transactional_id.is_some() { 3 } else { 2 }
+            }
+            _ => 0,
+        };
+        // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The
+        // other order would miss an entry that is applied between the two reads.
+        let needed = (2 * self.in_flight.bytes() + requested) as u64;
+        let is_full = segments.is_out_of_space() || segments.room_bytes() < needed;
+        if is_full && requested > 0 {
+            self.refused_bytes.fetch_max(requested as u64, Ordering::Relaxed);
+        }
+        is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
+    }
+
+    /// Returns whether a request ends a transaction that is on disk. Its commit has reserved space, and its abort frees
+    /// space.
+    fn ends_spilled_stage(&self, request: &Request) -> bool {
+        let transactional_id = match request {
+            Request::EndTxn(end) => Some(&end.transactional_id),
+            Request::InitProducerId(init) => init.transactional_id.as_ref(),
+            _ => None,
+        };
+        transactional_id.is_some_and(|id| self.replica.read().has_spilled_stage(id))
+    }
+}
+
+/// Returns whether a request writes a small entry that consumers need in order to keep reading on a full disk.
+///
+/// Members can still send heartbeats and leave when the reserve is used up. The number of members bounds those writes.
+fn uses_reserve(request: &Request) -> bool {
+    match request {
+        Request::OffsetCommit(_) | Request::JoinGroup(_) | Request::SyncGroup(_) => true,
+        Request::ConsumerGroupHeartbeat(heartbeat) => heartbeat.member_epoch == 0,
+        _ => false,
+    }
+}
+
+/// Returns whether a request is refused on a full disk. Deletions and config changes are not, because they can free
+/// space, and neither are the requests that keep group members alive.
+fn takes_space(request: &Request) -> bool {
+    match request {
+        Request::Produce(_)
+        | Request::InitProducerId(_)
+        | Request::AddPartitionsToTxn(_)
+        | Request::AddOffsetsToTxn(_)
+        | Request::TxnOffsetCommit(_)
+        | Request::EndTxn(_)
+        | Request::OffsetCommit(_)
+        | Request::CreateTopics(_)
+        | Request::CreatePartitions(_) => true,
+        Request::JoinGroup(_)
+        | Request::SyncGroup(_)
+        | Request::Heartbeat(_)
+        | Request::LeaveGroup(_)
+        | Request::ConsumerGroupHeartbeat(_)
+        | Request::OffsetFetch(_)
+        | Request::ListGroups
+        | Request::DescribeGroups(_)
+        | Request::DescribeConsumerGroups(_)
+        | Request::DeleteGroups(_)
+        | Request::DeleteOffsets(_)
+        | Request::DeleteTopics(_)
+        | Request::DeleteRecords(_)
+        | Request::AlterConfigs(_)
+        | Request::ListTransactions
+        | Request::DescribeTransactions(_) => false,
+    }
+}

@@ -1,0 +1,492 @@
+//! Decides requests and proposes their entries in one order. This is the only caller of [`Leader`].
+//!
+//! The leader is guarded by a mutex, not owned by a task, which saves each request two thread switches. An event is
+//! decided and its actions are executed before the next event starts, so decision order is log order.
+//!
+//! - Lock order: the leader's mutex, the state machine's read lock, then leaf locks. Apply never takes the mutex under
+//!   the write lock. It queues results in [`Completions`] and calls [`Sequencer::applied`] afterwards.
+//! - Each event first passes the queued results to the leader, so it never takes an applied entry for one in flight.
+//! - A proposal's result is delivered only in the term in which it was decided.
+//! - After its deadline, a proposal's result counts as unknown. It stays in flight until it or the term ends.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::IntoFuture;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use super::checkpoint::throttle::Felt;
+use super::cluster_clock::ClusterClock;
+use super::fatal::WholeOrDead;
+use super::metrics::Meters;
+use super::raft::lease::{Lease, Sent};
+use super::raft::state_machine::{Replica, StateMachine};
+use super::raft::types::{Completer, Proposal, TypeConfig};
+use crate::config::limits::{
+    ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
+};
+use crate::leader::request::{Caller, Request, Response, Token};
+use crate::leader::{Action, Leader, Ticket};
+use crate::os::Instant;
+use crate::state::Machine;
+use crate::state::command::Entry;
+use crate::traces::Trail;
+use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
+use in_flight::{Completion, Completions, Fate, InFlight};
+
+mod aborts;
+mod deadlines;
+mod disk_space;
+mod events;
+mod features;
+mod handover;
+pub mod in_flight;
+mod queries;
+mod replies;
+
+use deadlines::Deadlines;
+use replies::{Held, Waiting};
+
+/// A running Raft node.
+pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Options for the proposals of one request.
+#[derive(Clone, Debug, Default)]
+pub struct Handling {
+    /// Their timeout, capped at the node's proposal timeout.
+    pub within: Option<Duration>,
+    /// The request's trace, if it is traced.
+    pub trail: Option<Arc<Trail>>,
+}
+
+struct Running {
+    raft: Raft,
+    runtime: tokio::runtime::Handle,
+}
+
+/// The sequencer of a node.
+pub struct Sequencer {
+    replica: Arc<Replica>,
+    state: Mutex<State>,
+    completions: Arc<Completions>,
+    in_flight: Arc<InFlight>,
+    running: OnceLock<Running>,
+    lease: Arc<Lease>,
+    clock: ClusterClock,
+    /// The term being served, or 0 without one or without a quorum. Written under the mutex, and read without it.
+    serving: AtomicU64,
+    /// This node is the leader but has lost its quorum.
+    alone: AtomicBool,
+    /// The newest connection accepted.
+    newest: AtomicU64,
+    /// The timer's next deadline. Only an earlier deadline wakes the timer.
+    armed_ms: AtomicU64,
+    meters: Arc<Meters>,
+    /// The timeout of a proposal, unless its request sets a shorter one.
+    proposal_timeout: Duration,
+    /// Notified when the start of a term waits for a check of the members' feature levels.
+    feature_check: Notify,
+    /// The disk space that the largest refused write needed; 0 once there is that much.
+    refused_bytes: AtomicU64,
+}
+
+struct State {
+    leader: Leader,
+    /// The term in which Raft reports this node as the leader. `elected` is when that last changed.
+    leading: Option<Term>,
+    elected: Sent,
+    /// The term for which `leader` was started.
+    term: Option<Term>,
+    /// When the term started, or the process resumed after a pause. Time without a quorum counts from here.
+    began: Sent,
+    /// When the timer last ran.
+    timer_ran: Sent,
+    /// The quorum is lost, so requests are refused.
+    lost: bool,
+    next_token: u64,
+    /// Requests without a response. Together with `held` and `parked`, at most [`REQUESTS_WAITING_MAX`].
+    waiting: BTreeMap<Token, Waiting>,
+    /// Requests with a lower token were refused when the quorum was lost.
+    refused_before: Token,
+    /// Responses that wait for a lease, in order.
+    held: VecDeque<Held>,
+    /// A heartbeat was requested for the held responses.
+    lease_requested: bool,
+    /// The options of the request being decided.
+    handling: Handling,
+    /// This term's proposals in flight. True once the result was reported as unknown.
+    proposals: BTreeMap<Ticket, bool>,
+    deadlines: Deadlines,
+    aborts: aborts::AbortLog,
+    events: events::EventLog,
+    /// Set during a planned stop or transfer. Notified when ending the term would abort no transaction.
+    draining: Option<Arc<Notify>>,
+    /// Leadership is about to move, so new requests are parked instead of decided.
+    handing_over: bool,
+    /// Requests that are refused with `NotLeader` once the transfer has ended.
+    parked: Vec<Waiting>,
+    stopping: bool,
+    raise: features::Raise,
+}
+
+impl Sequencer {
+    /// Creates a sequencer. It serves no request until Raft runs and this node is the leader.
+    pub fn new(
+        replica: Arc<Replica>,
+        leader: Leader,
+        lease: Arc<Lease>,
+        meters: Arc<Meters>,
+        proposal_timeout: Duration,
+    ) -> Arc<Self> {
+        let state = State {
+            leader,
+            leading: None,
+            elected: Sent::now(),
+            term: None,
+            began: Sent::now(),
+            timer_ran: Sent::now(),
+            lost: false,
+            next_token: 0,
+            waiting: BTreeMap::new(),
+            refused_before: Token(0),
+            held: VecDeque::new(),
+            lease_requested: false,
+            handling: Handling::default(),
+            proposals: BTreeMap::new(),
+            deadlines: Deadlines::new(),
+            aborts: aborts::AbortLog::default(),
+            events: events::EventLog::default(),
+            draining: None,
+            handing_over: false,
+            parked: Vec::new(),
+            stopping: false,
+            raise: features::Raise::default(),
+        };
+        Arc::new(Self {
+            replica,
+            state: Mutex::new(state),
+            completions: Arc::default(),
+            in_flight: Arc::default(),
+            running: OnceLock::new(),
+            lease,
+            clock: ClusterClock::default(),
+            serving: AtomicU64::new(0),
+            alone: AtomicBool::new(false),
+            newest: AtomicU64::new(0),
+            armed_ms: AtomicU64::new(0),
+            meters,
+            proposal_timeout,
+            feature_check: Notify::new(),
+            refused_bytes: AtomicU64::new(0),
+        })
+    }
+
+    /// Connects the running Raft node. Called once.
+    pub fn start(&self, raft: Raft, runtime: tokio::runtime::Handle) {
+        let first = self.running.set(Running { raft, runtime }).is_ok();
+        assert!(first, "raft is started once");
+    }
+
+    /// Decides a request. The receiver gets the response. If the sender is dropped, close the connection.
+    pub fn submit(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: Request,
+        handling: Handling,
+    ) -> oneshot::Receiver<Response> {
+        let (sender, receiver) = oneshot::channel();
+        let end_txn = match &request {
+            Request::EndTxn(end) => Some((Instant::now(), end.commit)),
+            _ => None,
+        };
+        let mut state = self.state.lock();
+        if state.stopping {
+            return receiver;
+        }
+        if state.waiting.len() + state.held.len() + state.parked.len() >= REQUESTS_WAITING_MAX {
+            let _ = sender.send(Response::Refused(Refusal::Overloaded));
+            return receiver;
+        }
+        if state.handing_over {
+            state.parked.push(Waiting { sender, end_txn });
+            return receiver;
+        }
+        if state.lost {
+            self.follow_quorum(&mut state);
+            if state.lost {
+                let _ = sender.send(Response::Refused(Refusal::NotLeader));
+                return receiver;
+            }
+        }
+        if self.lacks_space(&request) {
+            let _ = sender.send(Response::Refused(Refusal::StorageError));
+            return receiver;
+        }
+        let token = Token(state.next_token);
+        state.next_token += 1;
+        state.waiting.insert(token, Waiting { sender, end_txn });
+        state.handling = handling;
+        self.event(&mut state, |leader, machine, now| leader.handle(machine, now, caller, token, request));
+        receiver
+    }
+
+    /// Returns by how many milliseconds the wall clock is ahead of the time used for deletions, if it has jumped.
+    pub fn look_at_clock(&self) -> Option<i64> {
+        self.state.lock().leader.look_at_clock(self.clock.now())
+    }
+
+    /// Applies retention to these partitions, if this node is the leader.
+    pub fn retain(self: &Arc<Self>, facts: &[PartitionFacts]) {
+        let mut state = self.state.lock();
+        if !state.stopping {
+            self.event(&mut state, |leader, machine, now| leader.retain(machine, now, facts));
+        }
+    }
+
+    /// Starts compaction of those of these partitions that need it, if this node is the leader.
+    pub fn compact(self: &Arc<Self>, facts: &[PartitionFacts]) {
+        let mut state = self.state.lock();
+        if !state.stopping {
+            self.event(&mut state, |leader, machine, now| leader.compact(machine, now, facts));
+        }
+    }
+
+    /// Delivers the results of applied entries. Call it after releasing the state machine's lock.
+    pub fn applied(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        self.event(&mut state, |_, _, _| Vec::new());
+    }
+
+    /// Records the term in which Raft reports this node as the leader, and the voter sets.
+    pub fn leadership(self: &Arc<Self>, leading: Option<Term>, voters: Vec<BTreeSet<u64>>) {
+        self.lease.set_voters(voters);
+        if let Some(term) = leading {
+            self.lease.lead(term);
+        }
+        let mut state = self.state.lock();
+        if state.leading == leading {
+            return;
+        }
+        (state.leading, state.elected) = (leading, Sent::now());
+        if state.term.is_some() && state.term != leading {
+            self.end_term(&mut state);
+        }
+        self.publish_serving(&state);
+        self.event(&mut state, |_, _, _| Vec::new());
+    }
+
+    /// Runs one event: delivers proposal results, starts the term if it is due, calls `decide`, executes its actions.
+    fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
+        let _guard = WholeOrDead;
+        let machine = self.replica.read();
+        let now = self.clock.now();
+        let handling = std::mem::take(&mut state.handling);
+        self.deliver_results(state, &machine, now);
+        self.start_term_if_due(state, &machine, now);
+        // The options apply only to this event's proposals. The calls above propose for other requests.
+        state.handling = handling;
+        let actions = decide(&mut state.leader, &machine, now);
+        self.execute(state, &machine, now, actions);
+        state.handling = Handling::default();
+        drop(machine);
+        self.release(state, now);
+        state.aborts.write(now.mono_ms, &state.leader.take_aborts());
+        state.events.write(now.mono_ms, &state.leader.take_expired_members());
+        if let Some(drained) = state.draining.as_ref().filter(|_| state.leader.is_drained()) {
+            drained.notify_one();
+        }
+        self.rearm(state);
+    }
+
+    fn deliver_results(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
+        for Completion { term, ticket, fate } in self.completions.take() {
+            if state.term != Some(term) {
+                continue;
+            }
+            let Some(unknown) = state.proposals.remove(&ticket) else { continue };
+            state.events.ended(now.mono_ms, ticket, &fate);
+            let actions = match fate {
+                Fate::Applied(index, outcome) => state.leader.applied(machine, now, ticket, index, outcome),
+                Fate::Discarded => state.leader.discarded(machine, now, ticket),
+                Fate::Unknown if unknown => continue,
+                Fate::Unknown => state.leader.fate_unknown(machine, now, ticket),
+            };
+            self.execute(state, machine, now, actions);
+        }
+    }
+
+    /// Starts the term once its first entry is applied. The state then holds all that earlier terms committed.
+    fn start_term_if_due(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
+        let (None, Some(leading)) = (state.term, state.leading) else { return };
+        if state.stopping || machine.applied().is_none_or(|(_, term)| term != leading) {
+            return;
+        }
+        if self.awaits_feature_check(state, machine, leading) {
+            return;
+        }
+        tracing::info!(term = leading.0, "this node leads and serves");
+        state.term = Some(leading);
+        (state.began, state.lost) = (Sent::now(), false);
+        self.publish_serving(state);
+        let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
+        let actions = state.leader.start_term(machine, leading, now, newest);
+        self.execute(state, machine, now, actions);
+    }
+
+    fn end_term(self: &Arc<Self>, state: &mut State) {
+        let Some(term) = state.term.take() else { return };
+        tracing::info!(term = term.0, "this node no longer leads");
+        self.publish_serving(state);
+        state.proposals.clear();
+        state.events.end_term();
+        state.deadlines.clear();
+        self.refuse_held(state);
+        if let Some(drained) = state.draining.take() {
+            drained.notify_one();
+        }
+        let actions = state.leader.end_term();
+        for action in actions {
+            match action {
+                Action::Reply(token, response) | Action::ReplyApplied(token, response) => {
+                    self.send(state, token, response)
+                }
+                Action::ReplyConfirmed(token, _, refusal) => self.send(state, token, Response::Refused(refusal)),
+                Action::Propose(ticket, _) => {
+                    tracing::error!(?ticket, "ignored a proposal from a leader whose term has ended")
+                }
+                Action::Note(note) => replies::log_note(&note),
+            }
+        }
+        // Close the connections of the remaining requests: a later term must not respond to them.
+        state.waiting.clear();
+    }
+
+    fn execute(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now, actions: Vec<Action>) {
+        let mut events = VecDeque::from([actions]);
+        while let Some(actions) = events.pop_front() {
+            let mut unsent = Vec::new();
+            for action in actions {
+                match action {
+                    Action::Reply(token, response) => self.reply(state, now, token, response),
+                    Action::ReplyApplied(token, response) => self.send(state, token, response),
+                    Action::Propose(ticket, entry) => {
+                        state.events.proposed(ticket, &entry.command, machine);
+                        if !self.propose(state, now, ticket, entry) {
+                            state.events.ended(now.mono_ms, ticket, &Fate::Discarded);
+                            unsent.push(ticket);
+                        }
+                    }
+                    Action::ReplyConfirmed(token, response, _) => self.reply_confirmed(state, now, token, response),
+                    Action::Note(note) => replies::log_note(&note),
+                }
+            }
+            // Unsent proposals become new events, which run after all actions of this one.
+            events.extend(unsent.into_iter().map(|ticket| state.leader.discarded(machine, now, ticket)));
+        }
+    }
+
+    /// Sends an entry to Raft, after all earlier ones. Returns false if it was definitely not sent.
+    fn propose(&self, state: &mut State, now: Now, ticket: Ticket, entry: Entry) -> bool {
+        let (Some(running), Some(term)) = (self.running.get(), state.term) else { return false };
+        let proposal = Proposal::new(entry, state.handling.trail.clone());
+        if proposal.bytes() > ENTRY_BYTES_MAX + ENTRY_METADATA_BYTES_MAX + ENTRY_REPACKED_BYTES_MAX {
+            tracing::error!(bytes = proposal.bytes(), "an entry exceeds the size limit and is not proposed");
+            return false;
+        }
+        let Some(share) = self.in_flight.enter(proposal.bytes()) else { return false };
+        let within = state.handling.within.map_or(self.proposal_timeout, |within| within.min(self.proposal_timeout));
+        let deadline_ms = now.mono_ms + within.as_millis() as u64;
+        state.proposals.insert(ticket, false);
+        state.deadlines.insert((deadline_ms, ticket));
+        let completions = self.completions.clone();
+        let completer = Completer::new(Box::new(move |result| {
+            drop(share);
+            completions.push(Completion { term, ticket, fate: Fate::of(result) });
+        }));
+        let sending = running.raft.write(proposal).with_leader(term.0).responder(completer).into_future();
+        // The channel holds more proposals than may be in flight, so sending never waits. If it does, or Raft has
+        // stopped, the completer is dropped and reports an unknown result.
+        if !matches!(tokio::task::unconstrained(sending).now_or_never(), Some(Ok(()))) {
+            tracing::warn!(?ticket, "raft did not accept a proposal");
+        }
+        true
+    }
+
+    /// Records a new client connection.
+    pub fn accepted(&self, connection: ConnectionId) {
+        self.newest.fetch_max(connection.0, Ordering::Relaxed);
+    }
+
+    fn publish_serving(&self, state: &State) {
+        let served = state.term.filter(|_| !state.lost);
+        self.alone.store(state.term.is_some() && state.lost, Ordering::Relaxed);
+        self.serving.store(served.map_or(0, |term| term.0), Ordering::Release);
+        if state.lost {
+            self.in_flight.look_again();
+        }
+    }
+
+    /// Returns the term being served while the lease is valid. Earlier reads in that term saw the newest state.
+    pub fn leased(&self) -> Option<Term> {
+        self.serving().filter(|term| self.lease.is_valid(*term))
+    }
+
+    /// Returns whether Raft reports this node as the leader although it has lost its quorum.
+    pub fn is_alone(&self) -> bool {
+        self.alone.load(Ordering::Relaxed)
+    }
+
+    /// Returns the term in which this node serves requests.
+    pub fn serving(&self) -> Option<Term> {
+        Some(self.serving.load(Ordering::Acquire)).filter(|term| *term > 0).map(Term)
+    }
+
+    /// Returns the node in maintenance, according to the applied state.
+    pub fn maintenance(&self) -> Option<u64> {
+        self.replica.read().configs().maintenance()
+    }
+
+    /// Returns the number of proposals in flight.
+    pub fn proposals(&self) -> usize {
+        self.in_flight.proposals()
+    }
+
+    /// Returns the count and total latency of this node's finished proposals.
+    pub fn felt(&self) -> Felt {
+        self.in_flight.felt()
+    }
+
+    /// Waits until more requests may be submitted. It does not wait on a full disk, without a quorum or on a follower:
+    /// there [`Sequencer::submit`] refuses the request, and the backlog might never shrink.
+    pub async fn admitted(&self) {
+        let segments = self.replica.segments();
+        let behind = || segments.is_behind() && !segments.is_out_of_space();
+        self.in_flight.admitted(behind, || self.serving().is_none() || self.is_alone()).await;
+    }
+
+    /// Stops admitting requests. A later request closes its connection.
+    pub fn stop_admitting(&self) {
+        self.state.lock().stopping = true;
+    }
+
+    /// Waits until every proposal has ended.
+    pub async fn drained(&self) {
+        self.in_flight.drained().await;
+    }
+
+    /// Ends the term, if any, and stops the timer. Each waiting request gets a response or a closed connection.
+    pub fn stop(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        state.stopping = true;
+        self.end_term(&mut state);
+        drop(state);
+        self.completions.stirred.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests;

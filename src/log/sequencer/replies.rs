@@ -1,0 +1,223 @@
+//! Sends the leader's responses, and holds them back while it has no lease. A response based on the leader's state is
+//! valid only while no other node can be the leader, so the lease is checked after the decision.
+//!
+//! - [`Action::Reply`](crate::leader::Action) needs a valid lease. `ReplyApplied` needs nothing. `ReplyConfirmed` needs
+//!   a quorum to accept a message that was sent after the decision.
+//! - A held response is replaced by `NotLeader` when the term ends, or after [`LOST_MS`] without a quorum. New requests
+//!   are then refused too, until a quorum responds again. The node keeps its term and its open transactions meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tokio::sync::oneshot;
+
+use super::{Sequencer, State};
+use crate::leader::outbox::{Change, OutboxNote};
+use crate::leader::request::{Response, Token};
+use crate::log::fatal::WholeOrDead;
+use crate::log::metrics::Meters;
+use crate::log::raft::lease::{LOST_MS, Sent};
+use crate::os::Instant;
+use crate::types::{Now, Refusal};
+
+/// A request that has no response yet.
+pub(super) struct Waiting {
+    pub(super) sender: oneshot::Sender<Response>,
+    /// For EndTxn: when it arrived, and whether it commits.
+    pub(super) end_txn: Option<(Instant, bool)>,
+}
+
+impl Waiting {
+    pub(super) fn answer(self, response: Response, meters: &Meters) {
+        // Refusals are not recorded: they are immediate, and would make commits look fast.
+        if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
+            meters.end_txn[usize::from(!commit)].record(came.elapsed());
+        }
+        // The receiver is gone if the client has disconnected.
+        let _ = self.sender.send(response);
+    }
+}
+
+/// Logs a change of an outbox worker's mode.
+pub(super) fn log_note(note: &OutboxNote) {
+    let worker = &*note.client_id;
+    match note.change {
+        Change::Armed => tracing::info!(worker, "the outbox worker is armed: records and offsets become one entry"),
+        Change::Ordered(why) => {
+            tracing::warn!(
+                worker,
+                reason = why.name(),
+                "the outbox worker falls back to separate entries for records and offsets"
+            );
+        }
+        Change::Tainted(why) => {
+            tracing::info!(worker, reason = ?why, "the outbox worker is tainted and will have to rejoin")
+        }
+        Change::Evicted => tracing::info!(worker, "the outbox worker is evicted from its group and must rejoin"),
+    }
+}
+
+/// What a held response waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// A lease.
+    Lease,
+    /// A quorum's acceptance of a message sent after this time.
+    Since(Sent),
+}
+
+/// A response that is held back.
+pub(super) struct Held {
+    waiting: Waiting,
+    response: Response,
+    need: Need,
+    /// When it is replaced by `NotLeader`, in monotonic milliseconds.
+    until_ms: u64,
+}
+
+impl Sequencer {
+    /// Sends a response that is based on the leader's state, or holds it until the lease is valid.
+    pub(super) fn reply(&self, state: &mut State, now: Now, token: Token, response: Response) {
+        let nothing = response.claims_nothing();
+        if nothing || state.term.is_some_and(|term| self.lease.is_valid(term)) {
+            return self.send(state, token, response);
+        }
+        self.hold(state, now, token, response, Need::Lease);
+    }
+
+    /// Sends a response once a quorum has confirmed, after this call, that this node is still the leader.
+    pub(super) fn reply_confirmed(&self, state: &mut State, now: Now, token: Token, response: Response) {
+        let since = Sent::now();
+        if response.claims_nothing() || state.term.is_some_and(|term| self.lease.is_confirmed(term, since)) {
+            return self.send(state, token, response);
+        }
+        self.hold(state, now, token, response, Need::Since(since));
+    }
+
+    /// Sends a response that is valid whichever node is the leader.
+    pub(super) fn send(&self, state: &mut State, token: Token, response: Response) {
+        if let Some(waiting) = take(state, token) {
+            self.send_to(state, waiting, response);
+        }
+    }
+
+    fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
+        // During a handover, `NotLeader` is delayed until there is a new leader. An earlier retry would be wasted.
+        if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
+            state.parked.push(waiting);
+        } else {
+            waiting.answer(response, &self.meters);
+        }
+    }
+
+    fn hold(&self, state: &mut State, now: Now, token: Token, response: Response, need: Need) {
+        let Some(waiting) = take(state, token) else { return };
+        let until_ms = now.mono_ms + LOST_MS;
+        state.held.push_back(Held { waiting, response, need, until_ms });
+        self.request_lease(state);
+    }
+
+    /// Triggers one heartbeat for all held responses.
+    fn request_lease(&self, state: &mut State) {
+        self.lease.await_renewal();
+        let Some(running) = self.running.get().filter(|_| !state.lease_requested) else { return };
+        state.lease_requested = true;
+        let raft = running.raft.clone();
+        running.runtime.spawn(async move {
+            if raft.trigger().heartbeat().await.is_err() {
+                tracing::debug!("raft has stopped; the lease cannot be renewed");
+            }
+        });
+    }
+
+    /// Sends the held responses that are ready, and refuses those that have waited too long.
+    pub(super) fn release(&self, state: &mut State, now: Now) {
+        if state.held.is_empty() {
+            return;
+        }
+        let leased = state.term.is_some_and(|term| self.lease.is_valid(term));
+        let ready = |need: Need| match (need, state.term) {
+            (_, None) => false,
+            (Need::Lease, Some(_)) => leased,
+            (Need::Since(since), Some(term)) => self.lease.is_confirmed(term, since),
+        };
+        let (mut kept, mut gone) = (std::collections::VecDeque::new(), Vec::new());
+        for held in std::mem::take(&mut state.held) {
+            if ready(held.need) {
+                gone.push((held.waiting, held.response));
+            } else if held.until_ms <= now.mono_ms {
+                gone.push((held.waiting, Response::Refused(Refusal::NotLeader)));
+            } else {
+                kept.push_back(held);
+            }
+        }
+        state.held = kept;
+        for (waiting, response) in gone {
+            self.send_to(state, waiting, response);
+        }
+        state.lease_requested = false;
+        if !state.held.is_empty() {
+            self.request_lease(state);
+        }
+    }
+
+    /// Replaces every held response by `NotLeader`.
+    pub(super) fn refuse_held(&self, state: &mut State) {
+        state.lease_requested = false;
+        for held in std::mem::take(&mut state.held) {
+            self.send_to(state, held.waiting, Response::Refused(Refusal::NotLeader));
+        }
+    }
+
+    /// Tracks the loss and return of the quorum. On a loss, the results of proposals in flight become unknown, and all
+    /// other waiting requests are refused with `NotLeader`.
+    pub(super) fn follow_quorum(self: &Arc<Self>, state: &mut State) {
+        let Some(term) = state.term else {
+            // A leader whose first entry reaches no quorum never starts its term, but Raft still reports it as leader.
+            let alone = state.leading.is_some_and(|term| self.lease.is_lost(term, state.elected));
+            return self.alone.store(alone, Ordering::Relaxed);
+        };
+        // During a handover, the leader revokes its lease on purpose.
+        if state.handing_over {
+            return;
+        }
+        let lost = self.lease.is_lost(term, state.began);
+        if lost == state.lost {
+            return;
+        }
+        let _guard = WholeOrDead;
+        state.lost = lost;
+        self.publish_serving(state);
+        if !lost {
+            return tracing::info!(term = term.0, "the quorum is back; this node serves requests again");
+        }
+        tracing::warn!(term = term.0, "the quorum is lost; this node refuses requests");
+        self.lease.await_renewal();
+        self.refuse_held(state);
+        let waits = state.proposals.iter_mut().filter(|(_, unknown)| !**unknown);
+        let tickets: Vec<_> = waits
+            .map(|(ticket, unknown)| {
+                *unknown = true;
+                *ticket
+            })
+            .collect();
+        state.deadlines.clear();
+        for ticket in tickets {
+            self.event(state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
+        }
+        // Refuse the rest, such as group members that wait for a rebalance. The leader's later responses are dropped.
+        state.refused_before = Token(state.next_token);
+        for waiting in std::mem::take(&mut state.waiting).into_values() {
+            self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
+        }
+    }
+}
+
+/// Removes and returns the request that waits for a response. None if it was refused already.
+fn take(state: &mut State, token: Token) -> Option<Waiting> {
+    let waiting = state.waiting.remove(&token);
+    if waiting.is_none() && token >= state.refused_before {
+        tracing::error!(?token, "dropped a second response to a request");
+    }
+    waiting
+}

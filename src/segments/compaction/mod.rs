@@ -1,0 +1,198 @@
+//! The compaction thread. It rewrites sealed segments so that only the last record of each key remains, like Kafka's
+//! `Cleaner`. A Raft entry names the partition, the end offset and the time to use.
+//!
+//! - A segment's result depends only on the entry and on the records from that segment up to the end offset. Every
+//!   replica therefore writes the same bytes, even if older segments were deleted or batches appended meanwhile. There
+//!   is one exception: a batch that cannot be decoded keeps the tombstones after it for as long as it exists, and
+//!   replicas may delete it at different times.
+//! - The thread writes draft files. The segment writer installs each segment as soon as it is ready, oldest first
+//!   (`writer/compact.rs`). A reader always finds the newest record of a key.
+//! - The manifest lists unfinished compactions, so they resume after a restart.
+//! - At a damaged segment the compaction stays pending until the segment is repaired (`repair.rs`). On a full disk it
+//!   waits. Any other write error stops the node.
+
+mod pass;
+mod rewrite;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::Shared;
+use super::format::segment::{Segment, SegmentName};
+use super::partition::Partition;
+use super::writer::queue::Job;
+use crate::os::{Condvar, Instant};
+use crate::types::LogIndex;
+use pass::{Ended, Passes};
+pub(super) use rewrite::{Draft, Rewriting};
+
+/// A compaction that an entry requested and that this node has not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pending {
+    /// The entry's index.
+    pub index: LogIndex,
+    /// Segments that end at or before this offset are compacted.
+    pub upto: i64,
+    /// The entry's time.
+    pub now_ms: i64,
+    /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
+    pub delete_retention_ms: i64,
+}
+
+/// The result of compacting one segment.
+#[derive(Debug)]
+pub(super) struct Replaced {
+    /// The segment that is replaced.
+    pub old: SegmentName,
+    /// Its replacement, or None if no record remains.
+    pub new: Option<Segment>,
+    /// The new files, if the segment was rewritten.
+    pub draft: Option<Draft>,
+}
+
+/// A progress report from the compaction thread to the segment writer.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// A segment is ready.
+    Ready(Box<Replaced>),
+    /// All segments are done.
+    Done,
+    /// A segment is damaged: the compaction must wait for its repair.
+    Damaged,
+    /// A file cannot be read. The remaining segments stay unchanged.
+    Unreadable,
+    /// A file cannot be written, and the node must stop.
+    Failed(String),
+}
+
+/// A compaction for the thread to run.
+pub(super) struct Work {
+    /// Its sequence number. Work with a higher number cancels it.
+    pub number: u64,
+    pub partition: Arc<Partition>,
+    pub pending: Pending,
+    /// Its segments, oldest first.
+    pub segments: Vec<Segment>,
+}
+
+#[derive(Default)]
+struct Slot {
+    work: Option<Work>,
+    /// The number of the newest work. Work with a lower number must stop.
+    newest: u64,
+    closed: bool,
+}
+
+/// Passes work from the segment writer to the compaction thread, one compaction at a time.
+#[derive(Default)]
+pub(super) struct Compactor {
+    slot: Mutex<Slot>,
+    wake: Condvar,
+    /// The number of live [`Hold`]s. The segment writer keeps this locked while it replaces a segment.
+    pub held: Mutex<usize>,
+}
+
+/// Prevents segments from being replaced. A node that receives a checkpoint relies on the segments that it already has.
+pub(super) struct Hold(Arc<Shared>);
+
+impl Hold {
+    pub(super) fn new(shared: &Arc<Shared>) -> Self {
+        *shared.compactor.held.lock() += 1;
+        Self(shared.clone())
+    }
+}
+
+impl std::fmt::Debug for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hold")
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        *self.0.compactor.held.lock() -= 1;
+    }
+}
+
+impl Compactor {
+    /// Starts a compaction and returns its number. Cancels the previous one if it is still running.
+    pub(super) fn begin(&self, partition: Arc<Partition>, pending: Pending, segments: Vec<Segment>) -> u64 {
+        let mut slot = self.slot.lock();
+        slot.newest += 1;
+        let number = slot.newest;
+        slot.work = Some(Work { number, partition, pending, segments });
+        self.wake.notify_all();
+        number
+    }
+
+    /// Cancels the running compaction, which then reports no result.
+    pub(super) fn cancel(&self) {
+        let mut slot = self.slot.lock();
+        slot.newest += 1;
+        slot.work = None;
+        self.wake.notify_all();
+    }
+
+    /// Ends the thread.
+    pub(super) fn close(&self) {
+        self.slot.lock().closed = true;
+        self.wake.notify_all();
+    }
+
+    fn take(&self) -> Option<Work> {
+        let mut slot = self.slot.lock();
+        while slot.work.is_none() && !slot.closed {
+            self.wake.wait(&mut slot);
+        }
+        if slot.closed { None } else { slot.work.take() }
+    }
+
+    /// Waits up to `duration`. Returns true if the work with this number was cancelled or the thread must exit.
+    fn pause(&self, number: u64, duration: Duration) -> bool {
+        let until = Instant::now() + duration;
+        let mut slot = self.slot.lock();
+        while !slot.closed && slot.newest == number && Instant::now() < until {
+            self.wake.wait_until(&mut slot, until);
+        }
+        slot.closed || slot.newest != number
+    }
+}
+
+/// Runs compactions until the compactor is closed.
+pub(super) fn run(shared: &Shared) {
+    while let Some(work) = shared.compactor.take() {
+        let (number, started) = (work.number, Instant::now());
+        let (topic, partition, upto) = (work.partition.topic.clone(), work.partition.id.partition, work.pending.upto);
+        tracing::info!(%topic, partition, upto, segments = work.segments.len(), "compaction started");
+        let mut passes = Passes::new(shared, work);
+        let ended = passes.run();
+        passes.discard();
+        let step = match ended {
+            Ok(()) => {
+                let (bytes, left, count) = passes.stats();
+                let seconds = started.elapsed().as_secs_f64();
+                tracing::info!(%topic, partition, upto, bytes, left, passes = count, seconds, "compaction finished");
+                metrics::counter!("katomic_compactions_total", "result" => "done").increment(1);
+                metrics::counter!("katomic_compaction_read_bytes_total").increment(bytes);
+                metrics::counter!("katomic_compaction_removed_bytes_total").increment(bytes.saturating_sub(left));
+                Step::Done
+            }
+            Err(Ended::Cancelled) => continue,
+            Err(Ended::Damaged) => {
+                tracing::warn!(%topic, partition, upto, "compaction waits for the repair of a damaged segment");
+                metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);
+                Step::Damaged
+            }
+            Err(Ended::Unreadable(error)) => {
+                tracing::error!(%topic, partition, %error, "compaction stopped: a segment cannot be read");
+                metrics::counter!("katomic_compactions_total", "result" => "unreadable").increment(1);
+                Step::Unreadable
+            }
+            Err(Ended::Failed(failure)) => Step::Failed(failure),
+        };
+        shared.queue.push(vec![Job::Compacted(number, step)]);
+    }
+}

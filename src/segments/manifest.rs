@@ -1,0 +1,274 @@
+//! The manifest: the file that holds a checkpoint and lists its segments.
+//!
+//! ```text
+//!  0  magic "KATOMANI"
+//!  8  format: u32
+//! 12  CRC of bytes 16..40: u32
+//! 16  lengths of the sections tables, raft and state: 3 x u64
+//! 40  the three sections, each followed by its CRC: u32
+//! ```
+//!
+//! The integers are little-endian, and each CRC is a CRC-32C. `tables` is encoded with postcard: the applied log id,
+//! the `received` flag, and the topics with their partitions and segments. In format 4 the compaction state follows.
+//!
+//! Every segment that a manifest lists is synced first. A rename makes the manifest the current one, and a directory
+//! sync makes that durable. Only then may files that it does not list be removed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+use super::compaction::Pending;
+use super::files::Files;
+use super::format::offset_index::read_exact;
+use super::format::segment::{Compacted, Roll, Segment};
+use super::{Checkpoint, SegmentError};
+use crate::disk::{Disk, File};
+use crate::types::checksum::crc32c;
+use crate::types::{LogIndex, Offset, PartitionId, Term, TopicId};
+
+const MAGIC: &[u8; 8] = b"KATOMANI";
+/// The format of a manifest without compaction state.
+const FORMAT: u32 = 3;
+const FORMAT_COMPACTED: u32 = 4;
+const HEADER_BYTES: usize = 40;
+const CRC_BYTES: usize = 4;
+/// The file name of the newest durable manifest.
+pub(super) const NAME: &str = "manifest";
+/// The file name of a manifest that is being written.
+pub(super) const TEMPORARY_NAME: &str = "manifest.tmp";
+
+/// The partition logs at a checkpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    /// Sorted by id.
+    pub topics: Vec<Topic>,
+}
+
+/// A topic in the manifest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Topic {
+    pub id: TopicId,
+    pub name: String,
+    /// When its segments roll. Replayed batches must roll at the same places as before the restart.
+    pub roll: Roll,
+    /// Sorted by partition number.
+    pub partitions: Vec<Partition>,
+}
+
+/// A partition in the manifest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub partition: PartitionId,
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The offset after the last record.
+    pub end: Offset,
+    /// In offset order. None lies entirely below the log start offset.
+    pub segments: Vec<Segment>,
+    /// Unfinished compactions, in log order.
+    #[serde(skip)]
+    pub pending: Vec<Pending>,
+}
+
+/// The compaction state of one partition, which format 4 adds.
+#[derive(Serialize, Deserialize)]
+struct Addition {
+    topic: TopicId,
+    partition: PartitionId,
+    pending: Vec<Pending>,
+    /// The compacted segments, each with its position in the partition's list.
+    segments: Vec<(u32, Compacted)>,
+}
+
+impl Addition {
+    fn of(topic: TopicId, partition: &Partition) -> Option<Self> {
+        let numbered = (0u32..).zip(partition.segments.iter().map(|segment| segment.compacted));
+        let segments: Vec<_> = numbered.filter(|(_, compacted)| *compacted != Compacted::default()).collect();
+        let pending = partition.pending.clone();
+        let any = !segments.is_empty() || !pending.is_empty();
+        any.then_some(Self { topic, partition: partition.partition, pending, segments })
+    }
+
+    /// Adds the state to its partition. Returns None if the manifest has no such partition or segment.
+    fn add_to(self, manifest: &mut Manifest) -> Option<()> {
+        let topic = manifest.topics.binary_search_by_key(&self.topic, |topic| topic.id).ok()?;
+        let partitions = &mut manifest.topics[topic].partitions;
+        let at = partitions.binary_search_by_key(&self.partition, |partition| partition.partition).ok()?;
+        partitions[at].pending = self.pending;
+        for (number, compacted) in self.segments {
+            partitions[at].segments.get_mut(number as usize)?.compacted = compacted;
+        }
+        Some(())
+    }
+}
+
+/// The first section of the file.
+#[derive(Serialize, Deserialize)]
+struct Tables {
+    applied: Option<(LogIndex, Term)>,
+    received: bool,
+    manifest: Manifest,
+}
+
+/// A manifest that could not be written.
+#[derive(Debug)]
+pub(super) struct WriteError {
+    pub path: PathBuf,
+    pub source: io::Error,
+    /// Whether a sync failed. The state on disk is then unknown.
+    pub sync: bool,
+}
+
+/// Returns whether the error is a full disk or an exceeded quota. Both are recoverable.
+pub(super) fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Replaces the content of `file` with a manifest, and returns its length.
+pub(super) fn write_to(
+    file: &dyn File,
+    manifest: &Manifest,
+    checkpoint: &Checkpoint,
+    received: bool,
+) -> io::Result<u64> {
+    let tables = Tables { applied: checkpoint.applied, received, manifest: manifest.clone() };
+    let encodes = "plain data without maps encodes into a growing vector";
+    let mut tables = postcard::to_stdvec(&tables).expect(encodes);
+    let of = |topic: &'_ Topic| topic.partitions.iter().filter_map(|of| Addition::of(topic.id, of)).collect::<Vec<_>>();
+    let additions: Vec<Addition> = manifest.topics.iter().flat_map(of).collect();
+    let format = if additions.is_empty() { FORMAT } else { FORMAT_COMPACTED };
+    if format == FORMAT_COMPACTED {
+        tables = postcard::to_extend(&additions, tables).expect(encodes);
+    }
+    let sections: [&[u8]; 3] = [&tables, &checkpoint.raft, &checkpoint.state];
+    let header = header(format, sections.map(|section| section.len() as u64));
+    let checksums = sections.map(|section| crc32c(section).to_le_bytes());
+    let mut slices: Vec<&[u8]> = vec![&header];
+    for (section, checksum) in sections.iter().zip(&checksums) {
+        slices.extend([*section, &checksum[..]]);
+    }
+    file.set_len(0)?;
+    file.write_all_at(&slices, 0)?;
+    Ok(slices.iter().map(|slice| slice.len() as u64).sum())
+}
+
+/// Writes a manifest and durably makes it the current one. Returns the open file and its length.
+pub(super) fn write(
+    files: &Files,
+    manifest: &Manifest,
+    checkpoint: &Checkpoint,
+) -> Result<(Arc<dyn File>, u64), WriteError> {
+    let (path, temporary) = (files.dir().join(NAME), files.dir().join(TEMPORARY_NAME));
+    let error = |path: &Path, sync| {
+        let path = path.to_owned();
+        move |source| WriteError { path, source, sync }
+    };
+    let disk = files.disk();
+    let file = disk.open(&temporary, true).map_err(error(&temporary, false))?;
+    let len = write_to(&*file, manifest, checkpoint, false).map_err(error(&temporary, false))?;
+    file.sync_data().map_err(error(&temporary, true))?;
+    disk.rename(&temporary, &path).map_err(error(&path, false))?;
+    disk.sync_dir(files.dir()).map_err(error(files.dir(), true))?;
+    Ok((file, len))
+}
+
+fn header(format: u32, lengths: [u64; 3]) -> [u8; HEADER_BYTES] {
+    let mut header = [0; HEADER_BYTES];
+    header[..8].copy_from_slice(MAGIC);
+    header[8..12].copy_from_slice(&format.to_le_bytes());
+    for (length, at) in lengths.iter().zip([16, 24, 32]) {
+        header[at..at + 8].copy_from_slice(&length.to_le_bytes());
+    }
+    let crc = crc32c(&header[16..]);
+    header[12..16].copy_from_slice(&crc.to_le_bytes());
+    header
+}
+
+/// A manifest that was read.
+pub(super) struct Loaded {
+    pub manifest: Manifest,
+    pub checkpoint: Checkpoint,
+    pub file: Arc<dyn File>,
+    pub len: u64,
+}
+
+/// Loads the current manifest, if there is one.
+pub(super) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Loaded>, SegmentError> {
+    let path = dir.join(NAME);
+    let io_error = |source| SegmentError::Io { path: path.clone(), source };
+    let file = match disk.open(&path, false) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(io_error(error)),
+    };
+    let len = usize::try_from(file.len().map_err(io_error)?).unwrap_or(usize::MAX);
+    let mut bytes = BytesMut::zeroed(len);
+    read_exact(&file, &mut bytes, 0).map_err(io_error)?;
+    let (manifest, mut checkpoint) = decode(&path, bytes.freeze())?;
+    checkpoint.written = file.modified().ok();
+    Ok(Some(Loaded { manifest, checkpoint, file, len: len as u64 }))
+}
+
+impl Checkpoint {
+    /// Reads the newest checkpoint in `dir` without changing any file.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, SegmentError> {
+        Ok(load(disk, dir)?.map(|loaded| loaded.checkpoint))
+    }
+}
+
+/// Decodes a manifest. `path` is only used in errors.
+pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint), SegmentError> {
+    let damaged = |position: usize, what: &str| SegmentError::Damaged {
+        path: path.to_owned(),
+        position: position as u64,
+        what: what.to_owned(),
+    };
+    if bytes.len() < HEADER_BYTES {
+        return Err(damaged(bytes.len(), "the manifest is shorter than its header"));
+    }
+    if &bytes[..8] != MAGIC {
+        return Err(damaged(0, "this is not a manifest"));
+    }
+    let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
+    let format = u32_at(8);
+    if ![FORMAT, FORMAT_COMPACTED].contains(&format) {
+        return Err(damaged(8, "the manifest has a format that this build does not know"));
+    }
+    if crc32c(&bytes[16..HEADER_BYTES]) != u32_at(12) {
+        return Err(damaged(12, "the checksum of the manifest's header does not match"));
+    }
+    let mut at = HEADER_BYTES;
+    let mut sections = [Bytes::new(), Bytes::new(), Bytes::new()];
+    for (section, length_at) in sections.iter_mut().zip([16, 24, 32]) {
+        let length = u64::from_le_bytes(bytes[length_at..length_at + 8].try_into().expect("eight bytes"));
+        let end = usize::try_from(length).ok().and_then(|length| at.checked_add(length));
+        let Some(end) = end.filter(|end| *end <= bytes.len().saturating_sub(CRC_BYTES)) else {
+            return Err(damaged(bytes.len(), "the manifest is cut short"));
+        };
+        *section = bytes.slice(at..end);
+        if crc32c(section) != u32_at(end) {
+            return Err(damaged(at, "the checksum of this part of the manifest does not match"));
+        }
+        at = end + CRC_BYTES;
+    }
+    if at != bytes.len() {
+        return Err(damaged(at, "bytes follow the manifest"));
+    }
+    let [tables, raft, state] = sections;
+    let undecodable = |error: postcard::Error| damaged(HEADER_BYTES, &error.to_string());
+    let (mut tables, rest): (Tables, &[u8]) = postcard::take_from_bytes(&tables).map_err(undecodable)?;
+    let additions: Vec<Addition> = match format {
+        FORMAT_COMPACTED => postcard::from_bytes(rest).map_err(undecodable)?,
+        _ => Vec::new(),
+    };
+    for addition in additions {
+        let added = addition.add_to(&mut tables.manifest);
+        added.ok_or_else(|| damaged(HEADER_BYTES, "the compaction state refers to an unknown segment"))?;
+    }
+    let (applied, received) = (tables.applied, tables.received);
+    Ok((tables.manifest, Checkpoint { applied, raft, state, received, written: None }))
+}

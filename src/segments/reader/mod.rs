@@ -1,0 +1,317 @@
+//! Reads from one segment: an index lookup, then a walk that verifies every batch before it is returned.
+//!
+//! Only completely written batches are read here, so a batch that fails a check is damaged. The read ends before it,
+//! and the segment is listed for repair. A large result is not copied, but sent directly from the file.
+
+mod by_time;
+pub(super) mod slices;
+pub(super) mod staged;
+pub(super) mod timestamps;
+pub(super) mod unstamped;
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::files::keep_cached;
+use super::format::segment::{Kind, Segment};
+use super::format::walk::{Fault, Header, Rules, Walk};
+use super::format::{offset_index, time_index};
+use super::partition::Partition;
+use super::repair::damage::{Finding, is_damage};
+use super::{ReadBatches, ReadPiece, SegmentError, Shared};
+use crate::disk::File;
+use crate::types::Offset;
+use slices::FileRange;
+
+/// A result of this size or more is sent from the file. Below it, the system call costs more than the copy. The value
+/// is small in tests, so that they cover both paths.
+const SEND_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 64 << 10 };
+
+/// How many index entries that point at damaged headers are tried before a walk starts at the beginning of the file.
+const ANCHORS_MAX: usize = 64;
+
+/// Reads exactly `len` bytes.
+pub(super) fn read(file: &dyn File, position: u64, len: usize) -> io::Result<Bytes> {
+    let mut buf = BytesMut::zeroed(len);
+    let mut done = 0;
+    while done < len {
+        match file.read_at(&mut buf[done..], position + done as u64)? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            read => done += read,
+        }
+    }
+    Ok(buf.freeze())
+}
+
+/// One segment, open for reading.
+pub(super) struct Reading<'a> {
+    shared: &'a Shared,
+    partition: &'a Partition,
+    segment: Segment,
+    rules: Rules,
+    log: Arc<dyn File>,
+}
+
+impl<'a> Reading<'a> {
+    /// Opens the segment's log file. Returns None if the segment was replaced meanwhile. The caller must then look it
+    /// up again.
+    pub(super) fn open(
+        shared: &'a Shared,
+        partition: &'a Partition,
+        segment: Segment,
+    ) -> Result<Option<Self>, SegmentError> {
+        let (rules, name) = (shared.damage.rules(&segment), segment.name());
+        let path = || shared.files.path(partition, name, Kind::Log);
+        if rules.has_gaps && shared.damage.finding((partition.id, name)) == Some(Finding::File) {
+            let what = "the checksum of the compacted file does not match".to_owned();
+            return Err(SegmentError::Damaged { path: path(), position: 0, what });
+        }
+        let source = match shared.files.get(partition, name, Kind::Log, false) {
+            Ok(log) => return Ok(Some(Self { shared, partition, segment, rules, log })),
+            Err(source) => source,
+        };
+        let (is_deleted, is_listed) = {
+            let now = partition.files.lock();
+            (now.deleted, now.segments.iter().any(|known| known.name() == name))
+        };
+        match source.kind() {
+            io::ErrorKind::NotFound if is_deleted => Err(SegmentError::UnknownPartition),
+            io::ErrorKind::NotFound if !is_listed => Ok(None),
+            _ if is_damage(&source) => Err(shared.report(partition, &segment, Fault::of_file(&rules, source))),
+            _ => Err(SegmentError::Io { path: path(), source }),
+        }
+    }
+
+    /// Opens a replaced segment that is kept only for a checkpoint transfer. Its end offset and file CRC are unknown.
+    pub(super) fn of_leftover(
+        shared: &'a Shared,
+        partition: &'a Partition,
+        segment: Segment,
+        log: Arc<dyn File>,
+    ) -> Self {
+        let rules = Rules { next: i64::MAX, file_crc: None, ..shared.damage.rules(&segment) };
+        Self { shared, partition, segment, rules, log }
+    }
+
+    fn report(&self, fault: Fault) -> SegmentError {
+        self.shared.report(self.partition, &self.segment, fault)
+    }
+
+    fn walk_from_start(&self) -> Walk {
+        Walk::new(self.log.clone(), self.rules, self.rules.start())
+    }
+
+    /// Starts a walk at the last indexed batch whose last offset and position satisfy `is_before`.
+    fn walk_near(&self, is_before: impl Fn(i64, u64) -> bool) -> Walk {
+        let (base, entries) = (self.segment.base, self.segment.index.entries);
+        let mut below = u64::MAX;
+        for attempt in 0..if entries > 0 { ANCHORS_MAX } else { 0 } {
+            let wanted = |last, position| position < below && is_before(base + i64::from(last), position);
+            let file = self.shared.files.get(self.partition, self.segment.name(), Kind::Index, false);
+            let found = file.and_then(|file| offset_index::last_where(&file, entries, wanted));
+            if let Ok(found) = found {
+                let Some((last, position)) = found else { break };
+                if let Some(walk) = Walk::anchored(self.log.clone(), self.rules, position, base + i64::from(last)) {
+                    return walk;
+                }
+                below = position;
+            }
+            // Either the entry or the batch is damaged. The CRC of the index tells which.
+            if attempt == 0 && self.shared.check_index(self.partition, &self.segment, Kind::Index).is_err() {
+                break;
+            }
+        }
+        self.walk_from_start()
+    }
+
+    /// Returns a walk positioned at the batch that contains `offset`, or at the first one after it.
+    fn walk_to(&self, offset: i64) -> Result<Walk, Fault> {
+        let mut walk = self.walk_near(|last, _| last <= offset);
+        while let Some(header) = walk.peek()?.filter(|header| header.last < offset) {
+            if self.rules.has_gaps {
+                // With gaps, the next base offset would not reveal a damaged offset delta.
+                walk.verify(&header)?;
+            } else {
+                walk.skip(&header);
+            }
+        }
+        Ok(walk)
+    }
+
+    /// Reads whole batches below `until`, starting with the one that contains `from` or the first after it. Also
+    /// returns the offset to continue from. That offset is inside this segment if the read stopped at the limit or at
+    /// damage.
+    pub(super) fn read(
+        &self,
+        from: i64,
+        until: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<(ReadBatches, i64), SegmentError> {
+        keep_cached(self.partition);
+        self.read_verified(from, until, bytes_max, at_least_one).map_err(|fault| self.report(fault))
+    }
+
+    fn read_verified(
+        &self,
+        from: i64,
+        until: i64,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<(ReadBatches, i64), Fault> {
+        let mut walk = self.walk_to(from)?;
+        let first = match walk.peek()? {
+            Some(first) if first.base < until => first,
+            // Compaction removed all records in the range.
+            Some(first) => return walk.verify(&first).map(|()| (ReadBatches::default(), until)),
+            None if self.rules.has_gaps => return Ok((ReadBatches::default(), self.segment.next.min(until))),
+            None => return Err(walk.fault(&format!("offset {from} should be in this segment"))),
+        };
+        if first.size > bytes_max && !at_least_one {
+            return Ok((ReadBatches::default(), from));
+        }
+        let start = first.position;
+        let end_max = start.saturating_add(bytes_max.max(first.size) as u64).min(self.segment.len);
+        let counted = (end_max - start >= SEND_BYTES_MIN).then(|| self.shared.files.range_permit()).flatten();
+        walk.expect_until(end_max);
+        if counted.is_some() {
+            self.log.fetch_ahead(start, end_max - start);
+        } else {
+            walk.buffer_expected();
+        }
+        let mut records = 0;
+        if let Err(fault) = verify_while(&mut walk, |next| next.end() <= end_max && next.base < until, &mut records) {
+            if walk.place().position == start {
+                return Err(fault);
+            }
+            // The batches before the damage are served. The next fetch gets the error, unless the repair is faster.
+            let _ = self.report(fault);
+        }
+        let end = walk.place();
+        let bytes = usize::try_from(end.position - start).expect("a fetch's limit, or one batch");
+        let piece = match counted {
+            Some(counted) => ReadPiece::File(FileRange::new(self.log.clone(), start, bytes, counted)),
+            None => walk.copy(start..end.position)?.into(),
+        };
+        let next = if end.position == self.segment.len { self.segment.next } else { end.offset };
+        Ok((ReadBatches { pieces: vec![piece], bytes, records, cut: false }, next.min(until)))
+    }
+
+    /// Returns the bytes of `range` for another replica, up to the first damaged batch. Fails if that leaves none.
+    pub(super) fn intact_bytes(&self, range: Range<u64>) -> Result<Bytes, SegmentError> {
+        let end = range.end.min(self.segment.len);
+        let mut walk = self.walk_near(|_, position| position <= range.start);
+        let verified = (|| {
+            while let Some(header) = walk.peek()?.filter(|header| header.end() <= range.start) {
+                walk.skip(&header);
+            }
+            walk.expect_until(end);
+            walk.buffer_expected();
+            verify_while(&mut walk, |next| next.position < end, &mut 0)
+        })();
+        let end = end.min(walk.place().position);
+        match verified.map_err(|fault| self.report(fault)) {
+            Err(error) if end <= range.start => Err(error),
+            Ok(()) | Err(_) => walk.copy(range.start.min(end)..end).map_err(|fault| self.report(fault)),
+        }
+    }
+
+    /// Returns the last time index entry that satisfies `is_before`, as (timestamp, offset). Returns None if the entry
+    /// does not match its batch.
+    fn last_time_where(&self, is_before: impl Fn(i64, i64) -> bool) -> Option<(i64, i64)> {
+        if self.segment.time_index.entries == 0 {
+            return None;
+        }
+        let base = self.segment.base;
+        let is_before = |timestamp, offset| is_before(timestamp, base + i64::from(offset));
+        let file = self.shared.files.get(self.partition, self.segment.name(), Kind::TimeIndex, false);
+        if let Ok(found) =
+            file.and_then(|file| time_index::last_where(&file, self.segment.time_index.entries, is_before))
+        {
+            let entry = found.map(|(timestamp, offset)| (timestamp, base + i64::from(offset)))?;
+            let header = self.walk_to(entry.1).and_then(|mut walk| walk.peek()).ok().flatten();
+            if header.is_some_and(|header| (header.max_timestamp, header.last) == entry) {
+                return Some(entry);
+            }
+        }
+        // This lists the index for repair if the index, and not the batch, is damaged.
+        let _ = self.shared.check_index(self.partition, &self.segment, Kind::TimeIndex);
+        None
+    }
+
+    /// Calls `visit` with each header from offset `from` up to `until`, and stops at the first `Some`. `visit` must
+    /// verify or load the batch.
+    fn search<T>(
+        &self,
+        from: i64,
+        until: i64,
+        mut visit: impl FnMut(&mut Walk, &Header) -> Result<Option<T>, Fault>,
+    ) -> Result<Option<T>, SegmentError> {
+        let mut search = || {
+            let mut walk = self.walk_to(from)?;
+            while let Some(header) = walk.peek()?.filter(|header| header.base < until) {
+                if let Some(answer) = visit(&mut walk, &header)? {
+                    return Ok(Some(answer));
+                }
+            }
+            Ok(None)
+        };
+        search().map_err(|fault| self.report(fault))
+    }
+
+    /// Returns the first record at or after `timestamp_ms`, from offset `from` on and in a batch below `until`.
+    pub(super) fn first_at(
+        &self,
+        timestamp_ms: i64,
+        from: i64,
+        until: i64,
+    ) -> Result<Option<(i64, Offset)>, SegmentError> {
+        if self.segment.max_timestamp.0 < timestamp_ms {
+            return Ok(None);
+        }
+        // No batch before an entry's own batch reaches the entry's timestamp, so the search can start there.
+        let behind = self.last_time_where(|timestamp, _| timestamp <= timestamp_ms).map(|(_, offset)| offset);
+        self.search(behind.map_or(from, |behind| behind.max(from)), until, |walk, header| {
+            if header.max_timestamp < timestamp_ms {
+                return walk.verify(header).map(|()| None);
+            }
+            Ok(by_time::first_record_at(&walk.load(header)?, header.base, from, timestamp_ms))
+        })
+    }
+
+    /// Returns the greatest timestamp in the offsets `from..until`, and the last offset of the first batch that has it.
+    pub(super) fn max_in(&self, from: i64, until: i64) -> Result<Option<(i64, i64)>, SegmentError> {
+        let mut best = None;
+        // The indexes also count records below `from`, so they only help if there are none.
+        if from <= self.segment.base {
+            let (timestamp, last) = self.segment.max_timestamp;
+            if timestamp < 0 || last < until {
+                return Ok((timestamp >= 0).then_some((timestamp, last)));
+            }
+            best = self.last_time_where(|_, offset| offset < until);
+        }
+        self.search::<()>(best.map_or(from, |(_, offset)| offset), until, |walk, header| {
+            let timestamp = match header.base < from {
+                true => by_time::greatest_from(&walk.load(header)?, header.base, from),
+                false => walk.verify(header).map(|()| header.max_timestamp)?,
+            };
+            if timestamp > best.map_or(-1, |(best, _)| best) {
+                best = Some((timestamp, header.last));
+            }
+            Ok(None)
+        })?;
+        Ok(best)
+    }
+}
+
+/// Verifies batches while `is_wanted` holds, and counts their records.
+fn verify_while(walk: &mut Walk, is_wanted: impl Fn(&Header) -> bool, records: &mut u64) -> Result<(), Fault> {
+    while let Some(header) = walk.peek()?.filter(&is_wanted) {
+        walk.verify(&header)?;
+        *records += u64::from(header.records);
+    }
+    Ok(())
+}

@@ -1,0 +1,255 @@
+//! The list of damaged segments. Readers and the scrub add to it, and repair empties it.
+//!
+//! The list is kept in memory only. After a restart a read or the scrub finds the damage again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::disk::File;
+use crate::os::Instant;
+use crate::segments::format::offset_index::read_exact;
+use crate::segments::format::segment::{Kind, Segment, SegmentName};
+use crate::segments::format::walk::{Fault, Place, Rules};
+use crate::segments::partition::Partition;
+use crate::segments::{SegmentError, Segments, Shared};
+use crate::types::checksum::crc32c;
+use crate::types::{LogIndex, Term, TopicPartition};
+
+/// The pause after the first failed repair of a segment. It doubles up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 1_000 });
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(if cfg!(test) { 200 } else { 30_000 });
+
+pub(in crate::segments) type Key = (TopicPartition, SegmentName);
+
+/// What is known of a segment's damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::segments) enum Finding {
+    /// An index is wrong.
+    Index,
+    /// The batch at `position` is damaged. A repair begins at `resume`.
+    Batch { position: u64, resume: Place },
+    /// The CRC of the whole file is wrong, so none of its batches may be served.
+    File,
+}
+
+impl Finding {
+    pub(in crate::segments) fn of(fault: &Fault) -> Self {
+        fault.at.map_or(Self::File, |at| Self::Batch { position: at.position, resume: fault.resume })
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    finding: Finding,
+    retry_at: Instant,
+    pause: Duration,
+}
+
+/// The damaged segments of this node.
+#[derive(Debug, Default)]
+pub(in crate::segments) struct Damage {
+    entries: Mutex<BTreeMap<Key, Entry>>,
+    /// The newest applied term. No batch can have a higher leader epoch.
+    epoch_max: AtomicI32,
+    found: AtomicU64,
+    repaired: AtomicU64,
+}
+
+impl Damage {
+    /// Notes a term, before any batch of it is written.
+    pub(in crate::segments) fn note_term(&self, term: Term) {
+        if term.leader_epoch() > self.epoch_max.load(Ordering::Relaxed) {
+            self.epoch_max.fetch_max(term.leader_epoch(), Ordering::Release);
+        }
+    }
+
+    /// Returns the rules for the log file of a segment.
+    pub(in crate::segments) fn rules(&self, segment: &Segment) -> Rules {
+        Rules::of(segment, self.epoch_max.load(Ordering::Acquire))
+    }
+
+    pub(in crate::segments) fn finding(&self, key: Key) -> Option<Finding> {
+        self.entries.lock().get(&key).map(|entry| entry.finding)
+    }
+
+    /// Returns whether a segment of the partition is damaged.
+    pub(in crate::segments) fn concerns(&self, of: TopicPartition) -> bool {
+        let first = (of, SegmentName::appended(i64::MIN));
+        self.entries.lock().range(first..).next().is_some_and(|((found, _), _)| *found == of)
+    }
+
+    /// Returns the segments whose repair is due.
+    pub(in crate::segments) fn due(&self) -> Vec<Key> {
+        let now = Instant::now();
+        self.entries.lock().iter().filter(|(_, entry)| entry.retry_at <= now).map(|(key, _)| *key).collect()
+    }
+
+    /// Adds a finding. Returns whether it has not been logged yet.
+    fn add(&self, key: Key, finding: Finding) -> bool {
+        let mut entries = self.entries.lock();
+        let Some(entry) = entries.get_mut(&key) else {
+            entries.insert(key, Entry { finding, retry_at: Instant::now(), pause: RETRY_PAUSE_MIN });
+            self.found.fetch_add(1, Ordering::Relaxed);
+            return true;
+        };
+        // The newest damaged batch is repaired first, so that one without a good copy does not hold up the others.
+        let before = entry.finding;
+        if before != Finding::File && finding != Finding::Index {
+            entry.finding = finding;
+        }
+        std::mem::discriminant(&before) != std::mem::discriminant(&entry.finding)
+    }
+
+    /// Schedules the next attempt after a failed repair. Returns the pause.
+    pub(in crate::segments) fn postpone(&self, key: Key) -> Duration {
+        let mut entries = self.entries.lock();
+        let Some(entry) = entries.get_mut(&key) else { return Duration::ZERO };
+        let pause = entry.pause;
+        (entry.retry_at, entry.pause) = (Instant::now() + pause, (pause * 2).min(RETRY_PAUSE_MAX));
+        pause
+    }
+
+    pub(super) fn mark_repaired(&self, key: Key) {
+        self.entries.lock().remove(&key);
+        self.repaired.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Shared {
+    /// Returns a segment as it is now. Returns None if retention, compaction or a deletion has removed it.
+    pub(in crate::segments) fn live_segment(&self, (of, name): Key) -> Option<(Arc<Partition>, Segment)> {
+        // Apply marks a deletion before the writer renames the folder.
+        let partition = self.table.read().get(&of).filter(|found| found.exists_at(LogIndex(u64::MAX - 1))).cloned()?;
+        let segment = {
+            let list = partition.files.lock();
+            let live = if list.deleted { &[] } else { list.live() };
+            live[live.binary_search_by_key(&name.base, |segment| segment.base).ok()?]
+        };
+        (segment.name() == name).then_some((partition, segment))
+    }
+
+    /// Returns whether the files of `segment` are still in use for this very partition.
+    pub(super) fn is_live(&self, partition: &Partition, segment: &Segment) -> bool {
+        self.live_segment((partition.id, segment.name())).is_some_and(|(now, _)| std::ptr::eq(&*now, partition))
+    }
+
+    /// Returns whether the segment's path certainly refers to its own file. Installing a received checkpoint renames
+    /// folders, and may bring a compacted file with the same name but other content.
+    pub(super) fn is_stable(&self, partition: &Partition, segment: &Segment, is_missing: bool) -> bool {
+        let may_change = (is_missing || segment.compacted.written_by > 0) && *self.compactor.held.lock() > 0;
+        !may_change && self.is_live(partition, segment)
+    }
+
+    /// Lists a finding for repair. Returns whether it must be logged.
+    fn list_damage(&self, partition: &Partition, segment: &Segment, finding: Finding, error: &io::Error) -> bool {
+        self.is_stable(partition, segment, error.kind() == io::ErrorKind::NotFound)
+            && self.damage.add((partition.id, segment.name()), finding)
+    }
+
+    /// Lists a damaged log file for repair, and returns the error for the reader.
+    pub(in crate::segments) fn report(&self, partition: &Partition, segment: &Segment, fault: Fault) -> SegmentError {
+        let path = self.files.path(partition, segment.name(), Kind::Log);
+        if self.list_damage(partition, segment, Finding::of(&fault), &fault.error) {
+            let at = fault.at.unwrap_or(fault.resume);
+            tracing::error!(
+                topic = %partition.topic,
+                partition = partition.id.partition,
+                offset = at.offset,
+                segment_end = segment.next,
+                file = %path.display(),
+                position = at.position,
+                error = %fault.error,
+                "a segment is damaged; the damaged batches are not served until they are repaired from another replica"
+            );
+        }
+        fault.into_error(path)
+    }
+
+    /// Compares an index with its CRC, and lists it for repair if they differ.
+    pub(in crate::segments) fn check_index(
+        &self,
+        partition: &Partition,
+        segment: &Segment,
+        kind: Kind,
+    ) -> Result<(), SegmentError> {
+        let path = self.files.path(partition, segment.name(), kind);
+        let Err(error) = index_matches(|| self.files.disk().open(&path, false), segment, kind) else { return Ok(()) };
+        if !is_damage(&error) {
+            return Err(SegmentError::Io { path, source: error });
+        }
+        if self.list_damage(partition, segment, Finding::Index, &error) {
+            tracing::error!(
+                topic = %partition.topic,
+                partition = partition.id.partition,
+                offset = segment.base,
+                file = %path.display(),
+                %error,
+                "an index is damaged; it will be rebuilt from its segment"
+            );
+        }
+        Err(SegmentError::Damaged { path, position: 0, what: error.to_string() })
+    }
+
+    /// Forgets the damage of segments that no longer exist. Returns how many damaged segments remain.
+    pub(super) fn prune_damage(&self) -> usize {
+        let keys: Vec<Key> = self.damage.entries.lock().keys().copied().collect();
+        let gone: Vec<Key> = keys.into_iter().filter(|key| self.live_segment(*key).is_none()).collect();
+        let mut entries = self.damage.entries.lock();
+        for key in gone {
+            entries.remove(&key);
+        }
+        entries.len()
+    }
+}
+
+/// Returns whether an open or read error indicates a damaged file, and not a lack of descriptors or memory.
+pub(in crate::segments) fn is_damage(error: &io::Error) -> bool {
+    !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM))
+}
+
+/// Compares an index file with the CRC in its segment's metadata. An index without entries has no file.
+pub(super) fn index_matches(
+    open: impl FnOnce() -> io::Result<Arc<dyn File>>,
+    segment: &Segment,
+    kind: Kind,
+) -> io::Result<()> {
+    let (len, crc) = match kind {
+        Kind::TimeIndex => (segment.time_index_len(), segment.time_index.crc),
+        Kind::Index | Kind::Log => (segment.index_len(), segment.index.crc),
+    };
+    if len == 0 {
+        return Ok(());
+    }
+    let mut content = vec![0; usize::try_from(len).expect("an index is smaller than its segment")];
+    read_exact(&open()?, &mut content, 0)?;
+    if crc32c(&content) == crc {
+        return Ok(());
+    }
+    Err(io::Error::new(io::ErrorKind::InvalidData, "the checksum of the index does not match"))
+}
+
+impl Segments {
+    /// Returns the number of segments with damage that is not repaired yet.
+    pub(crate) fn damaged_segments(&self) -> usize {
+        self.shared.prune_damage()
+    }
+
+    /// Returns how many segments were found damaged, and how many were repaired, since the start.
+    pub(crate) fn damage_counts(&self) -> (u64, u64) {
+        let damage = &self.shared.damage;
+        (damage.found.load(Ordering::Relaxed), damage.repaired.load(Ordering::Relaxed))
+    }
+
+    /// Publishes the counters of damage and repair, and the progress of the scrub.
+    pub(crate) fn publish_damage_metrics(&self) {
+        let (found, repaired) = self.damage_counts();
+        metrics::counter!("katomic_segments_damage_found_total").absolute(found);
+        metrics::counter!("katomic_segments_repaired_total").absolute(repaired);
+        self.shared.scrub.publish_metrics();
+    }
+}

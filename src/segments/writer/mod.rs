@@ -1,0 +1,493 @@
+//! The segment writer: the thread that runs the queued jobs in log order, and the only one that appends to segments.
+//!
+//! It groups the queued batches by partition and writes each group with few calls and no fsync. A restart writes them
+//! again from the Raft log, so the files must depend only on that log, and not on how the writes were grouped.
+//!
+//! On a full disk the writer keeps its batches and retries, and no writes are admitted (`Segments::is_full`). Any other
+//! error stops the node (`Segments::failure`).
+
+mod compact;
+pub(super) mod copies;
+mod evict;
+mod install;
+pub(super) mod queue;
+mod removal;
+mod sync;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::files::Files;
+use super::format::segment::{IndexBytes, Kind, Roll, Segment, SegmentName, folder};
+use super::manifest::{self, is_no_space};
+use super::partition::{Partition, TailBatch};
+use super::transfer::send::Offer;
+use super::{Checkpoint, Shared};
+use crate::os::Instant;
+use crate::types::settings::TopicSettings;
+use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
+use compact::Compactions;
+use copies::Copies;
+use evict::Written;
+use queue::{CheckpointJob, Job};
+use removal::{Gone, Removals};
+use sync::Indexes;
+
+/// The interval between free-space checks, and between retries of a write on a full disk.
+const SPACE_INTERVAL: Duration = Duration::from_millis(500);
+/// Written bytes that trigger an earlier free-space check.
+const SPACE_INTERVAL_BYTES: usize = 16 << 20;
+/// How soon to retry an eviction or a segment replacement that a pin or a hold has blocked.
+const TRIM_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Why the writer ends early.
+#[derive(Debug)]
+enum Stop {
+    /// The queue was closed during a wait for space. The Raft log still has the unwritten batches.
+    Closed,
+    /// An error that must stop the node.
+    Failed(String),
+}
+
+/// The writer's state as of the last job that it ran. Apply may be ahead of it.
+pub(super) struct Writer {
+    shared: Arc<Shared>,
+    /// When each topic's segments roll.
+    rolls: BTreeMap<TopicId, Roll>,
+    partitions: BTreeMap<TopicPartition, Arc<Partition>>,
+    /// Each partition's log start offset, and the offset after its last written batch.
+    bounds: BTreeMap<TopicPartition, (i64, i64)>,
+    /// Segments with bytes that were not synced.
+    dirty: BTreeSet<(TopicPartition, i64)>,
+    /// Partition folders with unsynced directory entries.
+    dirty_folders: BTreeSet<TopicPartition>,
+    /// Whether a folder was renamed since the last sync of the root directory.
+    renamed: bool,
+    /// Whether a folder was created since the last sync of the root directory.
+    root_dirty: bool,
+    removals: Removals,
+    compactions: Compactions,
+    copies: Copies,
+    written: VecDeque<Written>,
+    /// Bytes of `written`.
+    resident_bytes: usize,
+    space_checked_at: Option<Instant>,
+    bytes_since_space: usize,
+}
+
+impl Writer {
+    /// Creates a writer that continues from a checkpoint's partitions.
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        rolls: BTreeMap<TopicId, Roll>,
+        partitions: BTreeMap<TopicPartition, Arc<Partition>>,
+    ) -> Self {
+        let bounds = partitions.iter().map(|(id, partition)| (*id, bounds_of(partition))).collect();
+        let compactions = Compactions::of(&partitions);
+        Self {
+            shared,
+            rolls,
+            partitions,
+            bounds,
+            dirty: BTreeSet::new(),
+            dirty_folders: BTreeSet::new(),
+            renamed: false,
+            root_dirty: false,
+            removals: Removals::default(),
+            compactions,
+            copies: Copies::default(),
+            written: VecDeque::new(),
+            resident_bytes: 0,
+            space_checked_at: None,
+            bytes_since_space: 0,
+        }
+    }
+
+    fn files(&self) -> &Files {
+        &self.shared.files
+    }
+
+    /// Runs until the queue is closed and drained, or an error occurs.
+    pub(super) fn run(mut self) {
+        self.compact_next();
+        // Check before any request is served, because the disk may already be full.
+        if let Err(Stop::Failed(failure)) = self.check_free_space() {
+            return self.shared.queue.end(Some(failure), None);
+        }
+        while let Some(mut jobs) = self.shared.queue.take(self.idle_max()) {
+            let result = self.check_free_space().and_then(|()| self.run_jobs(&mut jobs));
+            let result = result.and_then(|()| self.continue_copies()).and_then(|()| self.follow_compaction());
+            match result {
+                Ok(()) => {
+                    self.trim();
+                    if let Err(failure) = self.removals.remove_unused(&self.shared) {
+                        return self.shared.queue.end(Some(failure), jobs);
+                    }
+                }
+                Err(Stop::Closed) => return self.shared.queue.end(None, jobs),
+                Err(Stop::Failed(failure)) => return self.shared.queue.end(Some(failure), jobs),
+            }
+        }
+        self.shared.queue.end(None, None);
+    }
+
+    fn idle_max(&self) -> Option<Duration> {
+        if self.copies.is_ready() {
+            Some(Duration::ZERO)
+        } else if self.resident_bytes > self.shared.tail_bytes_max || self.compactions.is_held() {
+            Some(TRIM_INTERVAL)
+        } else {
+            // Wake up even when idle: the Raft log and other programs use space too, and only this thread checks it.
+            Some(SPACE_INTERVAL)
+        }
+    }
+
+    fn run_jobs(&mut self, jobs: &mut VecDeque<Job>) -> Result<(), Stop> {
+        let mut runs: BTreeMap<TopicPartition, Vec<TailBatch>> = BTreeMap::new();
+        while let Some(job) = jobs.pop_front() {
+            match job {
+                Job::Batch(partition, batch) => {
+                    if let Some(batch) = self.copies.defer(partition.id, batch) {
+                        runs.entry(partition.id).or_default().push(batch);
+                    }
+                }
+                Job::Copy(partition, run) => self.begin_copy(partition.id, run),
+                Job::Create(partition) => self.create(partition),
+                Job::Configure(topic, roll) => {
+                    self.write(&mut runs)?;
+                    self.finish_copies(|id| id.topic == topic)?;
+                    self.rolls.insert(topic, roll);
+                }
+                Job::Trim(partition, index, start) => {
+                    self.write(&mut runs)?;
+                    self.finish_copies(|id| id == partition.id)?;
+                    self.drop_below(&partition, index, start);
+                }
+                Job::Compact(partition, pending) => {
+                    self.write(&mut runs)?;
+                    self.finish_copies(|id| id == partition.id)?;
+                    self.compact(&partition, pending);
+                }
+                Job::Compacted(number, step) => self.compacted(number, step)?,
+                Job::Replace(job) => self.replace_for_repair(*job)?,
+                Job::Delete(topic, index) => {
+                    self.write(&mut runs)?;
+                    self.delete_after_copies(topic, index)?;
+                }
+                Job::Checkpoint(job) => {
+                    if let Err(stop) = self.write(&mut runs) {
+                        jobs.push_front(Job::Checkpoint(job));
+                        return Err(stop);
+                    }
+                    self.checkpoint(job)?;
+                }
+                Job::Install(job) => {
+                    if let Err(stop) = self.write(&mut runs).and_then(|()| self.finish_copies(|_| true)) {
+                        jobs.push_front(Job::Install(job));
+                        return Err(stop);
+                    }
+                    self.install(job)?;
+                }
+                #[cfg(test)]
+                Job::Flush(done) => {
+                    self.write(&mut runs)?;
+                    self.try_finish_copies(|_| true)?;
+                    self.trim();
+                    self.removals.remove_unused(&self.shared).map_err(Stop::Failed)?;
+                    let _ = done.send(());
+                }
+                #[cfg(test)]
+                Job::Settle(done) => self.settle(done),
+            }
+        }
+        self.write(&mut runs)
+    }
+
+    fn create(&mut self, partition: Arc<Partition>) {
+        self.rolls.entry(partition.id.topic).or_insert(Roll::of(&TopicSettings::default()));
+        self.bounds.insert(partition.id, (0, 0));
+        self.partitions.insert(partition.id, partition);
+    }
+
+    fn write(&mut self, runs: &mut BTreeMap<TopicPartition, Vec<TailBatch>>) -> Result<(), Stop> {
+        for (id, batches) in std::mem::take(runs) {
+            let partition = self.partitions.get(&id).expect("batches come between create and delete").clone();
+            self.copies.owed_bytes += self.write_batches(&partition, &batches)?;
+            let bytes = batches.iter().map(TailBatch::memory_bytes).sum();
+            self.note_written(Written { partition, through: self.bounds[&id].1, bytes });
+        }
+        Ok(())
+    }
+
+    /// Writes batches at the end of a partition, and returns their bytes.
+    fn write_batches(&mut self, partition: &Arc<Partition>, batches: &[TailBatch]) -> Result<usize, Stop> {
+        self.write_run(partition, batches)?;
+        let last = batches.last().expect("a run is not empty");
+        self.bounds.get_mut(&partition.id).expect("made with the partition").1 = last.next;
+        let bytes = batches.iter().map(|batch| batch.records.size_bytes()).sum();
+        self.bytes_since_space += bytes;
+        Ok(bytes)
+    }
+
+    fn write_run(&mut self, partition: &Arc<Partition>, batches: &[TailBatch]) -> Result<(), Stop> {
+        let roll = self.rolls[&partition.id.topic];
+        let mut rest = batches;
+        while let Some(first) = rest.first() {
+            let last = partition.files.lock().live().last().copied();
+            let Some(segment) = last else {
+                self.start_segment(partition, first.base)?;
+                continue;
+            };
+            let mut next = segment;
+            let mut out = IndexBytes::default();
+            let mut count = 0;
+            for batch in rest {
+                let batch = batch.measure();
+                if !next.fits(batch, roll) {
+                    break;
+                }
+                next.note(batch, &mut out);
+                count += 1;
+            }
+            if count == 0 {
+                next.seal(&mut out);
+                self.append(partition, &segment, next, &[], &out)?;
+                self.start_segment(partition, first.base)?;
+                continue;
+            }
+            self.append(partition, &segment, next, &rest[..count], &out)?;
+            rest = &rest[count..];
+        }
+        Ok(())
+    }
+
+    fn start_segment(&mut self, partition: &Arc<Partition>, base: i64) -> Result<(), Stop> {
+        if self.renamed {
+            // A deleted topic's folder may have had this name. Its rename must be durable before the name is reused.
+            self.sync_root()?;
+        }
+        let name = SegmentName::appended(base);
+        let path = self.files().path(partition, name, Kind::Log);
+        self.retry_no_space(&path, || {
+            self.files().disk().create_dir_all(&self.files().folder(partition))?;
+            self.files().get(partition, name, Kind::Log, true).map(drop)
+        })?;
+        self.dirty_folders.insert(partition.id);
+        let mut list = partition.files.lock();
+        self.root_dirty |= !list.folder;
+        list.folder = true;
+        list.segments.push(Segment::new(base));
+        Ok(())
+    }
+
+    /// Appends batches and index entries to `segment`'s files, then publishes `next` to readers.
+    fn append(
+        &mut self,
+        partition: &Arc<Partition>,
+        segment: &Segment,
+        next: Segment,
+        batches: &[TailBatch],
+        out: &IndexBytes,
+    ) -> Result<(), Stop> {
+        let prefixes: Vec<_> = batches.iter().map(TailBatch::prefix).collect();
+        let mut slices: Vec<&[u8]> = Vec::with_capacity(2 * batches.len());
+        for (batch, prefix) in batches.iter().zip(&prefixes) {
+            slices.push(prefix);
+            slices.push(&batch.records.bytes()[prefix.len()..]);
+        }
+        let parts: [(Kind, &[&[u8]], u64); 3] = [
+            (Kind::Log, &slices, segment.len),
+            (Kind::Index, &[&out.index], segment.index_len()),
+            (Kind::TimeIndex, &[&out.time_index], segment.time_index_len()),
+        ];
+        for (kind, slices, position) in parts {
+            if slices.iter().all(|slice| slice.is_empty()) {
+                continue;
+            }
+            let name = segment.name();
+            let path = self.files().path(partition, name, kind);
+            self.retry_no_space(&path, || self.files().write(partition, name, kind, slices, position))?;
+            if kind != Kind::Log && position == 0 {
+                self.dirty_folders.insert(partition.id);
+            }
+        }
+        self.dirty.insert((partition.id, segment.base));
+        *partition.files.lock().segments.last_mut().expect("append follows start_segment") = next;
+        Ok(())
+    }
+
+    /// Retries `attempt` while the disk is full. Writes name their position, so repeating a partial one is harmless.
+    fn retry_no_space(&self, path: &std::path::Path, mut attempt: impl FnMut() -> io::Result<()>) -> Result<(), Stop> {
+        loop {
+            match attempt() {
+                Ok(()) => {
+                    self.shared.queue.set_no_space(false);
+                    return Ok(());
+                }
+                Err(error) if is_no_space(&error) => {
+                    self.shared.queue.set_no_space(true);
+                    if self.shared.queue.pause(SPACE_INTERVAL) {
+                        return Err(Stop::Closed);
+                    }
+                }
+                Err(error) => return Err(Stop::Failed(format!("{}: {error}", path.display()))),
+            }
+        }
+    }
+
+    /// Drops the segments that are entirely below the log start offset, so that no later manifest lists them. If that
+    /// includes the active segment, the next batch starts a new one.
+    fn drop_below(&mut self, partition: &Arc<Partition>, index: LogIndex, start: i64) {
+        self.bounds.get_mut(&partition.id).expect("trims come between create and delete").0 = start;
+        let mut list = partition.files.lock();
+        while let Some(segment) = list.live().first().filter(|segment| segment.next <= start) {
+            self.dirty.remove(&(partition.id, segment.base));
+            self.removals.note(&self.shared, index, Gone::Segment(partition.clone(), segment.base));
+            list.dropped += 1;
+        }
+    }
+
+    /// Renames a deleted topic's folders. The files stay until the next manifest is durable.
+    fn delete(&mut self, topic: TopicId, index: LogIndex) -> Result<(), Stop> {
+        let ids: Vec<_> = partitions_of(&self.partitions, topic).collect();
+        for id in ids {
+            let partition = self.partitions.remove(&id).expect("just listed");
+            self.bounds.remove(&id);
+            let dirty: Vec<_> = self.dirty.range((id, i64::MIN)..=(id, i64::MAX)).copied().collect();
+            for segment in &dirty {
+                self.dirty.remove(segment);
+            }
+            self.dirty_folders.remove(&id);
+            let has_folder = partition.files.lock().folder;
+            if has_folder {
+                let of = |deleted| folder(self.files().dir(), &partition.topic, topic, id.partition, deleted);
+                self.retry_no_space(&of(false), || self.files().disk().rename(&of(false), &of(true)))?;
+                self.renamed = true;
+            }
+            partition.files.lock().deleted = true;
+            self.removals.note(&self.shared, index, Gone::Partition(partition));
+        }
+        self.removals.forget_leftovers(topic);
+        self.rolls.remove(&topic);
+        self.forget_compactions(topic);
+        Ok(())
+    }
+
+    fn checkpoint(&mut self, job: CheckpointJob) -> Result<(), Stop> {
+        let CheckpointJob { applied, raft, state, done } = job;
+        let copied = self.try_finish_copies(|_| true);
+        if matches!(copied, Ok(false)) {
+            // Waiting here would block the deletion of a topic, which cancels its copies.
+            let path = self.files().dir().to_owned();
+            done(Err(super::SegmentError::Io { path, source: io::ErrorKind::StorageFull.into() }));
+            return Ok(());
+        }
+        if let Err(stop) = copied.and_then(|_| self.sync(Indexes::Sealed)) {
+            if let Stop::Failed(failure) = &stop {
+                self.shared.queue.set_failure(failure.clone());
+            }
+            done(Err(error_of(self.files().dir().to_owned(), &stop)));
+            return Err(stop);
+        }
+        let manifest = manifest::Manifest { topics: self.manifest_topics() };
+        let early = |source| manifest::WriteError { path: self.files().dir().to_owned(), source, sync: false };
+        let result = state().map_err(early).and_then(|state| {
+            let content = Checkpoint { applied, raft, state: state.into(), received: false, written: None };
+            manifest::write(self.files(), &manifest, &content)
+        });
+        match result {
+            Ok((file, manifest_bytes)) => {
+                if let Some((index, term)) = applied {
+                    self.shared.transfers.wrote(Offer { index, term, manifest_bytes }, file);
+                }
+                let applied = applied.map_or(LogIndex(0), |(index, _)| index);
+                self.removals.manifest_is_durable(applied);
+                self.shared.queue.awaiting_manifest.store(false, Ordering::Relaxed);
+                let result = self.removals.remove_unused(&self.shared).map_err(Stop::Failed);
+                let result = result.and_then(|()| self.drop_stale_incoming(applied));
+                done(Ok(()));
+                result
+            }
+            Err(manifest::WriteError { path, source, sync: false })
+                if is_no_space(&source) || source.kind() == io::ErrorKind::TimedOut =>
+            {
+                // The old manifest stays current, and the next checkpoint tries again.
+                done(Err(super::SegmentError::Io { path, source }));
+                Ok(())
+            }
+            Err(manifest::WriteError { path, source, .. }) => {
+                let failure = format!("{}: {source}", path.display());
+                self.shared.queue.set_failure(failure.clone());
+                done(Err(super::SegmentError::Io { path, source }));
+                Err(Stop::Failed(failure))
+            }
+        }
+    }
+
+    fn manifest_topics(&self) -> Vec<manifest::Topic> {
+        let mut topics: Vec<manifest::Topic> = Vec::with_capacity(self.rolls.len());
+        for (id, partition) in &self.partitions {
+            if topics.last().is_none_or(|topic| topic.id != id.topic) {
+                let (name, roll) = (partition.topic.to_string(), self.rolls[&id.topic]);
+                topics.push(manifest::Topic { id: id.topic, name, roll, partitions: Vec::new() });
+            }
+            // The tail's log start offset may be ahead of this checkpoint.
+            let (log_start, end) = self.bounds[id];
+            let list = partition.files.lock();
+            let entry = manifest::Partition {
+                partition: id.partition,
+                log_start: Offset(log_start),
+                end: Offset(end),
+                segments: list.live().to_vec(),
+                pending: list.pending.iter().copied().collect(),
+            };
+            topics.last_mut().expect("just pushed").partitions.push(entry);
+        }
+        topics
+    }
+
+    fn check_free_space(&mut self) -> Result<(), Stop> {
+        let due = self.space_checked_at.is_none_or(|at| at.elapsed() >= SPACE_INTERVAL);
+        if !due && self.bytes_since_space < SPACE_INTERVAL_BYTES {
+            return Ok(());
+        }
+        self.space_checked_at = Some(Instant::now());
+        self.bytes_since_space = 0;
+        self.shared.queue.set_aside_for_copies(self.bytes_to_copy());
+        self.shared.queue.set_free(self.free_bytes()?, self.shared.free_bytes_min);
+        Ok(())
+    }
+
+    fn free_bytes(&self) -> Result<u64, Stop> {
+        let dir = self.files().dir();
+        self.files().disk().free_bytes(dir).map_err(|error| Stop::Failed(format!("{}: {error}", dir.display())))
+    }
+}
+
+/// Returns the log start offset and end offset of a partition that was just loaded, and so has an empty tail.
+fn bounds_of(partition: &Partition) -> (i64, i64) {
+    let tail = partition.tail.lock();
+    (tail.log_start(LogIndex(u64::MAX)), tail.begin())
+}
+
+/// Returns the ids of a topic's partitions.
+fn partitions_of(
+    partitions: &BTreeMap<TopicPartition, Arc<Partition>>,
+    topic: TopicId,
+) -> impl Iterator<Item = TopicPartition> {
+    let first = TopicPartition { topic, partition: 0 };
+    let last = TopicPartition { topic, partition: i32::MAX };
+    partitions.range(first..=last).map(|(id, _)| *id)
+}
+
+fn error_of(path: PathBuf, stop: &Stop) -> super::SegmentError {
+    let why = match stop {
+        Stop::Closed => "the segment writer has stopped",
+        Stop::Failed(failure) => failure,
+    };
+    super::SegmentError::Io { path, source: io::Error::other(why.to_owned()) }
+}

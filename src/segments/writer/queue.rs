@@ -1,0 +1,438 @@
+//! The job queue from apply to the segment writer, in log order, and the writer's shared state.
+//!
+//! Apply never waits here. Instead, request admission limits the unwritten bytes (`Segments::is_full`). The writer
+//! lingers briefly unless many bytes or an urgent job, such as a checkpoint, are queued. The data is already durable in
+//! the Raft log and readable in the tails, so fewer and larger writes are better.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
+use crate::os::{Condvar, Instant};
+use crate::segments::compaction::{Pending, Step};
+use crate::segments::format::segment::Roll;
+use crate::segments::partition::{Partition, TailBatch};
+use crate::segments::reader::staged::StagedRun;
+use crate::segments::repair::ReplaceJob;
+use crate::segments::transfer::receive::Staged;
+use crate::segments::{OnInstalled, SegmentError};
+use crate::types::{LogIndex, Term, TopicId};
+
+/// How long the writer waits for more jobs.
+const LINGER: Duration = Duration::from_millis(50);
+/// Queued bytes that end the linger. This is enough for a few busy partitions to use direct writes (`files`).
+const EAGER_BYTES: usize = 4 << 20;
+
+/// A request to write a checkpoint.
+pub(in crate::segments) struct CheckpointJob {
+    pub applied: Option<(LogIndex, Term)>,
+    pub raft: Bytes,
+    pub state: Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>,
+    pub done: Box<dyn FnOnce(Result<(), SegmentError>) + Send>,
+}
+
+/// A request to replace this node's checkpoint with a received one.
+pub(in crate::segments) struct InstallJob {
+    pub staged: Arc<Staged>,
+    pub done: OnInstalled,
+}
+
+/// A job for the writer. Jobs run in log order.
+pub(in crate::segments) enum Job {
+    /// Write a batch.
+    Batch(Arc<Partition>, TailBatch),
+    /// Copy committed batches from a hidden partition.
+    Copy(Arc<Partition>, Arc<StagedRun>),
+    /// Add a partition.
+    Create(Arc<Partition>),
+    /// Delete a topic, as of the entry with this index.
+    Delete(TopicId, LogIndex),
+    /// Set when the topic's segments roll.
+    Configure(TopicId, Roll),
+    /// Move the log start to this offset, as of the entry with this index.
+    Trim(Arc<Partition>, LogIndex, i64),
+    /// Compact the partition's segments.
+    Compact(Arc<Partition>, Pending),
+    /// Process a progress report of the compaction with this number.
+    Compacted(u64, Step),
+    /// Put another replica's compaction result in place.
+    Replace(Box<ReplaceJob>),
+    /// Make everything before this durable.
+    Checkpoint(CheckpointJob),
+    /// Put a received checkpoint in place.
+    Install(InstallJob),
+    /// Notify the sender when everything before this is written.
+    #[cfg(test)]
+    Flush(std::sync::mpsc::Sender<()>),
+    /// Notify the sender when no compaction is running or waiting.
+    #[cfg(test)]
+    Settle(std::sync::mpsc::Sender<()>),
+}
+
+impl Job {
+    /// Returns the job's size in memory, including its records.
+    fn bytes(&self) -> usize {
+        match self {
+            Job::Batch(_, batch) => batch.memory_bytes(),
+            Job::Copy(..) => SEGMENT_BATCH_OVERHEAD_BYTES,
+            _ => 0,
+        }
+    }
+
+    fn is_urgent(&self) -> bool {
+        match self {
+            Job::Checkpoint(_) | Job::Install(_) | Job::Replace(_) => true,
+            #[cfg(test)]
+            Job::Flush(_) | Job::Settle(_) => true,
+            Job::Batch(..)
+            | Job::Copy(..)
+            | Job::Create(_)
+            | Job::Delete(..)
+            | Job::Configure(..)
+            | Job::Trim(..)
+            | Job::Compact(..)
+            | Job::Compacted(..) => false,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Waiting {
+    jobs: VecDeque<Job>,
+    bytes: usize,
+    urgent: bool,
+    closed: bool,
+}
+
+/// The queue and the writer's state.
+pub(in crate::segments) struct Queue {
+    /// The directory to name in errors.
+    dir: PathBuf,
+    waiting: Mutex<Waiting>,
+    wake: Condvar,
+    /// Bytes pushed and not yet in the files.
+    unwritten: AtomicUsize,
+    unwritten_max: usize,
+    /// Whether a write failed because the disk is full. The writer keeps the data and retries.
+    no_space: AtomicBool,
+    /// Bytes that may still be admitted before free space falls below the minimum. Each free-space check resets it.
+    /// Between checks every batch is deducted twice, once for the Raft log and once for its segment.
+    headroom: AtomicI64,
+    /// Whether `headroom` was negative at the last check.
+    low_space: AtomicBool,
+    /// The part of the minimum free space that small entries without records may still use.
+    reserve: AtomicI64,
+    /// Free space that the last check set aside for copies from hidden partitions. It is not part of `headroom`.
+    for_copies: AtomicI64,
+    /// Bytes of committed transactions that the writer has yet to copy.
+    pub(in crate::segments) uncopied_bytes: AtomicU64,
+    /// Whether some files can be removed once the next manifest is durable.
+    pub(super) awaiting_manifest: AtomicBool,
+    failure: OnceLock<String>,
+    /// The tasks that wait for `is_full` to become false, without duplicates.
+    waiters: Mutex<Vec<Waker>>,
+}
+
+impl Queue {
+    /// Creates a queue that is full at `unwritten_max` bytes.
+    pub(in crate::segments) fn new(dir: PathBuf, unwritten_max: usize) -> Self {
+        Self {
+            dir,
+            waiting: Mutex::default(),
+            wake: Condvar::new(),
+            unwritten: AtomicUsize::new(0),
+            unwritten_max,
+            no_space: AtomicBool::new(false),
+            headroom: AtomicI64::new(i64::MAX),
+            low_space: AtomicBool::new(false),
+            reserve: AtomicI64::new(0),
+            for_copies: AtomicI64::new(0),
+            uncopied_bytes: AtomicU64::new(0),
+            awaiting_manifest: AtomicBool::new(false),
+            failure: OnceLock::new(),
+            waiters: Mutex::default(),
+        }
+    }
+
+    /// Appends jobs without waiting. If the queue is closed, drops them, and fails any checkpoint or installation.
+    pub(in crate::segments) fn push(&self, jobs: Vec<Job>) {
+        let bytes: usize = jobs.iter().map(Job::bytes).sum();
+        self.unwritten.fetch_add(bytes, Ordering::Relaxed);
+        self.headroom.fetch_sub(2 * bytes as i64, Ordering::Relaxed);
+        let mut waiting = self.waiting.lock();
+        if waiting.closed {
+            drop(waiting);
+            return self.refuse(jobs);
+        }
+        let was_idle = waiting.jobs.is_empty();
+        let was_eager = waiting.bytes >= EAGER_BYTES;
+        waiting.bytes += bytes;
+        let urgent = jobs.iter().any(Job::is_urgent);
+        waiting.urgent |= urgent;
+        waiting.jobs.extend(jobs);
+        if was_idle || urgent || (!was_eager && waiting.bytes >= EAGER_BYTES) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Waits for jobs and returns them. Returns an empty list if `idle` passes first, and None once the queue is closed
+    /// and drained. An `idle` of zero means that the writer has other work, so it does not linger either.
+    pub(in crate::segments) fn take(&self, idle: Option<Duration>) -> Option<VecDeque<Job>> {
+        let mut waiting = self.waiting.lock();
+        while waiting.jobs.is_empty() && !waiting.closed {
+            match idle {
+                None => self.wake.wait(&mut waiting),
+                Some(idle) => {
+                    if self.wake.wait_for(&mut waiting, idle).timed_out() {
+                        return Some(VecDeque::new());
+                    }
+                }
+            }
+        }
+        let until = Instant::now() + if idle == Some(Duration::ZERO) { Duration::ZERO } else { LINGER };
+        while !waiting.urgent && !waiting.closed && waiting.bytes < EAGER_BYTES {
+            if self.wake.wait_until(&mut waiting, until).timed_out() {
+                break;
+            }
+        }
+        if waiting.jobs.is_empty() {
+            return None;
+        }
+        waiting.urgent = false;
+        waiting.bytes = 0;
+        Some(std::mem::take(&mut waiting.jobs))
+    }
+
+    /// Waits up to `duration`. Returns true if the queue is closed.
+    pub(in crate::segments) fn pause(&self, duration: Duration) -> bool {
+        let mut waiting = self.waiting.lock();
+        let until = Instant::now() + duration;
+        while !waiting.closed {
+            if self.wake.wait_until(&mut waiting, until).timed_out() {
+                break;
+            }
+        }
+        waiting.closed
+    }
+
+    /// Makes the writer finish the queued jobs and exit.
+    pub(in crate::segments) fn close(&self) {
+        self.waiting.lock().closed = true;
+        self.wake.notify_all();
+        self.wake_waiting();
+    }
+
+    /// Records that the writer has written this many bytes.
+    pub(in crate::segments) fn written(&self, bytes: usize) {
+        self.unwritten.fetch_sub(bytes, Ordering::Relaxed);
+        self.wake_if_not_full();
+    }
+
+    /// Records whether the last write failed because the disk is full.
+    pub(super) fn set_no_space(&self, on: bool) {
+        if self.no_space.swap(on, Ordering::Relaxed) != on {
+            match on {
+                true => tracing::warn!("no space left for segments: writes are refused until space is freed"),
+                false => tracing::info!("segments can be written again"),
+            }
+            self.wake_if_not_full();
+        }
+    }
+
+    /// Sets free space aside for copies from hidden partitions, from the next [`Queue::set_free`] on.
+    pub(super) fn set_aside_for_copies(&self, bytes: u64) {
+        self.for_copies.store(bytes as i64, Ordering::Relaxed);
+    }
+
+    pub(in crate::segments) fn unwritten_bytes(&self) -> usize {
+        self.unwritten.load(Ordering::Relaxed)
+    }
+
+    /// Records the result of a free-space check. Nothing more is admitted unless `free_bytes` covers `floor` plus the
+    /// bytes that are still to be written or copied.
+    pub(super) fn set_free(&self, free_bytes: u64, floor: u64) {
+        let free = i64::try_from(free_bytes).unwrap_or(i64::MAX);
+        let headroom = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
+        self.headroom.store(headroom, Ordering::Relaxed);
+        // Small entries may use half of the floor, but never the space that a manifest and the Raft log need.
+        self.reserve.store((floor - (floor / 2).max(FREE_BYTES_MIN).min(floor)) as i64, Ordering::Relaxed);
+        let on = headroom < 0;
+        if self.low_space.swap(on, Ordering::Relaxed) != on {
+            match on {
+                true => tracing::warn!(free_bytes, "little disk space left: records are refused until space is freed"),
+                false => tracing::info!(free_bytes, "enough disk space is free again"),
+            }
+        }
+        // Wake waiters even if `low_space` is unchanged: batches may have used up the headroom since the last check.
+        self.wake_if_not_full();
+    }
+
+    /// Returns the bytes that may still be admitted, counting their copy in the Raft log. It can be negative.
+    pub(in crate::segments) fn headroom(&self) -> i64 {
+        self.headroom.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether too many bytes wait to be written.
+    pub(in crate::segments) fn is_behind(&self) -> bool {
+        self.unwritten.load(Ordering::Relaxed) >= self.unwritten_max
+    }
+
+    /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.
+    pub(in crate::segments) fn is_out_of_space(&self) -> bool {
+        self.no_space.load(Ordering::Relaxed) || self.headroom() < 0
+    }
+
+    /// Returns whether there is still space for small entries without records.
+    pub(super) fn has_reserve(&self) -> bool {
+        !self.no_space.load(Ordering::Relaxed) && self.headroom() + self.reserve.load(Ordering::Relaxed) >= 0
+    }
+
+    /// Returns whether nothing more should be admitted.
+    pub(in crate::segments) fn is_full(&self) -> bool {
+        self.is_behind() || self.is_out_of_space() || self.failure.get().is_some()
+    }
+
+    fn wake_if_not_full(&self) {
+        if !self.is_full() {
+            self.wake_waiting();
+        }
+    }
+
+    fn wake_waiting(&self) {
+        std::mem::take(&mut *self.waiters.lock()).into_iter().for_each(Waker::wake);
+    }
+
+    /// Waits until the queue is not full, the writer has failed, or the queue is closed.
+    pub(in crate::segments) async fn until_not_full(&self) {
+        let over = || !self.is_full() || self.failure.get().is_some() || self.waiting.lock().closed;
+        std::future::poll_fn(|context| {
+            {
+                let mut waiting = self.waiters.lock();
+                if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
+                    waiting.push(context.waker().clone());
+                }
+            }
+            // Check after registering the waker, so that no change is missed.
+            if over() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Returns the first error.
+    pub(in crate::segments) fn failure(&self) -> Option<String> {
+        self.failure.get().cloned()
+    }
+
+    /// Records an error, unless one is already recorded. Call it before any callback reports the failure.
+    pub(super) fn set_failure(&self, failure: String) {
+        if self.failure.set(failure.clone()).is_ok() {
+            tracing::error!(failure, "the segment writer failed");
+        }
+    }
+
+    /// Stops the writer because of another thread's error. Waiting checkpoints are refused.
+    pub(in crate::segments) fn fail(&self, failure: String) {
+        self.end(Some(failure), None);
+        self.wake.notify_all();
+    }
+
+    /// Closes the queue when the writer exits. Records `failure`, and fails the jobs in `undone` and in the queue.
+    pub(in crate::segments) fn end(&self, failure: Option<String>, undone: impl IntoIterator<Item = Job>) {
+        if let Some(failure) = failure {
+            self.set_failure(failure);
+        }
+        let waiting = {
+            let mut waiting = self.waiting.lock();
+            waiting.closed = true;
+            std::mem::take(&mut waiting.jobs)
+        };
+        self.wake_waiting();
+        self.refuse(undone.into_iter().chain(waiting));
+    }
+
+    fn refuse(&self, jobs: impl IntoIterator<Item = Job>) {
+        for job in jobs {
+            let why = || self.failure().unwrap_or_else(|| "the segment writer has stopped".to_owned());
+            let error = || SegmentError::Io { path: self.dir.clone(), source: std::io::Error::other(why()) };
+            match job {
+                Job::Checkpoint(checkpoint) => (checkpoint.done)(Err(error())),
+                Job::Install(install) => (install.done)(Err(error())),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl crate::segments::Segments {
+    /// Returns the free space below which records are refused.
+    pub(crate) fn min_free_bytes(&self) -> u64 {
+        self.shared.free_bytes_min
+    }
+
+    /// Returns whether there is still space for small entries without records. They may use part of the minimum free
+    /// space.
+    pub fn has_reserve(&self) -> bool {
+        self.shared.queue.has_reserve()
+    }
+
+    /// Returns whether the entry that ends a transaction with a hidden partition may be written. It may use the space
+    /// that was set aside for the copy.
+    pub(crate) fn has_room_to_end_stage(&self) -> bool {
+        let queue = &self.shared.queue;
+        let kept = queue.reserve.load(Ordering::Relaxed) + queue.for_copies.load(Ordering::Relaxed);
+        !queue.no_space.load(Ordering::Relaxed) && queue.headroom().saturating_add(kept) >= 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::segments::partition::TailItem;
+
+    #[test]
+    fn the_overhead_counted_is_not_less_than_the_structures() {
+        // A queue and a tail may each be half empty, and a batch's buffer has a shared header.
+        let structures = 2 * (size_of::<Job>() + size_of::<TailItem>()) + 40;
+        assert!(structures <= SEGMENT_BATCH_OVERHEAD_BYTES, "{structures}");
+    }
+
+    #[test]
+    fn small_entries_have_half_of_what_is_kept_free() {
+        const LEAST: u64 = FREE_BYTES_MIN;
+        let queue = Queue::new(PathBuf::new(), 100);
+        let status = |free, floor| {
+            queue.set_free(free, floor);
+            (queue.is_out_of_space(), queue.has_reserve())
+        };
+        let found = [4 * LEAST, 4 * LEAST - 1, 2 * LEAST, 2 * LEAST - 1].map(|free| status(free, 4 * LEAST));
+        assert_eq!(found, [(false, true), (true, true), (true, true), (true, false)]);
+        assert_eq!(status(LEAST - 1, LEAST), (true, false), "a manifest needs that");
+        status(9 * LEAST, LEAST);
+        queue.set_no_space(true);
+        assert!(!queue.has_reserve(), "whatever the system says of free space");
+    }
+
+    #[tokio::test]
+    async fn who_waits_for_room_that_was_used_up_between_two_looks_is_told_of_more() {
+        let queue = Arc::new(Queue::new(PathBuf::new(), 100));
+        queue.set_free(30, 20);
+        queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);
+        assert!(queue.is_out_of_space(), "by what came, not by a look at the disk");
+        let waiting = Arc::clone(&queue);
+        let waiting = tokio::spawn(async move { waiting.until_not_full().await });
+        while queue.waiters.lock().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        queue.set_free(1_000, 20);
+        tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("it is told").expect("it ends");
+    }
+}

@@ -1,0 +1,5 @@
+//! Tools that the unit tests share, and the tests of the repository's own rules.
+
+pub(crate) mod fuzz;
+pub(crate) mod golden;
+mod tidy;
