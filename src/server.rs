@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::admin::metrics::Exporter;
-use crate::admin::{AdminState, Rooms};
+use crate::admin::{AdminState, Modules};
 use crate::api::Api;
 use crate::config::Config;
 use crate::config::address::Address;
@@ -175,7 +175,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments } = opened;
-    if rooms.set(Rooms { log: log.clone(), reader: reader.clone() }).is_err() {
+    if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
     }
     let api = options::api(&config, &log, reader, &segments);

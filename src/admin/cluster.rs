@@ -20,7 +20,7 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{AdminState, Rooms};
+use super::{AdminState, Modules};
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::membership::{Change, Changed, MembershipError};
 
@@ -51,7 +51,7 @@ pub async fn status(State(state): State<AdminState>) -> Reply {
 }
 
 /// Returns the status of the cluster and its members, including maintenance.
-pub(super) async fn overview(rooms: &Rooms) -> Value {
+pub(super) async fn overview(rooms: &Modules) -> Value {
     let (overview, reached) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
     let is_from_leader = overview.leader == Some(overview.seen_by);
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));

@@ -16,17 +16,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cluster::{refused, starting};
-use super::{AdminState, Rooms};
+use super::{AdminState, Modules};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
-use crate::leader::Kept;
+use crate::leader::RetentionLimits;
 use crate::leader::cleanup::retention_window::{Found, Only};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::GroupParams as Asked;
 
 type Reply = (StatusCode, Json<Value>);
 
 /// The query parameters, which filter by group and topic.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Asked {
+pub struct GroupParams {
     group: Option<String>,
     topic: Option<String>,
 }
@@ -53,7 +57,7 @@ struct Row {
 
 impl Row {
     fn of(found: &Found<'_>) -> Self {
-        let (window, Kept { ms, bytes }) = (&found.window, found.window.kept);
+        let (window, RetentionLimits { ms, bytes }) = (&found.window, found.window.kept);
         let limit = |limit: i64| (limit >= 0).then_some(limit);
         Self {
             group: found.group.to_owned(),
@@ -115,9 +119,9 @@ impl Rows {
 }
 
 /// `GET /v1/groups/retention`
-pub async fn retention(State(state): State<AdminState>, query: Result<Query<Asked>, QueryRejection>) -> Reply {
+pub async fn retention(State(state): State<AdminState>, query: Result<Query<GroupParams>, QueryRejection>) -> Reply {
     let only = match query {
-        Ok(Query(Asked { group, topic })) => Only { group, topic },
+        Ok(Query(GroupParams { group, topic })) => Only { group, topic },
         Err(rejection) => return refused(rejection.status(), &rejection.body_text()),
     };
     if state.rooms.get().is_none() {
@@ -131,7 +135,7 @@ pub async fn retention(State(state): State<AdminState>, query: Result<Query<Aske
     }
 }
 
-fn scan_windows(rooms: &Rooms, only: &Only) -> Reply {
+fn scan_windows(rooms: &Modules, only: &Only) -> Reply {
     let machine = rooms.log.read(Clone::clone);
     let mut rows = Rows::default();
     let Some(now_ms) = rooms.log.windows(&machine, only, |found| rows.push(Row::of(&found))) else {
@@ -184,11 +188,17 @@ mod tests {
         })
     }
 
-    const NOTHING: Window =
-        Window { lag_records: 0, lost_records: 0, kept: Kept::ALL, newest_ms: None, left_ms: None, left_bytes: None };
+    const NOTHING: Window = Window {
+        lag_records: 0,
+        lost_records: 0,
+        kept: RetentionLimits::ALL,
+        newest_ms: None,
+        left_ms: None,
+        left_bytes: None,
+    };
 
     fn by_age(left_ms: i64, lost_records: i64) -> Window {
-        let kept = Kept { ms: 10_000, bytes: -1 };
+        let kept = RetentionLimits { ms: 10_000, bytes: -1 };
         Window { kept, lost_records, newest_ms: Some(500), left_ms: Some(left_ms), ..NOTHING }
     }
 

@@ -21,6 +21,10 @@ use tokio::task::JoinHandle;
 use super::cluster::refused;
 use crate::config::logging;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::LevelParams as Asked;
+
 /// The default lifetime of a level. It expires so that an operator need not remember to reset it.
 const EXPIRES_S: u64 = 600;
 /// The longest lifetime. For a permanent level, use `KATOMIC_LOG` or `log` in the configuration file.
@@ -32,7 +36,7 @@ static TIMER: Mutex<Option<JoinHandle<()>>> = Mutex::new(None);
 /// The query parameters: the level, and its lifetime in seconds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Asked {
+pub struct LevelParams {
     level: String,
     expires: Option<u64>,
 }
@@ -43,8 +47,11 @@ pub async fn filter() -> Json<Value> {
 }
 
 /// `PUT /v1/config/log_level/{module}`
-pub async fn set(Path(module): Path<String>, query: Result<Query<Asked>, QueryRejection>) -> (StatusCode, Json<Value>) {
-    let Asked { level, expires } = match query {
+pub async fn set(
+    Path(module): Path<String>,
+    query: Result<Query<LevelParams>, QueryRejection>,
+) -> (StatusCode, Json<Value>) {
+    let LevelParams { level, expires } = match query {
         Ok(Query(query)) => query,
         Err(rejection) => return refused(rejection.status(), &rejection.body_text()),
     };

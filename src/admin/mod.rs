@@ -40,11 +40,15 @@ use crate::log::Log;
 use crate::read::Reader;
 use crate::state::Machine;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::Modules as Rooms;
+
 /// The state that all endpoints share.
 #[derive(Clone)]
 pub struct AdminState {
     /// The log and the reader. They are set once the node has started.
-    pub rooms: Arc<OnceLock<Rooms>>,
+    pub rooms: Arc<OnceLock<Modules>>,
     /// Renders metrics.
     pub metrics: Arc<metrics::Exporter>,
     /// Reads the configuration again.
@@ -56,7 +60,7 @@ pub struct AdminState {
 }
 
 /// The running modules that the endpoints read from.
-pub struct Rooms {
+pub struct Modules {
     /// The log.
     pub log: Log,
     /// Partition logs, for sizes.

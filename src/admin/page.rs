@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{self, refused, starting};
 use super::metrics::{bytes_by_topic, lag};
-use super::{AdminState, Rooms};
+use super::{AdminState, Modules};
 use crate::leader::request::{Caller, Request, Response};
 use crate::state::Machine;
 use crate::state::transactions::Phase;
@@ -94,7 +94,7 @@ fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>) -> Val
 }
 
 /// Returns the open transactions, or null if this node is not the leader.
-async fn transactions(rooms: &Rooms) -> Value {
+async fn transactions(rooms: &Modules) -> Value {
     let answer = rooms.log.submit(Arc::new(Caller::this_node()), Request::ListTransactions);
     let answer = tokio::time::timeout(LEADER_WITHIN, answer).await;
     let Ok(Ok(Response::Transactions(listed))) = answer else { return Value::Null };

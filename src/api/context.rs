@@ -15,7 +15,7 @@ use crate::log::Handling;
 pub use crate::read::{FileRange, ReadPiece};
 use crate::state::Machine;
 use crate::state::topics::Topic;
-use crate::traces::Trail;
+use crate::traces::RequestTrace;
 use crate::types::{Refusal, TopicId};
 
 /// One request of one connection.
@@ -29,7 +29,7 @@ pub struct Call<'a> {
     /// The body, without the request header.
     pub body: Bytes,
     /// The request's trace, if requests are traced.
-    pub trail: Option<Arc<Trail>>,
+    pub trail: Option<Arc<RequestTrace>>,
 }
 
 /// A response body as a list of pieces, without the size and the response header.
@@ -70,7 +70,7 @@ pub struct Malformed {
 }
 
 impl Call<'_> {
-    /// Decodes the body. Trailing bytes are ignored (see [`Shape::check`](super::schema::Shape::check)).
+    /// Decodes the body. Trailing bytes are ignored (see [`Schema::check`](super::schema::Shape::check)).
     ///
     /// # Errors
     /// If the bytes are not such a request.

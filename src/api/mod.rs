@@ -44,12 +44,12 @@ use parking_lot::RwLock;
 #[cfg(test)]
 pub use context::whole;
 pub use context::{Call, Encoded, FileRange, Malformed, ReadPiece, Reply, TopicRef, encode};
-use schema::Shape;
+use schema::Schema;
 
 pub use crate::leader::request::Caller;
 use crate::log::Log;
 use crate::read::Reader;
-use crate::traces::Trail;
+use crate::traces::RequestTrace;
 use cluster::view::Cluster;
 use fetch::backlog::Backlog;
 use fetch::lockstep::Lockstep;
@@ -122,7 +122,7 @@ pub struct ApiRow {
     /// Lowest version served; differs from `min` only for Produce (KAFKA-18659).
     pub served_from: i16,
     /// The request's schema, which is checked before decoding.
-    pub shape: &'static Shape,
+    pub shape: &'static Schema,
     /// Whether the request may append to the log, and so must wait until the sequencer admits more writes.
     pub admission: bool,
     /// The function that serves it.
@@ -133,7 +133,7 @@ const fn row(
     key: ApiKey,
     name: &'static str,
     (min, max): (i16, i16),
-    shape: &'static Shape,
+    shape: &'static Schema,
     handler: Handler,
 ) -> ApiRow {
     ApiRow { key, name, min, max, served_from: min, shape, admission: false, handler }
@@ -381,7 +381,7 @@ pub struct Frame {
     correlation_id: i32,
     bytes: Bytes,
     /// The request's trace, if requests are traced.
-    trail: Option<Arc<Trail>>,
+    trail: Option<Arc<RequestTrace>>,
 }
 
 /// A request that was passed to its handler.
@@ -429,7 +429,7 @@ impl Frame {
     }
 
     /// Returns the request's trace, if requests are traced.
-    pub fn trail(&self) -> Option<&Arc<Trail>> {
+    pub fn trail(&self) -> Option<&Arc<RequestTrace>> {
         self.trail.as_ref()
     }
 

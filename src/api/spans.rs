@@ -10,7 +10,7 @@ use kafka_protocol::error::ResponseError;
 use super::{APIS, Called, Caller, Frame};
 use crate::config::limits::TRACED_UNPACKED_BYTES_MAX;
 use crate::leader::request::{Produce, Request};
-use crate::traces::{Answered, Cause, Tracer, Trail};
+use crate::traces::{Answered, Cause, RequestTrace, Tracer};
 use crate::types::RecordBatch;
 use crate::types::codec::unpacked_whole;
 use crate::types::records::Walk;
@@ -32,7 +32,7 @@ pub(super) fn note_error(code: i16) {
 
 /// Runs one synchronous step of a request, and records in its trace the first error returned to the client. Handlers
 /// produce errors in many places. A thread-local collects them, since no other request runs on the thread meanwhile.
-pub fn errors_noted<T>(trail: Option<&Arc<Trail>>, serve: impl FnOnce() -> T) -> T {
+pub fn errors_noted<T>(trail: Option<&Arc<RequestTrace>>, serve: impl FnOnce() -> T) -> T {
     let Some(trail) = trail else { return serve() };
     FIRST_ERROR.set(0);
     let served = serve();
@@ -51,7 +51,7 @@ pub fn follow(tracer: &Tracer, frame: &mut Frame, received: Instant) {
 }
 
 /// Records in the trace a request's transactional id and, for Produce, its record count and the producer's span.
-pub(super) fn note_request(trail: &Trail, request: &Request) {
+pub(super) fn note_request(trail: &RequestTrace, request: &Request) {
     let transactional_id = match request {
         Request::Produce(produce) => produce.transactional_id.as_ref(),
         Request::InitProducerId(init) => init.transactional_id.as_ref(),
@@ -77,7 +77,7 @@ fn cause(batch: &RecordBatch) -> Option<Cause> {
 
 /// Ends the trace of an answered request, and exports it if the request was sampled or slow.
 pub fn answered(
-    (tracer, trail): (&Tracer, Arc<Trail>),
+    (tracer, trail): (&Tracer, Arc<RequestTrace>),
     called: &Called,
     caller: &Caller,
     peer: SocketAddr,

@@ -7,11 +7,11 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::schema::{Field, Kind, Misshapen};
+use super::schema::{Field, Kind, SchemaError};
 use super::*;
 
 /// Builds a request from a schema, with two elements in every array and an unknown tagged field in every struct.
-fn sample(shape: &Shape, version: i16) -> BytesMut {
+fn sample(shape: &Schema, version: i16) -> BytesMut {
     let mut out = BytesMut::new();
     put_struct(&mut out, shape.fields, version, version >= shape.flexible_since);
     out
@@ -121,7 +121,7 @@ fn round_trip_of(key: ApiKey, bytes: &Bytes, version: i16) -> Option<(Bytes, usi
 }
 
 /// Every shape with the versions it stands for.
-fn shapes() -> Vec<(ApiKey, i16, i16, &'static Shape)> {
+fn shapes() -> Vec<(ApiKey, i16, i16, &'static Schema)> {
     APIS.iter().map(|row| (row.key, row.served_from, row.max, row.shape)).collect()
 }
 
@@ -162,11 +162,11 @@ fn stray_bytes_behind_a_request_are_ignored_as_kafka_does() {
 fn an_array_that_claims_more_than_the_bytes_left_is_refused_before_anything_is_reserved() {
     let mut request = BytesMut::new();
     request.put_i32(i32::MAX); // Metadata v0: two thousand million topics
-    assert_eq!(shapes::METADATA.check(0, &request), Err(Misshapen::Array(i32::MAX as u64, 0)));
+    assert_eq!(shapes::METADATA.check(0, &request), Err(SchemaError::Array(i32::MAX as u64, 0)));
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1];
-    assert_eq!(shapes::METADATA.check(12, &compact), Err(Misshapen::Array(u64::from(u32::MAX - 1), 2)));
-    assert_eq!(shapes::METADATA.check(0, &(-2i32).to_be_bytes()), Err(Misshapen::Negative(-2)));
-    assert_eq!(shapes::METADATA.check(12, &[0xff; 6]), Err(Misshapen::Varint));
+    assert_eq!(shapes::METADATA.check(12, &compact), Err(SchemaError::Array(u64::from(u32::MAX - 1), 2)));
+    assert_eq!(shapes::METADATA.check(0, &(-2i32).to_be_bytes()), Err(SchemaError::Negative(-2)));
+    assert_eq!(shapes::METADATA.check(12, &[0xff; 6]), Err(SchemaError::Varint));
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn elements_and_tagged_fields_of_a_request_are_bounded() {
         request
     };
     assert_eq!(shapes::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX)), Ok(()));
-    assert_eq!(shapes::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX + 1)), Err(Misshapen::Elements));
+    assert_eq!(shapes::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX + 1)), Err(SchemaError::Elements));
     let mut tagged = BytesMut::from(&[0u8, 1, 1][..]);
     let mut count = REQUEST_TAGGED_FIELDS_MAX + 1;
     while count >= 0x80 {
@@ -188,7 +188,7 @@ fn elements_and_tagged_fields_of_a_request_are_bounded() {
     }
     tagged.put_u8(count as u8);
     tagged.put_bytes(0, 2 * (REQUEST_TAGGED_FIELDS_MAX + 1));
-    assert_eq!(shapes::METADATA.check(12, &tagged), Err(Misshapen::Elements));
+    assert_eq!(shapes::METADATA.check(12, &tagged), Err(SchemaError::Elements));
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn a_string_is_no_longer_than_kafkas() {
     let mut request = BytesMut::new();
     request.put_slice(&[0x81, 0x80, 0x02]); // 32,768 bytes
     request.put_bytes(b'x', 32_768);
-    assert_eq!(shapes::API_VERSIONS.check(3, &request), Err(Misshapen::String(32_768)));
+    assert_eq!(shapes::API_VERSIONS.check(3, &request), Err(SchemaError::String(32_768)));
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_header_cut_anywhere_is_refused_in_every_version() {
     for cut in 0..whole.len() {
         assert!(shape::check_header(2, &whole[..cut]).is_err(), "cut at {cut}");
     }
-    assert_eq!(shape::check_header(1, b"\0\x03\0\0\0\0\0\x07\xff\xfe"), Err(Misshapen::Negative(-2)));
+    assert_eq!(shape::check_header(1, b"\0\x03\0\0\0\0\0\x07\xff\xfe"), Err(SchemaError::Negative(-2)));
 }
 
 fn put_varint(out: &mut BytesMut, mut value: usize) {

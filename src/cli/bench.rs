@@ -12,7 +12,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use serde_json::json;
 
 use super::client::{Client, check, topic_name};
-use super::output::{Shown, end};
+use super::output::{Output, end};
 use super::{Broker, records, topic};
 
 /// What to write, and for how long.
@@ -47,7 +47,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
     end(measured, args.broker.json)
 }
 
-fn measure(args: &BenchArgs) -> Result<Shown, String> {
+fn measure(args: &BenchArgs) -> Result<Output, String> {
     let line = vec![b'x'; args.size as usize];
     let batch = records::batch(vec![line; args.records as usize], None)?;
     let began = Instant::now();
@@ -74,7 +74,7 @@ fn measure(args: &BenchArgs) -> Result<Shown, String> {
         "mib_per_s": (records * f64::from(args.size) / seconds / f64::from(1 << 20) * 10.0).round() / 10.0,
         "p50_ms": ms(0.5), "p99_ms": ms(0.99), "max_ms": ms(1.0),
     });
-    Ok(Shown::Rows(&["clients", "requests", "records_per_s", "mib_per_s", "p50_ms", "p99_ms", "max_ms"], vec![row]))
+    Ok(Output::Rows(&["clients", "requests", "records_per_s", "mib_per_s", "p50_ms", "p99_ms", "max_ms"], vec![row]))
 }
 
 /// Produces to one partition until the deadline, and returns the latency of each request.

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::http;
-use super::output::{Shown, end, table as aligned, write_stderr};
+use super::output::{Output, end, table as aligned, write_stderr};
 
 /// How often the status is polled while waiting for a change.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -97,7 +97,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
                 .map(|response| format!("node {} leads\n", response["node_id"]))
         }
     };
-    end(result.map(Shown::Text), false)
+    end(result.map(Output::Text), false)
 }
 
 fn request(admin: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
@@ -114,7 +114,7 @@ fn status(admin: &str, json: bool) -> ExitCode {
         Ok(overview) => overview,
         Err(error) => return end(Err(error), false),
     };
-    let code = end(Ok(Shown::Text(if json { format!("{overview:#}\n") } else { table(&overview) })), false);
+    let code = end(Ok(Output::Text(if json { format!("{overview:#}\n") } else { table(&overview) })), false);
     let problems = problems(&overview);
     if problems.is_empty() { code } else { end(Err(problems.join("; ")), false) }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, refusal, text, topic_name};
-use super::output::{Shown, end, write_stderr};
+use super::output::{Output, end, write_stderr};
 use super::topic::{EARLIEST, LATEST, offsets};
 
 /// Where to ask, and what.
@@ -85,13 +85,13 @@ pub fn run(args: &GroupArgs) -> ExitCode {
     end(result, args.broker.json)
 }
 
-fn list(at: &str) -> Result<Shown, String> {
+fn list(at: &str) -> Result<Output, String> {
     let response = Client::leader(at)?.request(&ListGroupsRequest::default(), 5)?;
     check(response.error_code, None)?;
     let mut groups = response.groups;
     groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
     let row = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| json!({ "group": group.group_id.to_string(), "state": group.group_state.to_string(), "type": group.group_type.to_string() });
-    Ok(Shown::Rows(&["group", "state", "type"], groups.iter().map(row).collect()))
+    Ok(Output::Rows(&["group", "state", "type"], groups.iter().map(row).collect()))
 }
 
 /// Committed offsets by topic and partition.
@@ -149,7 +149,7 @@ fn assignment(mut bytes: Bytes) -> Vec<(String, i32)> {
     assigned.assigned_partitions.iter().flat_map(of).collect()
 }
 
-fn describe(at: &str, group: &str) -> Result<Shown, String> {
+fn describe(at: &str, group: &str) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let (state, readers) = readers(&mut client, group)?;
     let committed = committed(&mut client, group)?;
@@ -170,10 +170,10 @@ fn describe(at: &str, group: &str) -> Result<Shown, String> {
             "reader": readers.get(place), "state": state,
         }));
     }
-    Ok(Shown::Rows(&["topic", "partition", "committed", "log_end", "lag", "reader", "state"], rows))
+    Ok(Output::Rows(&["topic", "partition", "committed", "log_end", "lag", "reader", "state"], rows))
 }
 
-fn reset(at: &str, group: &str, of: (&str, Option<i32>), to: Place, execute: bool) -> Result<Shown, String> {
+fn reset(at: &str, group: &str, of: (&str, Option<i32>), to: Place, execute: bool) -> Result<Output, String> {
     let (topic, only) = of;
     let mut client = Client::leader(at)?;
     let metadata = client.metadata(Some(vec![topic]))?;
@@ -216,7 +216,7 @@ fn reset(at: &str, group: &str, of: (&str, Option<i32>), to: Place, execute: boo
         let before = before.get(&(topic.to_owned(), *partition));
         json!({ "topic": topic, "partition": partition, "before": before, "after": offset, "done": execute })
     };
-    Ok(Shown::Rows(&["topic", "partition", "before", "after", "done"], moves.iter().map(row).collect()))
+    Ok(Output::Rows(&["topic", "partition", "before", "after", "done"], moves.iter().map(row).collect()))
 }
 
 fn commit(client: &mut Client, group: &str, topic: &str, moves: &[(i32, i64)]) -> Result<(), String> {
@@ -236,11 +236,11 @@ fn commit(client: &mut Client, group: &str, topic: &str, moves: &[(i32, i64)]) -
     results.try_for_each(|result| check(result.error_code, Some("does the group still have members?")))
 }
 
-fn delete(at: &str, group: &str) -> Result<Shown, String> {
+fn delete(at: &str, group: &str) -> Result<Output, String> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
     let response = Client::leader(at)?.request(&request, 2)?;
     response.results.iter().try_for_each(|result| check(result.error_code, Some(group)))?;
-    Ok(Shown::Done(format!("group {group} is deleted")))
+    Ok(Output::Done(format!("group {group} is deleted")))
 }
 
 #[cfg(test)]

@@ -105,13 +105,13 @@ pub fn run() -> std::process::ExitCode {
         Command::Completions { shell } => {
             let mut out = Vec::new();
             clap_complete::generate(shell, &mut CommandLine::command(), "katomic", &mut out);
-            output::end(Ok(output::Shown::Text(String::from_utf8_lossy(&out).into_owned())), false)
+            output::end(Ok(output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
         Command::Man => {
             let mut out = Vec::new();
             let page =
                 clap_mangen::Man::new(CommandLine::command()).render(&mut out).map_err(|error| error.to_string());
-            output::end(page.map(|()| output::Shown::Text(String::from_utf8_lossy(&out).into_owned())), false)
+            output::end(page.map(|()| output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::output::{Shown, end, write_stderr};
+use super::output::{Output, end, write_stderr};
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};
@@ -37,7 +37,7 @@ pub struct DumpArgs {
 /// Prints the frames of a log file.
 pub fn dump(args: &DumpArgs) -> ExitCode {
     let dump = wal::dump(&RealDisk { read_only: true, ..RealDisk::default() }, &args.file);
-    end(dump.map(|dump| Shown::Text(dump.to_string())).map_err(|error| error.to_string()), false)
+    end(dump.map(|dump| Output::Text(dump.to_string())).map_err(|error| error.to_string()), false)
 }
 
 /// Checks the identity, the log and the partitions of a node. Writes nothing.
@@ -60,7 +60,7 @@ fn row(what: &str, found: Result<String, String>) -> Value {
     json!({ "what": what, "ok": found.is_ok(), "found": found.unwrap_or_else(|fault| fault) })
 }
 
-fn checked(directory: &Path) -> Result<(Shown, bool), String> {
+fn checked(directory: &Path) -> Result<(Output, bool), String> {
     let of = |error: std::io::Error| format!("{}: {error}", directory.display());
     let disk = RealDisk { read_only: true, ..RealDisk::default() };
     disk.list(directory).map_err(of)?;
@@ -74,7 +74,7 @@ fn checked(directory: &Path) -> Result<(Shown, bool), String> {
     }
     rows.extend(partitions(&disk, &directory.join("topics")));
     let is_intact = rows.iter().all(|row| row["ok"] == true);
-    Ok((Shown::Rows(&["ok", "what", "found"], rows), is_intact))
+    Ok((Output::Rows(&["ok", "what", "found"], rows), is_intact))
 }
 
 /// Checks that the log files belong to this node's cluster, have no gaps, and continue the checkpoint.

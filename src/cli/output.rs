@@ -16,7 +16,7 @@ const COLUMN_CHARS_MAX: usize = 100;
 
 /// The output of a command.
 #[derive(Debug, PartialEq)]
-pub enum Shown {
+pub enum Output {
     /// Rows with these columns, in this order; each row is a JSON object that has them.
     Rows(&'static [&'static str], Vec<Value>),
     /// A confirmation message.
@@ -27,16 +27,16 @@ pub enum Shown {
     Nothing,
 }
 
-impl Shown {
+impl Output {
     /// Returns the text to print, with control characters escaped.
     pub fn render(&self, json: bool) -> String {
         match (self, json) {
-            (Shown::Nothing, _) => String::new(),
-            (Shown::Text(text), _) => escape::lines(text),
-            (Shown::Rows(_, rows), true) => escape::lines(&format!("{:#}\n", Value::from(rows.clone()))),
-            (Shown::Done(message), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": message }))),
-            (Shown::Done(message), false) => format!("{}\n", escape::message(message)),
-            (Shown::Rows(columns, rows), false) => {
+            (Output::Nothing, _) => String::new(),
+            (Output::Text(text), _) => escape::lines(text),
+            (Output::Rows(_, rows), true) => escape::lines(&format!("{:#}\n", Value::from(rows.clone()))),
+            (Output::Done(message), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": message }))),
+            (Output::Done(message), false) => format!("{}\n", escape::message(message)),
+            (Output::Rows(columns, rows), false) => {
                 let head = columns.iter().map(|column| column.to_uppercase().replace('_', " ")).collect();
                 let cells = |row: &Value| columns.iter().map(|column| cell(&row[column])).collect();
                 table(std::iter::once(head).chain(rows.iter().map(cells)).collect())
@@ -84,7 +84,7 @@ pub fn table(mut rows: Vec<Vec<String>>) -> String {
 }
 
 /// Prints the output or the error, and returns the exit code.
-pub fn end(result: Result<Shown, String>, json: bool) -> ExitCode {
+pub fn end(result: Result<Output, String>, json: bool) -> ExitCode {
     match result {
         Ok(shown) => match write_stdout(shown.render(json)) {
             Ok(()) => ExitCode::SUCCESS,
@@ -125,7 +125,7 @@ mod tests {
             json!({ "topic": "a", "log_end": 7, "isr": [1, 2] }),
             json!({ "topic": "longer", "log_end": null, "isr": [] }),
         ];
-        let shown = Shown::Rows(&["topic", "log_end", "isr"], rows.clone());
+        let shown = Output::Rows(&["topic", "log_end", "isr"], rows.clone());
         assert_eq!(shown.render(false), "TOPIC   LOG END  ISR\na       7        1,2\nlonger  -\n");
         assert_eq!(serde_json::from_str::<Value>(&shown.render(true)).expect("it is JSON"), Value::from(rows));
     }
@@ -141,8 +141,8 @@ mod tests {
     #[test]
     fn no_kind_of_output_has_control_characters() {
         let name = "a\x1b[2J\u{9b}\r";
-        let rows = Shown::Rows(&["id", "ids"], vec![json!({ "id": name, "ids": [name] })]);
-        for shown in [rows, Shown::Done(name.to_owned()), Shown::Text(name.to_owned())] {
+        let rows = Output::Rows(&["id", "ids"], vec![json!({ "id": name, "ids": [name] })]);
+        for shown in [rows, Output::Done(name.to_owned()), Output::Text(name.to_owned())] {
             for text in [shown.render(false), shown.render(true)] {
                 assert!(text.contains(r"a\u001b[2J\u009b\r") && !text.contains(['\x1b', '\u{9b}', '\r']), "{text:?}");
             }

@@ -18,7 +18,7 @@ use kafka_protocol::records::{
 use serde_json::{Value, json};
 
 use super::client::{Client, check, topic_name};
-use super::output::{Shown, write_stdout};
+use super::output::{Output, write_stdout};
 use super::topic::{EARLIEST, LATEST, offsets};
 use crate::config::escape;
 
@@ -140,7 +140,7 @@ pub fn batch(lines: Vec<Vec<u8>>, separator: Option<&str>) -> Result<Bytes, Stri
 }
 
 /// Produces the lines of standard input with `acks=all`.
-pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
+pub fn produce(at: &str, args: &ProduceArgs) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let all = partitions(&mut client, &args.name)?;
     let all = args.partition.map_or(all, |only| vec![only]);
@@ -177,7 +177,7 @@ pub fn produce(at: &str, args: &ProduceArgs) -> Result<Shown, String> {
         }
         written += count;
     }
-    Ok(Shown::Done(format!("{written} records written to {}", args.name)))
+    Ok(Output::Done(format!("{written} records written to {}", args.name)))
 }
 
 /// Returns how many records were accepted, and the first error. `counts` has the number of records sent to each
@@ -204,7 +204,7 @@ struct Cursor {
 }
 
 /// Prints committed records, in offset order within each partition.
-pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, String> {
+pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let all = partitions(&mut client, &args.name)?;
     let all = args.partition.map_or(all, |only| vec![only]);
@@ -221,7 +221,7 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
     loop {
         cursors.retain(|cursor| args.follow || cursor.next < cursor.end);
         if cursors.is_empty() || args.count.is_some_and(|count| shown >= count) {
-            return if unreadable.is_empty() { Ok(Shown::Nothing) } else { Err(unreadable.join("; ")) };
+            return if unreadable.is_empty() { Ok(Output::Nothing) } else { Err(unreadable.join("; ")) };
         }
         // Print the records that were read, even if other partitions failed.
         let (records, failed) = fetch(&mut client, &args.name, &mut cursors);
@@ -231,7 +231,7 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Shown, Str
             match write_stdout(if to_terminal { for_terminal(&line).into_bytes() } else { line }) {
                 Ok(()) => shown += 1,
                 // The reader has closed the pipe.
-                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Shown::Nothing),
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Output::Nothing),
                 Err(error) => return Err(format!("a record cannot be written: {error}")),
             }
         }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use super::offline::{PROGRESS_EVERY, lock_if_used};
-use super::output::{Shown, end, write_stderr, write_stdout};
+use super::output::{Output, end, write_stderr, write_stdout};
 use crate::disk::{Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile};
 
@@ -45,7 +45,7 @@ pub(super) struct RecoverArgs {
 /// Runs the command.
 pub(super) fn run(command: &RecoverCommand) -> ExitCode {
     let (RecoverCommand::UnsafeRecover(args) | RecoverCommand::Fork(args)) = command;
-    end(recover(command, args).map(Shown::Text).map_err(|error| error.to_string()), false)
+    end(recover(command, args).map(Output::Text).map_err(|error| error.to_string()), false)
 }
 
 fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<dyn std::error::Error>> {

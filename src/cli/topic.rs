@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use super::client::{Client, check, refusal, text, topic_name};
-use super::output::{Shown, end};
+use super::output::{Output, end};
 use super::{Broker, records};
 
 /// How long the cluster may take for a change.
@@ -98,7 +98,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
     end(result, args.broker.json)
 }
 
-fn list(at: &str) -> Result<Shown, String> {
+fn list(at: &str) -> Result<Output, String> {
     let mut client = Client::connect(at)?;
     let metadata = client.metadata(None)?;
     let row = |topic: &kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
@@ -108,11 +108,11 @@ fn list(at: &str) -> Result<Shown, String> {
     };
     let mut rows: Vec<Value> = metadata.topics.iter().map(row).collect();
     rows.sort_by(|one, other| one["topic"].as_str().cmp(&other["topic"].as_str()));
-    Ok(Shown::Rows(&["topic", "partitions", "replicas", "id"], rows))
+    Ok(Output::Rows(&["topic", "partitions", "replicas", "id"], rows))
 }
 
 /// Creates a topic.
-pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]) -> Result<Shown, String> {
+pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]) -> Result<Output, String> {
     let config = config
         .iter()
         .map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
@@ -125,7 +125,7 @@ pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]
     let response = Client::leader(at)?.request(&request, 7)?;
     let created = response.topics.first().ok_or("the answer names no topic")?;
     check(created.error_code, created.error_message.as_deref())?;
-    Ok(Shown::Done(format!("topic {name} has {} partitions", created.num_partitions)))
+    Ok(Output::Done(format!("topic {name} has {} partitions", created.num_partitions)))
 }
 
 /// Sends ListOffsets with the timestamp `of`. Returns each partition's offset or error code.
@@ -144,7 +144,7 @@ pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) ->
     Ok(partitions.iter().map(offset).collect())
 }
 
-fn describe(at: &str, name: &str) -> Result<Shown, String> {
+fn describe(at: &str, name: &str) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let metadata = client.metadata(Some(vec![name]))?;
     let topic = metadata.topics.first().ok_or("the answer names no topic")?;
@@ -166,11 +166,11 @@ fn describe(at: &str, name: &str) -> Result<Shown, String> {
             "log_start": shown(start), "log_end": shown(end),
         })
     });
-    Ok(Shown::Rows(&["partition", "leader", "epoch", "replicas", "isr", "log_start", "log_end"], rows.collect()))
+    Ok(Output::Rows(&["partition", "leader", "epoch", "replicas", "isr", "log_start", "log_end"], rows.collect()))
 }
 
 /// Deletes topics.
-pub fn delete(at: &str, names: &[String]) -> Result<Shown, String> {
+pub fn delete(at: &str, names: &[String]) -> Result<Output, String> {
     let topic = |name: &String| DeleteTopicState::default().with_name(Some(topic_name(name)));
     let request = DeleteTopicsRequest::default()
         .with_topics(names.iter().map(topic).collect())
@@ -181,10 +181,10 @@ pub fn delete(at: &str, names: &[String]) -> Result<Shown, String> {
         let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         check(topic.error_code, Some(topic.error_message.as_deref().unwrap_or(&name)))?;
     }
-    Ok(Shown::Done(format!("deleted: {}", names.join(", "))))
+    Ok(Output::Done(format!("deleted: {}", names.join(", "))))
 }
 
-fn configs(at: &str, name: &str, set: &[(String, String)], reset: &[String]) -> Result<Shown, String> {
+fn configs(at: &str, name: &str, set: &[(String, String)], reset: &[String]) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let change = |name: &str, operation, value: Option<&str>| {
         AlterableConfig::default().with_name(text(name)).with_config_operation(operation).with_value(value.map(text))
@@ -211,5 +211,5 @@ fn configs(at: &str, name: &str, set: &[(String, String)], reset: &[String]) -> 
         let value = config.value.as_ref().map(|value| value.to_string());
         json!({ "name": config.name.to_string(), "value": value, "set_here": config.config_source == 1 })
     };
-    Ok(Shown::Rows(&["name", "value", "set_here"], result.configs.iter().map(row).collect()))
+    Ok(Output::Rows(&["name", "value", "set_here"], result.configs.iter().map(row).collect()))
 }

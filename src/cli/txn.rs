@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, text};
-use super::output::{Shown, end};
+use super::output::{Output, end};
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ pub fn run(args: &TxnArgs) -> ExitCode {
     let result = match &args.command {
         TxnCommand::List { open_for } => list(at, *open_for),
         TxnCommand::Describe { transactional_id } => described(at, transactional_id).map(|row| {
-            Shown::Rows(
+            Output::Rows(
                 &["transactional_id", "state", "producer", "epoch", "timeout_ms", "began_ms", "topics"],
                 vec![row],
             )
@@ -52,7 +52,7 @@ pub fn run(args: &TxnArgs) -> ExitCode {
     end(result, args.broker.json)
 }
 
-fn list(at: &str, open_for: Option<i64>) -> Result<Shown, String> {
+fn list(at: &str, open_for: Option<i64>) -> Result<Output, String> {
     let at_least_ms = open_for.map_or(-1, |seconds| seconds.saturating_mul(1000));
     let mut request = ListTransactionsRequest::default().with_duration_filter(at_least_ms);
     if open_for.is_some() {
@@ -64,7 +64,7 @@ fn list(at: &str, open_for: Option<i64>) -> Result<Shown, String> {
     let row = |one: &kafka_protocol::messages::list_transactions_response::TransactionState| json!({ "transactional_id": one.transactional_id.to_string(), "state": one.transaction_state.to_string(), "producer": one.producer_id.0 });
     let mut rows: Vec<Value> = response.transaction_states.iter().map(row).collect();
     rows.sort_by(|one, other| one["transactional_id"].as_str().cmp(&other["transactional_id"].as_str()));
-    Ok(Shown::Rows(&["transactional_id", "state", "producer"], rows))
+    Ok(Output::Rows(&["transactional_id", "state", "producer"], rows))
 }
 
 fn described(at: &str, id: &str) -> Result<Value, String> {
@@ -82,7 +82,7 @@ fn described(at: &str, id: &str) -> Result<Value, String> {
 }
 
 /// Sends InitProducerId as a new producer would, which aborts the open transaction and fences its producer.
-fn abort(at: &str, id: &str) -> Result<Shown, String> {
+fn abort(at: &str, id: &str) -> Result<Output, String> {
     let found = described(at, id)?;
     if found["state"] != "Ongoing" {
         return Err(format!("{id} has no open transaction: it is {}", found["state"]));
@@ -94,5 +94,5 @@ fn abort(at: &str, id: &str) -> Result<Shown, String> {
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
     check(Client::leader(at)?.request(&request, 4)?.error_code, Some(id))?;
-    Ok(Shown::Done(format!("the open transaction of {id} is aborted, and its producer fenced")))
+    Ok(Output::Done(format!("the open transaction of {id} is aborted, and its producer fenced")))
 }

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
-pub use cleanup::retention::Kept;
+pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
 use proposals::Purpose;
@@ -50,6 +50,10 @@ use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
 pub use transactions::placement::StagingSettings;
 pub(crate) use transactions::placement::StagingStats;
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::RetentionLimits as Kept;
 
 /// Identifies a proposal until its result is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -250,7 +254,7 @@ impl Leader {
     }
 
     /// Returns this node's default retention limits for topics that set none.
-    pub fn kept(&self) -> Kept {
+    pub fn kept(&self) -> RetentionLimits {
         self.settings.kept()
     }
 

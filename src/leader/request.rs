@@ -11,11 +11,15 @@ use bytes::Bytes;
 
 pub use super::groups::consumer::assignor::Assignor;
 pub use super::groups::consumer::describe::{DescribedConsumer, DescribedConsumerGroup};
-pub use super::groups::consumer::heartbeat::{ConsumerGroupHeartbeat, ConsumerGroupStanding};
+pub use super::groups::consumer::heartbeat::{ConsumerGroupHeartbeat, ConsumerGroupStatus};
 pub use super::groups::consumer::subscriptions::TopicPattern;
 pub use super::transactions::describe::{DescribedTransaction, ListedTransactions};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
 use crate::types::{ConnectionId, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
 
 /// Identifies a request until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -324,7 +328,7 @@ pub enum Response {
     /// LeaveGroup: per member, in order.
     Left(Vec<Result<(), Refusal>>),
     /// ConsumerGroupHeartbeat.
-    Standing(ConsumerGroupStanding),
+    Standing(ConsumerGroupStatus),
     /// OffsetFetch: per requested partition.
     Offsets(Vec<(TopicPartition, Result<Option<FetchedOffset>, Refusal>)>),
     /// ListGroups, in the order of their ids.

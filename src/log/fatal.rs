@@ -3,6 +3,10 @@
 
 use tokio::sync::watch;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::AbortOnPanic as WholeOrDead;
+
 /// Holds the first fatal error. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Fatal {
@@ -46,9 +50,9 @@ impl Fatal {
 
 /// A guard that aborts the process on a panic. Hold it while shared state is inconsistent. The leader's lock does not
 /// poison, so other threads could otherwise acknowledge requests from a half-updated state. A restart recovers.
-pub struct WholeOrDead;
+pub struct AbortOnPanic;
 
-impl Drop for WholeOrDead {
+impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!("a panic left the leader's state inconsistent; aborting to protect acknowledged data");

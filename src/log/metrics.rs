@@ -13,11 +13,15 @@ use super::raft::types::RaftEntry;
 use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
 use crate::os::Instant;
-use crate::traces::{Moment, Trail};
+use crate::traces::{Moment, RequestTrace};
 use crate::wal::WalStats;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::LogMetrics as Meters;
+
 /// The histograms on the request path.
-pub struct Meters {
+pub struct LogMetrics {
     /// The time from queueing entries until they are durable, `katomic_raft_append_latency_seconds`.
     pub append_latency: Histogram,
     /// One fdatasync, `katomic_raft_fsync_latency_seconds`.
@@ -30,7 +34,7 @@ pub struct Meters {
     pub end_txn: [Histogram; 2],
 }
 
-impl Default for Meters {
+impl Default for LogMetrics {
     fn default() -> Self {
         Self {
             append_latency: histogram!("katomic_raft_append_latency_seconds"),
@@ -43,9 +47,9 @@ impl Default for Meters {
     }
 }
 
-impl Meters {
+impl LogMetrics {
     /// Records the queue wait of an appended entry that this node proposed. Returns its request's trace, if any.
-    pub fn appending(&self, entry: &RaftEntry, now: Instant) -> Option<Arc<Trail>> {
+    pub fn appending(&self, entry: &RaftEntry, now: Instant) -> Option<Arc<RequestTrace>> {
         let EntryPayload::Normal(proposal) = &entry.payload else { return None };
         self.queue_wait.record(now.saturating_duration_since(proposal.proposed()?));
         let trail = proposal.trail()?;
@@ -125,7 +129,7 @@ mod tests {
     fn a_scrape_shows_the_fsyncs_since_the_last_with_their_sum_and_count() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let text = metrics::with_local_recorder(&recorder, || {
-            let meters = Meters::default();
+            let meters = LogMetrics::default();
             let status = LogStatus {
                 node_id: 1,
                 term: Term(4),
@@ -139,7 +143,7 @@ mod tests {
             meters.publish(&status, &stats, (&before, &now), 3_500);
             meters.publish(&status, &stats, (&now, &now), 3_500);
             let fallbacks = [0, 3, 0, 0, 0, 0];
-            Meters::publish_outbox(&OutboxStats { committed: 5, flushes: 2, fallbacks, ..OutboxStats::default() });
+            LogMetrics::publish_outbox(&OutboxStats { committed: 5, flushes: 2, fallbacks, ..OutboxStats::default() });
             recorder.handle().render()
         });
         let expect = [

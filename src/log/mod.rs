@@ -58,7 +58,7 @@ use cluster::identity::{Identity, IdentityError};
 use cluster::listeners::Listeners;
 use cluster::membership::Membership;
 use fatal::Fatal;
-use metrics::Meters;
+use metrics::LogMetrics;
 pub use options::LogOptions;
 use peers::Peers;
 pub use raft::elections::RaftTiming;
@@ -219,7 +219,7 @@ struct Node {
     raft: Raft,
     runtime: RaftRuntime,
     fatal: Fatal,
-    meters: Arc<Meters>,
+    meters: Arc<LogMetrics>,
     transfer_drain: Duration,
     retention_check_every: Duration,
     /// The WAL's counters at the last scrape.
@@ -271,7 +271,7 @@ impl Log {
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) =
-            (Fatal::default(), Arc::new(Meters::default()), raft::executor::SoleMember::default());
+            (Fatal::default(), Arc::new(LogMetrics::default()), raft::executor::SoleMember::default());
         let (wal, recovered) = start::wal(disk, &options, &identity, &sole)?;
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
         let received = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.received);
@@ -416,9 +416,9 @@ impl Log {
         let stats = self.leader_stats();
         self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
         *scraped = now;
-        Meters::publish_feature_levels(self.feature_levels());
+        LogMetrics::publish_feature_levels(self.feature_levels());
         self.node.sequencer.publish_staging_metrics();
-        Meters::publish_outbox(&self.node.sequencer.outbox_stats());
+        LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
         ::metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let written = self.node.checkpoints.written();
         let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
@@ -440,7 +440,7 @@ impl Log {
     /// If the checkpoint cannot be written. The previous checkpoint and the log are kept.
     pub async fn checkpoint(&self) -> Result<(), checkpoint::CheckpointError> {
         let node = &self.node;
-        let keeper = checkpoint::scheduler::Keeper {
+        let keeper = checkpoint::scheduler::CheckpointScheduler {
             raft: node.raft.clone(),
             store: node.store.clone(),
             checkpoints: node.checkpoints.clone(),

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::Log;
 use super::peers::link::Link;
-use super::peers::message::{Answer, Ask, Class, Standing};
+use super::peers::message::{Answer, Class, ClusterStatus, PeerRequest};
 use super::peers::{ANSWER_WITHIN, Peers};
 use crate::os::{mpsc, spawn_blocking};
 use crate::segments::{RepairRequest, Replicas};
@@ -21,7 +21,7 @@ use crate::types::checksum::crc32c;
 const POLL: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 250 });
 /// How long a peer may take to answer. It may throttle the request, and its disk may be busy.
 const REPAIR_ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// The first peer protocol version with [`Ask::Repair`].
+/// The first peer protocol version with [`PeerRequest::Repair`].
 const VERSION_WITH_REPAIR: u16 = 3;
 
 impl Log {
@@ -100,8 +100,8 @@ impl PeerReplicas {
         let peers = self.peers.clone();
         self.wait_for(async move {
             let mut link = Link::open(peers, Some(node), &address, Class::Control).await?;
-            if let Answer::Discovered(discovered) = link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0
-                && let Standing::Formed(_, members) = discovered.standing
+            if let Answer::Discovered(discovered) = link.ask(&PeerRequest::Discover, None, ANSWER_WITHIN).await?.0
+                && let ClusterStatus::Formed(_, members) = discovered.standing
             {
                 return Ok(members.nodes);
             }
@@ -119,7 +119,7 @@ impl PeerReplicas {
             if link.agreement().version < VERSION_WITH_REPAIR {
                 return Err(io::Error::other("its version of Katomic does not support repair"));
             }
-            let (answer, bytes) = link.ask(&Ask::Repair(request), None, REPAIR_ANSWER_WITHIN).await?;
+            let (answer, bytes) = link.ask(&PeerRequest::Repair(request), None, REPAIR_ANSWER_WITHIN).await?;
             Ok((link, answer, bytes))
         })
     }

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, ServerState, SnapshotPolicy};
 
 use super::checkpoint::Checkpoints;
-use super::checkpoint::scheduler::{CheckpointTimes, Keeper};
+use super::checkpoint::scheduler::{CheckpointScheduler, CheckpointTimes};
 use super::cleanup::{compaction, retention};
 use super::cluster::bootstrap::{self, Seeker};
 use super::cluster::identity::{self, Identity, Role};
@@ -26,7 +26,7 @@ use super::peers::{Peers, server};
 use super::raft::elections;
 use super::raft::executor::SoleMember;
 use super::raft::lease::Lease;
-use super::raft::lease::acks::Witnessed;
+use super::raft::lease::acks::LeaseNetwork;
 use super::raft::log_store::LogStore;
 use super::raft::state_machine::{Replica, StateMachine, Wake};
 use super::sequencer::{Raft, Sequencer};
@@ -197,7 +197,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         wake: parts.wake,
     };
     let failed = |error: &dyn std::fmt::Display| LogError::Raft(error.to_string());
-    let network = Witnessed::new(Network(parts.peers.clone()), parts.lease.clone());
+    let network = LeaseNetwork::new(Network(parts.peers.clone()), parts.lease.clone());
     let raft =
         Raft::new(id, Arc::new(config), network, parts.store.clone(), machine).await.map_err(|error| failed(&error))?;
     parts.sequencer.start(raft.clone(), tokio::runtime::Handle::current());
@@ -216,7 +216,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let (segments, checkpoints) = (parts.replica.segments().clone(), parts.checkpoints);
     let (giver, store) = (parts.peers.catch_up().giver().clone(), parts.store.clone());
     let (raft_of_keeper, peers) = (raft.clone(), parts.peers.clone());
-    let keeper = Keeper { raft: raft_of_keeper, store: parts.store, checkpoints, segments, peers, times };
+    let keeper = CheckpointScheduler { raft: raft_of_keeper, store: parts.store, checkpoints, segments, peers, times };
     tokio::spawn(keeper.run(parts.fatal));
     tokio::spawn(giver.run(parts.sequencer, store));
     parts.peers.start(raft.clone());

@@ -31,7 +31,7 @@ use super::write_queue::WriteQueue;
 use super::{METRICS, NetSettings, Service};
 use crate::api::{Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
 use crate::config::limits::{BUDGET_WAIT_MS_MAX, OUTBOX_BYTES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
-use crate::traces::{Moment, Trail};
+use crate::traces::{Moment, RequestTrace};
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -71,7 +71,7 @@ struct Waiting {
     /// The size of the response, if it was ready at once.
     ready_bytes: usize,
     /// The request's trace, if requests are traced.
-    trail: Option<Arc<Trail>>,
+    trail: Option<Arc<RequestTrace>>,
 }
 
 /// A request that waits until the log admits more writes.

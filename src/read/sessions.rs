@@ -24,6 +24,10 @@ use tokio::time::Instant;
 use crate::config::limits::{FETCH_SESSION_EVICTION_MS_MIN, FETCH_SESSION_PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX};
 use crate::types::{Offset, TopicId};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{PartitionSummary as Told, SessionRequest as Asked};
+
 /// The session id that stands for none.
 pub const NO_SESSION: i32 = 0;
 /// The epoch of a full fetch that creates a session.
@@ -56,7 +60,7 @@ pub struct Wanted {
 
 /// The session fields and partitions of a fetch request.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct SessionRequest {
     /// The session's id; [`NO_SESSION`] before there is one.
     pub id: i32,
     /// The session's epoch; 0 and −1 make the fetch a full one.
@@ -71,7 +75,7 @@ pub struct Asked {
 
 /// A summary of one partition in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct PartitionSummary {
     /// The high watermark, or −1 with an error.
     pub high_watermark: i64,
     /// The log start offset, or −1 with an error.
@@ -131,8 +135,12 @@ impl Sessions {
     ///
     /// # Errors
     /// If an incremental fetch does not continue its session.
-    pub fn begin(&self, requested: Asked, now: Instant) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
-        let Asked { id, epoch, by_id, partitions, forgotten } = requested;
+    pub fn begin(
+        &self,
+        requested: SessionRequest,
+        now: Instant,
+    ) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
+        let SessionRequest { id, epoch, by_id, partitions, forgotten } = requested;
         if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             self.end(id);
             let wanted = epoch == INITIAL_EPOCH;
@@ -173,7 +181,7 @@ impl Sessions {
         context: FetchContext,
         requested: impl Iterator<Item = (Named, Wanted)>,
         answers: &mut Vec<A>,
-        summary: impl Fn(&A) -> Told,
+        summary: impl Fn(&A) -> PartitionSummary,
         now: Instant,
     ) -> Result<i32, SessionError> {
         match context {
@@ -213,7 +221,7 @@ impl Sessions {
         &self,
         by_id: bool,
         requested: Vec<(Named, Wanted)>,
-        summary: impl Iterator<Item = Told>,
+        summary: impl Iterator<Item = PartitionSummary>,
         now: Instant,
     ) -> Option<i32> {
         if !can_be_kept(&requested) {
@@ -275,7 +283,7 @@ impl Session {
 
     /// Removes unchanged partitions from `answers`, which must be in the session's order. Moves the partitions that
     /// returned records to the back.
-    fn retain_changed<A>(&mut self, answers: &mut Vec<A>, summary: impl Fn(&A) -> Told) {
+    fn retain_changed<A>(&mut self, answers: &mut Vec<A>, summary: impl Fn(&A) -> PartitionSummary) {
         let mut gave = Vec::new();
         let mut partitions = self.partitions.iter_mut();
         answers.retain(|answer| {
@@ -297,12 +305,12 @@ impl CachedPartition {
         Self { wanted, high_watermark: -1, log_start_offset: -1 }
     }
 
-    fn new(wanted: Wanted, summary: Told) -> Self {
+    fn new(wanted: Wanted, summary: PartitionSummary) -> Self {
         Self { wanted, high_watermark: summary.high_watermark, log_start_offset: summary.log_start_offset }
     }
 
     /// Stores the new bounds, and returns whether the response must include the partition.
-    fn update_bounds(&mut self, summary: Told) -> bool {
+    fn update_bounds(&mut self, summary: PartitionSummary) -> bool {
         let known = (self.high_watermark, self.log_start_offset);
         (self.high_watermark, self.log_start_offset) = (summary.high_watermark, summary.log_start_offset);
         summary.records || summary.insists || known != (summary.high_watermark, summary.log_start_offset)

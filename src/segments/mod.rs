@@ -48,11 +48,15 @@ pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
 use repair::damage::Damage;
 use repair::scrub::Scrub;
 pub(crate) use repair::{RepairRequest, Replicas};
-pub use transfer::receive::{Asked, Incoming, Staged, TransferProgress};
+pub use transfer::receive::{Incoming, PieceRequest, Staged, TransferProgress};
 use transfer::send::Transfers;
 pub use transfer::send::{FileRef, Offer, Piece, TransferError, Want};
 pub use verify::{Verified, verify};
 use writer::queue::{CheckpointJob, InstallJob, Job, Queue};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::PieceRequest as Asked;
 
 /// The configuration of [`Segments`].
 #[derive(Clone, Debug)]

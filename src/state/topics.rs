@@ -13,7 +13,7 @@ use super::command::{Effects, NewPartitions, NewTopic, Outcome};
 use super::configs::Configs;
 use super::partitions::Partition;
 use super::snapshot::ordered;
-use crate::types::codec::Packing;
+use crate::types::codec::CodecChoice;
 use crate::types::settings::TopicSettings;
 use crate::types::{Refusal, TopicId, TopicPartition};
 
@@ -38,8 +38,8 @@ pub struct Topic {
 
 impl Topic {
     /// Returns the codec that batches are stored in (`compression.type`), or `None` if they are stored as sent.
-    pub fn packing(&self) -> Option<Packing> {
-        Packing::asked_for(|name| self.configs.get(name).map(String::as_str))
+    pub fn packing(&self) -> Option<CodecChoice> {
+        CodecChoice::asked_for(|name| self.configs.get(name).map(String::as_str))
     }
 
     /// Returns the maximum batch size: the topic's `max.message.bytes` if it is set, else the cluster-wide

@@ -1,6 +1,6 @@
 //! OpenTelemetry traces of single requests, which show where the time between request and response went.
 //!
-//! Each request has a trace record, a [`Trail`], on which the modules note each [`Moment`] that it reaches. Most of
+//! Each request has a trace record, a [`RequestTrace`], on which the modules note each [`Moment`] that it reaches. Most of
 //! these times are measured for the metrics anyway. After the response, a sampled or slow request is turned into spans
 //! (`spans`), encoded as OTLP (`otlp`) and sent to the collector (`collector`).
 //!
@@ -26,6 +26,10 @@ use crate::config::limits::TRACES_QUEUED_MAX;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::os::Instant;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{RequestTrace as Trail, TraceAttributes as About};
+
 /// The points that a request passes, in order. Not every request reaches all of them. If a request has several entries,
 /// `Proposed` and `Appended` refer to the first and the others to the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,17 +50,17 @@ pub enum Moment {
 
 /// The trace record of one request in progress. Any thread may update it.
 #[derive(Debug)]
-pub struct Trail {
+pub struct RequestTrace {
     received: Instant,
     sampled: bool,
     /// For each moment, the nanoseconds since the request was received, or 0 if it was not reached.
     moments: [AtomicU64; 6],
-    about: Mutex<About>,
+    about: Mutex<TraceAttributes>,
 }
 
 /// The attributes of a traced request.
 #[derive(Clone, Debug, Default)]
-pub struct About {
+pub struct TraceAttributes {
     /// Version of the API.
     pub api_version: i16,
     /// Its transactional id.
@@ -99,7 +103,7 @@ impl Cause {
     }
 }
 
-impl Trail {
+impl RequestTrace {
     /// Records that the request reached `moment` at the time `at`.
     pub fn reached(&self, moment: Moment, at: Instant) {
         let since = at.saturating_duration_since(self.received).as_nanos();
@@ -121,7 +125,7 @@ impl Trail {
     }
 
     /// Updates the request's attributes.
-    pub fn note(&self, note: impl FnOnce(&mut About)) {
+    pub fn note(&self, note: impl FnOnce(&mut TraceAttributes)) {
         note(&mut self.about.lock());
     }
 
@@ -135,7 +139,7 @@ impl Trail {
 #[derive(Debug)]
 pub struct Answered {
     /// Its trace record.
-    pub trail: Arc<Trail>,
+    pub trail: Arc<RequestTrace>,
     /// Kafka's name of the API.
     pub api: &'static str,
     /// The request's correlation id.
@@ -184,9 +188,9 @@ impl Tracer {
     }
 
     /// Starts tracing a request. Every request is traced, because it is not yet known which will be slow.
-    pub fn follow(&self, received: Instant) -> Arc<Trail> {
+    pub fn follow(&self, received: Instant) -> Arc<RequestTrace> {
         let sampled = self.random() < self.share;
-        Arc::new(Trail { received, sampled, moments: Default::default(), about: Mutex::default() })
+        Arc::new(RequestTrace { received, sampled, moments: Default::default(), about: Mutex::default() })
     }
 
     /// Returns a random number in `0.0..1.0`. It uses SplitMix64, which needs no lock.

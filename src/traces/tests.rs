@@ -9,7 +9,7 @@ use super::*;
 
 fn answered(moments: &[(Moment, u64)], took_ms: u64) -> Answered {
     let received = Instant::now();
-    let trail = Trail { received, sampled: true, moments: Default::default(), about: Mutex::default() };
+    let trail = RequestTrace { received, sampled: true, moments: Default::default(), about: Mutex::default() };
     for (moment, ms) in moments {
         trail.reached(*moment, received + Duration::from_millis(*ms));
     }

@@ -11,6 +11,10 @@ use bytes::{Buf, Bytes};
 use super::RecordBatch;
 use super::record_batch::HEADER_BYTES;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::CodecChoice as Packing;
+
 const NONE: i16 = 0;
 const GZIP: i16 = 1;
 const SNAPPY: i16 = 2;
@@ -19,14 +23,14 @@ pub(crate) const ZSTD: i16 = 4;
 
 /// A compression codec and level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Packing {
+pub struct CodecChoice {
     /// The codec's number in a batch's attributes.
     pub codec: i16,
     /// The level on the codec's own scale, or `None` for its default.
     pub level: Option<i32>,
 }
 
-impl Packing {
+impl CodecChoice {
     /// Returns the codec and level that a topic's settings select, or `None` for `compression.type=producer`.
     pub fn asked_for<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let level = |name| setting(name).and_then(|value| value.trim().parse().ok());
@@ -132,7 +136,7 @@ pub fn unpacked_whole(batch: &RecordBatch, bytes_max: usize) -> io::Result<Optio
 pub fn packed_like(like: &RecordBatch, records: &[u8]) -> io::Result<Vec<u8>> {
     match like.codec() {
         SNAPPY => compress_snappy(records, is_framed(&like.bytes()[HEADER_BYTES..])),
-        codec => packed(Packing { codec, level: None }, records),
+        codec => packed(CodecChoice { codec, level: None }, records),
     }
 }
 
@@ -140,7 +144,7 @@ pub fn packed_like(like: &RecordBatch, records: &[u8]) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// If the codec is unknown.
-pub fn packed(how: Packing, records: &[u8]) -> io::Result<Vec<u8>> {
+pub fn packed(how: CodecChoice, records: &[u8]) -> io::Result<Vec<u8>> {
     match how.codec {
         NONE => Ok(records.to_vec()),
         GZIP => {

@@ -9,6 +9,10 @@ use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
 use super::keys::KeysFault;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::Filtered as Sifted;
+
 /// A cursor over the unread bytes of a batch's decompressed records.
 pub struct Walk<'a>(pub &'a [u8]);
 
@@ -35,7 +39,7 @@ pub struct Keyed<'a> {
 
 /// What remains of a batch after filtering.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Sifted {
+pub enum Filtered {
     /// All records remain, so the batch is unchanged.
     Whole,
     /// Some records remain, in a batch with the same offsets, producer, sequences and codec.
@@ -146,7 +150,7 @@ pub fn sift(
     batch: &RecordBatch,
     bytes_max: usize,
     mut keep: impl FnMut(Keyed<'_>) -> bool,
-) -> Result<Sifted, KeysFault> {
+) -> Result<Filtered, KeysFault> {
     let records = unpacked_whole(batch, bytes_max).map_err(|_| KeysFault::Malformed)?.ok_or(KeysFault::TooLarge)?;
     let (mut kept, mut greatest) = (Vec::new(), i64::MIN);
     each(batch, &records, |keyed, bytes, timestamp| {
@@ -157,15 +161,15 @@ pub fn sift(
     })?;
     let count = i32::try_from(kept.len()).map_err(|_| KeysFault::Malformed)?;
     if count == batch.record_count() {
-        return Ok(Sifted::Whole);
+        return Ok(Filtered::Whole);
     }
     if kept.is_empty() {
-        return Ok(Sifted::Nothing);
+        return Ok(Filtered::Nothing);
     }
     let compressed = packed_like(batch, &kept.concat()).map_err(|_| KeysFault::Malformed)?;
     // With LogAppendTime the batch's greatest timestamp is that of every record.
     let greatest = if batch.is_log_append_time() { batch.max_timestamp() } else { greatest };
-    Ok(Sifted::Part(batch.with_records(count, greatest, &compressed)))
+    Ok(Filtered::Part(batch.with_records(count, greatest, &compressed)))
 }
 
 #[cfg(test)]

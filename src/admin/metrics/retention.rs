@@ -95,7 +95,7 @@ impl<'a> Families<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leader::Kept;
+    use crate::leader::RetentionLimits;
     use crate::leader::cleanup::retention_window::each;
     use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite, Trim};
     use crate::types::record_batch::sample;
@@ -143,7 +143,7 @@ mod tests {
             Some((PartitionFacts { of, segments, compacting: false }, vec![None; offsets.len()]))
         };
         let mut families = Families::new(detailed);
-        each((&machine, Kept::ALL), 60_000, &Only::default(), &facts, |found| families.add(&found));
+        each((&machine, RetentionLimits::ALL), 60_000, &Only::default(), &facts, |found| families.add(&found));
         families.page()
     }
 

@@ -21,6 +21,10 @@ use parking_lot::Mutex;
 use crate::log::{Log, LogStatus, Member};
 use crate::types::{LogIndex, Refusal, Term};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::PartitionRole as Standing;
+
 /// How long all voters, even a dead one, stay in the broker list after a leader change. When a broker leaves the list,
 /// librdkafka detaches its partitions at once and takes a second to assign their leader, even if the same response
 /// names it.
@@ -157,9 +161,10 @@ impl Cluster {
     }
 
     /// Returns the role in which this node answers requests for a partition's leader.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> PartitionRole {
         // The usual case needs no copy of the member list.
-        self.serving().map_or_else(|_| Standing::of(&self.status()), |term| Standing::Leads(term.leader_epoch()))
+        self.serving()
+            .map_or_else(|_| PartitionRole::of(&self.status()), |term| PartitionRole::Leads(term.leader_epoch()))
     }
 
     /// Returns whether no leader is known, or this node leads but does not serve yet. [`Cluster::led`] waits that out.
@@ -280,7 +285,7 @@ impl View {
 
 /// The role in which this node answers requests for a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum PartitionRole {
     /// The serving leader of this epoch.
     Leads(i32),
     /// An in-sync follower in this epoch. It may serve consumers that were redirected to it.
@@ -290,15 +295,17 @@ pub enum Standing {
     Away(Option<i32>),
 }
 
-impl Standing {
+impl PartitionRole {
     /// Derives the role from the log's status.
     pub fn of(status: &LogStatus) -> Self {
         let epoch = status.term.leader_epoch();
         let me = status.members.iter().find(|member| member.node_id == status.node_id);
         match status.leader {
-            Some(_) if status.serving => Standing::Leads(epoch),
-            Some(leader) if leader != status.node_id && me.is_some_and(|me| me.in_sync) => Standing::Follows(epoch),
-            leader => Standing::Away(leader.map(|_| epoch)),
+            Some(_) if status.serving => PartitionRole::Leads(epoch),
+            Some(leader) if leader != status.node_id && me.is_some_and(|me| me.in_sync) => {
+                PartitionRole::Follows(epoch)
+            }
+            leader => PartitionRole::Away(leader.map(|_| epoch)),
         }
     }
 
@@ -309,16 +316,16 @@ impl Standing {
     /// `Partition.getLocalLog`.
     pub fn admit(self, known: i32, follower: bool) -> Result<i32, E> {
         let ours = match self {
-            Standing::Leads(epoch) | Standing::Follows(epoch) => epoch,
-            Standing::Away(epoch) => epoch.ok_or(E::NotLeaderOrFollower)?,
+            PartitionRole::Leads(epoch) | PartitionRole::Follows(epoch) => epoch,
+            PartitionRole::Away(epoch) => epoch.ok_or(E::NotLeaderOrFollower)?,
         };
         match known {
             0.. if known < ours => Err(E::FencedLeaderEpoch),
             0.. if known > ours => Err(E::UnknownLeaderEpoch),
             _ => match self {
-                Standing::Leads(_) => Ok(ours),
-                Standing::Follows(_) if follower => Ok(ours),
-                Standing::Follows(_) | Standing::Away(_) => Err(E::NotLeaderOrFollower),
+                PartitionRole::Leads(_) => Ok(ours),
+                PartitionRole::Follows(_) if follower => Ok(ours),
+                PartitionRole::Follows(_) | PartitionRole::Away(_) => Err(E::NotLeaderOrFollower),
             },
         }
     }
@@ -463,7 +470,7 @@ mod tests {
             (status(None, false, true), [Err(E::NotLeaderOrFollower); 2]),
         ];
         for (status, expected) in cases {
-            let standing = Standing::of(&status);
+            let standing = PartitionRole::of(&status);
             assert_eq!([false, true].map(|follower| standing.admit(-1, follower)), expected, "{standing:?}");
             assert_eq!([false, true].map(|follower| standing.admit(5, follower)), expected, "{standing:?}");
             let known = status.leader.is_some();

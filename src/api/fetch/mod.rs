@@ -40,7 +40,7 @@ use kafka_protocol::messages::fetch_response::NodeEndpoint;
 use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::cluster::view::{Standing, View, id, preferred_replica};
+use super::cluster::view::{PartitionRole, View, id, preferred_replica};
 use super::metrics::{self, TopicMetrics};
 use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
@@ -97,11 +97,11 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         version,
         read_committed: request.isolation_level == 1,
         redirect: redirect(call.api, role, reads_here, rack),
-        follows: matches!(role, Standing::Follows(_)),
+        follows: matches!(role, PartitionRole::Follows(_)),
         caught_up: true,
         certain: false,
         epoch: -1,
-        view: (version >= LEADER_HINTS && !matches!(role, Standing::Leads(_)) && call.api.names_leaders())
+        view: (version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders())
             .then(|| call.api.cluster.view()),
     };
     let mut fetch = Fetch {
@@ -166,10 +166,10 @@ async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -
 
 /// Returns false if this node read as the leader but has lost its lease, so that newer records may exist. A follower
 /// needs no lease, because it reports only offsets below its log start as out of range.
-fn certain(api: &Api, role: Standing) -> bool {
+fn certain(api: &Api, role: PartitionRole) -> bool {
     match role {
-        Standing::Leads(epoch) => api.cluster.leased() == Some(epoch),
-        Standing::Follows(_) | Standing::Away(_) => true,
+        PartitionRole::Leads(epoch) => api.cluster.leased() == Some(epoch),
+        PartitionRole::Follows(_) | PartitionRole::Away(_) => true,
     }
 }
 
@@ -215,7 +215,7 @@ struct ResponseContext {
 
 impl ResponseContext {
     /// Records the lease and the epoch. Call it after the read.
-    fn read(&mut self, api: &Api, role: Standing, requested: &FetchParams) {
+    fn read(&mut self, api: &Api, role: PartitionRole, requested: &FetchParams) {
         self.certain = certain(api, role);
         self.epoch = api.log.read(|machine| machine.applied().map_or(-1, |(_, term)| term.leader_epoch()));
         let fenced = requested.partitions.iter().any(|requested| self.fences(requested));
@@ -233,8 +233,12 @@ impl ResponseContext {
 }
 
 /// Returns the follower to which the leader redirects a consumer in `rack`, if any.
-fn redirect(api: &Api, role: Standing, reads_here: bool, rack: &str) -> Option<BrokerId> {
-    if reads_here && matches!(role, Standing::Leads(_)) { preferred_replica(&api.cluster.status(), rack) } else { None }
+fn redirect(api: &Api, role: PartitionRole, reads_here: bool, rack: &str) -> Option<BrokerId> {
+    if reads_here && matches!(role, PartitionRole::Leads(_)) {
+        preferred_replica(&api.cluster.status(), rack)
+    } else {
+        None
+    }
 }
 
 /// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or
@@ -283,7 +287,7 @@ impl TopicInfo {
 fn plan(
     call: &Call<'_>,
     requested: Vec<(Named, Wanted)>,
-    role: Standing,
+    role: PartitionRole,
     reads_here: bool,
     reads: &mut Vec<FetchPartition>,
 ) -> Vec<PartitionParams> {
@@ -303,7 +307,7 @@ fn plan(
         let admitted = role.admit(wanted.leader_epoch, reads_here);
         let located = admitted.and_then(|_| {
             // A follower may not have applied the topic's creation yet.
-            let follows = matches!(role, Standing::Follows(_));
+            let follows = matches!(role, PartitionRole::Follows(_));
             locate(topic.as_ref(), &named).map_err(|error| if follows { E::NotLeaderOrFollower } else { error })
         });
         if let Ok(partition) = located {

@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::encoder::{self, PartitionAnswer};
 use crate::api::context::TopicRef;
 use crate::api::{Encoded, errors};
-use crate::read::sessions::{Asked, NO_SESSION, Named, SessionError, Told, TopicKey, Wanted};
+use crate::read::sessions::{NO_SESSION, Named, PartitionSummary, SessionError, SessionRequest, TopicKey, Wanted};
 use crate::types::{Offset, TopicId};
 
 /// First version that names topics by id (KIP-516).
 const TOPIC_IDS: i16 = 13;
 
 /// Extracts the session fields and partitions of a request. Before v7 the fields' defaults mean "no session".
-pub(super) fn params(request: &FetchRequest, version: i16) -> Asked {
+pub(super) fn params(request: &FetchRequest, version: i16) -> SessionRequest {
     let by_id = version >= TOPIC_IDS;
     let key =
         |name: &str, id: Uuid| if by_id { TopicKey::Id(TopicId(id.into_bytes())) } else { TopicKey::Name(name.into()) };
@@ -38,12 +38,12 @@ pub(super) fn params(request: &FetchRequest, version: i16) -> Asked {
         let key = key(&topic.topic, topic.topic_id);
         forgotten.extend(topic.partitions.iter().map(|partition| (key.clone(), *partition)));
     }
-    Asked { id: request.session_id, epoch: request.session_epoch, by_id, partitions, forgotten }
+    SessionRequest { id: request.session_id, epoch: request.session_epoch, by_id, partitions, forgotten }
 }
 
 /// Returns what the session needs to know of one partition's response.
-pub(super) fn summary(answer: &PartitionAnswer) -> Told {
-    Told {
+pub(super) fn summary(answer: &PartitionAnswer) -> PartitionSummary {
+    PartitionSummary {
         high_watermark: answer.high_watermark,
         log_start_offset: answer.log_start_offset,
         records: answer.batches.bytes > 0,

@@ -30,7 +30,7 @@ use crate::api::transactions::describe::whole_match;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{
-    Assignor, ConsumerGroupHeartbeat, ConsumerGroupStanding, DescribedConsumer, DescribedConsumerGroup, Request,
+    Assignor, ConsumerGroupHeartbeat, ConsumerGroupStatus, DescribedConsumer, DescribedConsumerGroup, Request,
     Response, TopicPattern,
 };
 use crate::state::Machine;
@@ -163,7 +163,7 @@ fn to_leader_request(
     }
 }
 
-fn heartbeat_response(status: ConsumerGroupStanding) -> ConsumerGroupHeartbeatResponse {
+fn heartbeat_response(status: ConsumerGroupStatus) -> ConsumerGroupHeartbeatResponse {
     let topic = |(id, partitions): (TopicId, Vec<i32>)| {
         TopicPartitions::default().with_topic_id(Uuid::from_bytes(id.0)).with_partitions(partitions)
     };

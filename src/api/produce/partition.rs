@@ -13,7 +13,7 @@ use crate::api::metrics::{self, TopicMetrics};
 use crate::config::limits::ENTRY_BYTES_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
-use crate::types::codec::Packing;
+use crate::types::codec::CodecChoice;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::settings::TopicSettings;
 use crate::types::{RecordBatch, TopicId, TopicPartition};
@@ -32,7 +32,7 @@ pub(super) struct TopicInfo {
     /// Its name, if it is compacted.
     compacted: Option<String>,
     /// The codec that `compression.type` requires, if any.
-    compression: Option<Packing>,
+    compression: Option<CodecChoice>,
     validates_compressed: bool,
 }
 

@@ -8,13 +8,13 @@ use kafka_protocol::error::ResponseError as E;
 use super::validate::Rejected;
 use crate::config::limits::REPACKED_UNPACKED_BYTES_MAX;
 use crate::types::RecordBatch;
-use crate::types::codec::{Packing, packed, unpacked_whole};
+use crate::types::codec::{CodecChoice, packed, unpacked_whole};
 
 /// Returns the batch in the codec that the topic requires.
 ///
 /// # Errors
 /// If the records cannot be decompressed, or are too large when decompressed or recompressed.
-pub(super) fn recompress(batch: RecordBatch, how: Packing, bytes_max: u32) -> Result<RecordBatch, Rejected> {
+pub(super) fn recompress(batch: RecordBatch, how: CodecChoice, bytes_max: u32) -> Result<RecordBatch, Rejected> {
     if batch.codec() == how.codec {
         return Ok(batch);
     }
@@ -34,8 +34,8 @@ mod tests {
     use super::*;
     use crate::types::records::sample::{batch, pairs};
 
-    fn compression(kind: &str) -> Packing {
-        Packing::asked_for(|name| (name == "compression.type").then_some(kind)).expect("a codec")
+    fn compression(kind: &str) -> CodecChoice {
+        CodecChoice::asked_for(|name| (name == "compression.type").then_some(kind)).expect("a codec")
     }
 
     #[test]
@@ -71,11 +71,11 @@ mod tests {
     #[test]
     fn only_a_codec_by_name_asks_for_one() {
         let of = |configs: &[(&str, &'static str)]| {
-            Packing::asked_for(|name| configs.iter().find(|(of, _)| *of == name).map(|(_, value)| *value))
+            CodecChoice::asked_for(|name| configs.iter().find(|(of, _)| *of == name).map(|(_, value)| *value))
         };
         assert_eq!([of(&[]), of(&[("compression.type", "producer")])], [None, None]);
         let gzip = [("compression.type", "gzip"), ("compression.gzip.level", "-1"), ("compression.zstd.level", "7")];
-        assert_eq!(of(&gzip), Some(Packing { codec: 1, level: None }));
-        assert_eq!(of(&[("compression.type", " zstd "), gzip[2]]), Some(Packing { codec: 4, level: Some(7) }));
+        assert_eq!(of(&gzip), Some(CodecChoice { codec: 1, level: None }));
+        assert_eq!(of(&[("compression.type", " zstd "), gzip[2]]), Some(CodecChoice { codec: 4, level: Some(7) }));
     }
 }

@@ -11,6 +11,10 @@ pub mod requests;
 
 use crate::config::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{Schema as Shape, SchemaError as Misshapen};
+
 /// Kafka's strings have an int16 length, and in compact form the same limit.
 const STRING_BYTES_MAX: u64 = i16::MAX as u64;
 
@@ -52,7 +56,7 @@ pub struct Field {
 
 /// The schema of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct Schema {
     /// First version with compact lengths and tagged fields (KIP-482).
     pub flexible_since: i16,
     /// Its fields in order.
@@ -81,7 +85,7 @@ pub const fn between(since: i16, until: i16, kind: Kind) -> Field {
 
 /// Why a request does not match its schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Misshapen {
+pub enum SchemaError {
     /// A field extends past the end of the request.
     #[error("cut short")]
     Short,
@@ -108,7 +112,7 @@ pub enum Misshapen {
 ///
 /// # Errors
 /// The first violation found.
-pub fn check_header(header_version: i16, frame: &[u8]) -> Result<&[u8], Misshapen> {
+pub fn check_header(header_version: i16, frame: &[u8]) -> Result<&[u8], SchemaError> {
     let mut walk = Walk {
         left: frame,
         version: header_version,
@@ -126,13 +130,13 @@ pub fn check_header(header_version: i16, frame: &[u8]) -> Result<&[u8], Misshape
     Ok(walk.left)
 }
 
-impl Shape {
+impl Schema {
     /// Checks a request body. Trailing bytes are ignored, as in Kafka: librdkafka 2.16 sends three of them with a
     /// Metadata request for all topics.
     ///
     /// # Errors
     /// The first violation found.
-    pub fn check(&self, version: i16, body: &[u8]) -> Result<(), Misshapen> {
+    pub fn check(&self, version: i16, body: &[u8]) -> Result<(), SchemaError> {
         let mut walk = Walk {
             left: body,
             version,
@@ -153,7 +157,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn structure(&mut self, fields: &'static [Field]) -> Result<(), Misshapen> {
+    fn structure(&mut self, fields: &'static [Field]) -> Result<(), SchemaError> {
         for field in fields {
             if (field.since..=field.until).contains(&self.version) {
                 self.field(field.kind)?;
@@ -165,7 +169,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn field(&mut self, kind: Kind) -> Result<(), Misshapen> {
+    fn field(&mut self, kind: Kind) -> Result<(), SchemaError> {
         match kind {
             Kind::I8 => self.skip(1),
             Kind::I16 => self.skip(2),
@@ -175,7 +179,7 @@ impl Walk<'_> {
             Kind::Str => {
                 let length = if self.flexible { self.compact()? } else { self.i16()? }.unwrap_or(0);
                 if length > STRING_BYTES_MAX {
-                    return Err(Misshapen::String(length));
+                    return Err(SchemaError::String(length));
                 }
                 self.skip(length as usize)
             }
@@ -203,19 +207,19 @@ impl Walk<'_> {
     }
 
     /// Reads an array's length and checks it against the remaining bytes. Every element has at least one byte.
-    fn count(&mut self) -> Result<usize, Misshapen> {
+    fn count(&mut self) -> Result<usize, SchemaError> {
         let claimed = if self.flexible { self.compact()? } else { self.i32()? }.unwrap_or(0);
         if claimed > self.left.len() as u64 {
-            return Err(Misshapen::Array(claimed, self.left.len()));
+            return Err(SchemaError::Array(claimed, self.left.len()));
         }
         let count = claimed as usize;
-        self.elements = self.elements.checked_sub(count).ok_or(Misshapen::Elements)?;
+        self.elements = self.elements.checked_sub(count).ok_or(SchemaError::Elements)?;
         Ok(count)
     }
 
-    fn tagged_fields(&mut self) -> Result<(), Misshapen> {
+    fn tagged_fields(&mut self) -> Result<(), SchemaError> {
         let count = self.varint()? as usize;
-        self.tagged = self.tagged.checked_sub(count).ok_or(Misshapen::Elements)?;
+        self.tagged = self.tagged.checked_sub(count).ok_or(SchemaError::Elements)?;
         for _ in 0..count {
             self.varint()?;
             let length = self.varint()?;
@@ -224,33 +228,33 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn skip(&mut self, bytes: usize) -> Result<(), Misshapen> {
-        self.left = self.left.get(bytes..).ok_or(Misshapen::Short)?;
+    fn skip(&mut self, bytes: usize) -> Result<(), SchemaError> {
+        self.left = self.left.get(bytes..).ok_or(SchemaError::Short)?;
         Ok(())
     }
 
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], Misshapen> {
-        let (head, left) = self.left.split_first_chunk::<N>().ok_or(Misshapen::Short)?;
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], SchemaError> {
+        let (head, left) = self.left.split_first_chunk::<N>().ok_or(SchemaError::Short)?;
         self.left = left;
         Ok(*head)
     }
 
-    fn i16(&mut self) -> Result<Option<u64>, Misshapen> {
+    fn i16(&mut self) -> Result<Option<u64>, SchemaError> {
         let length = i64::from(i16::from_be_bytes(self.take()?));
         nullable(length)
     }
 
-    fn i32(&mut self) -> Result<Option<u64>, Misshapen> {
+    fn i32(&mut self) -> Result<Option<u64>, SchemaError> {
         let length = i64::from(i32::from_be_bytes(self.take()?));
         nullable(length)
     }
 
     /// Reads a compact length, which is encoded as the length plus one. Zero means null.
-    fn compact(&mut self) -> Result<Option<u64>, Misshapen> {
+    fn compact(&mut self) -> Result<Option<u64>, SchemaError> {
         Ok(u64::from(self.varint()?).checked_sub(1))
     }
 
-    fn varint(&mut self) -> Result<u32, Misshapen> {
+    fn varint(&mut self) -> Result<u32, SchemaError> {
         let mut value = 0u32;
         for at in 0..5 {
             let [byte] = self.take()?;
@@ -259,13 +263,13 @@ impl Walk<'_> {
                 return Ok(value);
             }
         }
-        Err(Misshapen::Varint)
+        Err(SchemaError::Varint)
     }
 }
 
-fn nullable(length: i64) -> Result<Option<u64>, Misshapen> {
+fn nullable(length: i64) -> Result<Option<u64>, SchemaError> {
     match length {
         -1 => Ok(None),
-        _ => u64::try_from(length).map(Some).map_err(|_| Misshapen::Negative(length)),
+        _ => u64::try_from(length).map(Some).map_err(|_| SchemaError::Negative(length)),
     }
 }

@@ -4,17 +4,17 @@
 //! A test builds requests of every version from these schemas and checks that the generated decoders read them.
 
 use super::Kind::{Bytes, I8, I16, I32, I64, Nullable, Plain, Str, Structs, Uuid};
-use super::{Field, Shape, all, between, since, until};
+use super::{Field, Schema, all, between, since, until};
 
-const fn shape(flexible_since: i16, fields: &'static [Field]) -> Shape {
-    Shape { flexible_since, fields }
+const fn shape(flexible_since: i16, fields: &'static [Field]) -> Schema {
+    Schema { flexible_since, fields }
 }
 
 /// An array of topic names with their partition indexes, which several requests use.
 const TOPIC_PARTITIONS: Field = all(Structs(&[all(Str), all(Plain(&I32))]));
 
 /// Key 0.
-pub static PRODUCE: Shape = shape(
+pub static PRODUCE: Schema = shape(
     9,
     &[
         since(3, Str),
@@ -25,7 +25,7 @@ pub static PRODUCE: Shape = shape(
 );
 
 /// Key 1.
-pub static FETCH: Shape = shape(
+pub static FETCH: Schema = shape(
     12,
     &[
         until(14, I32),
@@ -46,7 +46,7 @@ pub static FETCH: Shape = shape(
 );
 
 /// Key 2.
-pub static LIST_OFFSETS: Shape = shape(
+pub static LIST_OFFSETS: Schema = shape(
     6,
     &[
         all(I32),
@@ -57,11 +57,11 @@ pub static LIST_OFFSETS: Shape = shape(
 );
 
 /// Key 3.
-pub static METADATA: Shape =
+pub static METADATA: Schema =
     shape(9, &[all(Structs(&[since(10, Uuid), all(Str)])), since(4, I8), between(8, 10, I8), since(8, I8)]);
 
 /// Key 8.
-pub static OFFSET_COMMIT: Shape = shape(
+pub static OFFSET_COMMIT: Schema = shape(
     8,
     &[
         all(Str),
@@ -74,7 +74,7 @@ pub static OFFSET_COMMIT: Shape = shape(
 );
 
 /// Key 9.
-pub static OFFSET_FETCH: Shape = shape(
+pub static OFFSET_FETCH: Schema = shape(
     6,
     &[
         until(7, Str),
@@ -85,10 +85,10 @@ pub static OFFSET_FETCH: Shape = shape(
 );
 
 /// Key 10.
-pub static FIND_COORDINATOR: Shape = shape(3, &[until(3, Str), since(1, I8), since(4, Plain(&Str))]);
+pub static FIND_COORDINATOR: Schema = shape(3, &[until(3, Str), since(1, I8), since(4, Plain(&Str))]);
 
 /// Key 11.
-pub static JOIN_GROUP: Shape = shape(
+pub static JOIN_GROUP: Schema = shape(
     6,
     &[
         all(Str),
@@ -103,26 +103,26 @@ pub static JOIN_GROUP: Shape = shape(
 );
 
 /// Key 12.
-pub static HEARTBEAT: Shape = shape(4, &[all(Str), all(I32), all(Str), since(3, Str)]);
+pub static HEARTBEAT: Schema = shape(4, &[all(Str), all(I32), all(Str), since(3, Str)]);
 
 /// Key 13.
-pub static LEAVE_GROUP: Shape =
+pub static LEAVE_GROUP: Schema =
     shape(4, &[all(Str), until(2, Str), since(3, Structs(&[all(Str), all(Str), since(5, Str)]))]);
 
 /// Key 14.
-pub static SYNC_GROUP: Shape = shape(
+pub static SYNC_GROUP: Schema = shape(
     4,
     &[all(Str), all(I32), all(Str), since(3, Str), since(5, Str), since(5, Str), all(Structs(&[all(Str), all(Bytes)]))],
 );
 
 /// Key 15.
-pub static DESCRIBE_GROUPS: Shape = shape(5, &[all(Plain(&Str)), since(3, I8)]);
+pub static DESCRIBE_GROUPS: Schema = shape(5, &[all(Plain(&Str)), since(3, I8)]);
 
 /// Key 16.
-pub static LIST_GROUPS: Shape = shape(3, &[since(4, Plain(&Str)), since(5, Plain(&Str))]);
+pub static LIST_GROUPS: Schema = shape(3, &[since(4, Plain(&Str)), since(5, Plain(&Str))]);
 
 /// Key 68.
-pub static CONSUMER_GROUP_HEARTBEAT: Shape = shape(
+pub static CONSUMER_GROUP_HEARTBEAT: Schema = shape(
     0,
     &[
         all(Str),
@@ -139,13 +139,13 @@ pub static CONSUMER_GROUP_HEARTBEAT: Shape = shape(
 );
 
 /// Key 69.
-pub static CONSUMER_GROUP_DESCRIBE: Shape = shape(0, &[all(Plain(&Str)), all(I8)]);
+pub static CONSUMER_GROUP_DESCRIBE: Schema = shape(0, &[all(Plain(&Str)), all(I8)]);
 
 /// Key 18.
-pub static API_VERSIONS: Shape = shape(3, &[since(3, Str), since(3, Str)]);
+pub static API_VERSIONS: Schema = shape(3, &[since(3, Str), since(3, Str)]);
 
 /// Key 19.
-pub static CREATE_TOPICS: Shape = shape(
+pub static CREATE_TOPICS: Schema = shape(
     5,
     &[
         all(Structs(&[
@@ -161,22 +161,22 @@ pub static CREATE_TOPICS: Shape = shape(
 );
 
 /// Key 20.
-pub static DELETE_TOPICS: Shape =
+pub static DELETE_TOPICS: Schema =
     shape(4, &[since(6, Structs(&[all(Str), all(Uuid)])), until(5, Plain(&Str)), all(I32)]);
 
 /// Key 21.
-pub static DELETE_RECORDS: Shape =
+pub static DELETE_RECORDS: Schema =
     shape(2, &[all(Structs(&[all(Str), all(Structs(&[all(I32), all(I64)]))])), all(I32)]);
 
 /// Key 22.
-pub static INIT_PRODUCER_ID: Shape = shape(2, &[all(Str), all(I32), since(3, I64), since(3, I16)]);
+pub static INIT_PRODUCER_ID: Schema = shape(2, &[all(Str), all(I32), since(3, I64), since(3, I16)]);
 
 /// Key 23.
-pub static OFFSET_FOR_LEADER_EPOCH: Shape =
+pub static OFFSET_FOR_LEADER_EPOCH: Schema =
     shape(4, &[since(3, I32), all(Structs(&[all(Str), all(Structs(&[all(I32), since(2, I32), all(I32)]))]))]);
 
 /// Key 24.
-pub static ADD_PARTITIONS_TO_TXN: Shape = shape(
+pub static ADD_PARTITIONS_TO_TXN: Schema = shape(
     3,
     &[
         since(4, Structs(&[all(Str), all(I64), all(I16), all(I8), TOPIC_PARTITIONS])),
@@ -188,13 +188,13 @@ pub static ADD_PARTITIONS_TO_TXN: Shape = shape(
 );
 
 /// Key 25.
-pub static ADD_OFFSETS_TO_TXN: Shape = shape(3, &[all(Str), all(I64), all(I16), all(Str)]);
+pub static ADD_OFFSETS_TO_TXN: Schema = shape(3, &[all(Str), all(I64), all(I16), all(Str)]);
 
 /// Key 26.
-pub static END_TXN: Shape = shape(3, &[all(Str), all(I64), all(I16), all(I8)]);
+pub static END_TXN: Schema = shape(3, &[all(Str), all(I64), all(I16), all(I8)]);
 
 /// Key 28.
-pub static TXN_OFFSET_COMMIT: Shape = shape(
+pub static TXN_OFFSET_COMMIT: Schema = shape(
     3,
     &[
         all(Str),
@@ -209,77 +209,77 @@ pub static TXN_OFFSET_COMMIT: Shape = shape(
 );
 
 /// Key 29.
-pub static DESCRIBE_ACLS: Shape = shape(2, ACL);
+pub static DESCRIBE_ACLS: Schema = shape(2, ACL);
 
 /// Key 30.
-pub static CREATE_ACLS: Shape = shape(2, &[all(Structs(ACL))]);
+pub static CREATE_ACLS: Schema = shape(2, &[all(Structs(ACL))]);
 
 /// Key 31.
-pub static DELETE_ACLS: Shape = shape(2, &[all(Structs(ACL))]);
+pub static DELETE_ACLS: Schema = shape(2, &[all(Structs(ACL))]);
 
 /// An ACL or ACL filter: resource type, name and pattern type, principal, host, operation, permission.
 const ACL: &[Field] = &[all(I8), all(Str), since(1, I8), all(Str), all(Str), all(I8), all(I8)];
 
 /// Key 32.
-pub static DESCRIBE_CONFIGS: Shape =
+pub static DESCRIBE_CONFIGS: Schema =
     shape(4, &[all(Structs(&[all(I8), all(Str), all(Plain(&Str))])), since(1, I8), since(3, I8)]);
 
 /// Key 33.
-pub static ALTER_CONFIGS: Shape =
+pub static ALTER_CONFIGS: Schema =
     shape(2, &[all(Structs(&[all(I8), all(Str), all(Structs(&[all(Str), all(Str)]))])), all(I8)]);
 
 /// Key 35.
-pub static DESCRIBE_LOG_DIRS: Shape = shape(2, &[TOPIC_PARTITIONS]);
+pub static DESCRIBE_LOG_DIRS: Schema = shape(2, &[TOPIC_PARTITIONS]);
 
 /// Key 37.
-pub static CREATE_PARTITIONS: Shape =
+pub static CREATE_PARTITIONS: Schema =
     shape(2, &[all(Structs(&[all(Str), all(I32), all(Structs(&[all(Plain(&I32))]))])), all(I32), all(I8)]);
 
 /// Key 42.
-pub static DELETE_GROUPS: Shape = shape(2, &[all(Plain(&Str))]);
+pub static DELETE_GROUPS: Schema = shape(2, &[all(Plain(&Str))]);
 
 /// Key 44.
-pub static INCREMENTAL_ALTER_CONFIGS: Shape =
+pub static INCREMENTAL_ALTER_CONFIGS: Schema =
     shape(1, &[all(Structs(&[all(I8), all(Str), all(Structs(&[all(Str), all(I8), all(Str)]))])), all(I8)]);
 
 /// Key 45.
-pub static ALTER_PARTITION_REASSIGNMENTS: Shape =
+pub static ALTER_PARTITION_REASSIGNMENTS: Schema =
     shape(0, &[all(I32), since(1, I8), all(Structs(&[all(Str), all(Structs(&[all(I32), all(Plain(&I32))]))]))]);
 
 /// Key 46.
-pub static LIST_PARTITION_REASSIGNMENTS: Shape = shape(0, &[all(I32), TOPIC_PARTITIONS]);
+pub static LIST_PARTITION_REASSIGNMENTS: Schema = shape(0, &[all(I32), TOPIC_PARTITIONS]);
 
 /// Key 47.
-pub static OFFSET_DELETE: Shape = shape(i16::MAX, &[all(Str), all(Structs(&[all(Str), all(Structs(&[all(I32)]))]))]);
+pub static OFFSET_DELETE: Schema = shape(i16::MAX, &[all(Str), all(Structs(&[all(Str), all(Structs(&[all(I32)]))]))]);
 
 /// Key 60.
-pub static DESCRIBE_CLUSTER: Shape = shape(0, &[all(I8), since(1, I8), since(2, I8)]);
+pub static DESCRIBE_CLUSTER: Schema = shape(0, &[all(I8), since(1, I8), since(2, I8)]);
 
 /// Key 43.
-pub static ELECT_LEADERS: Shape = shape(2, &[since(1, I8), all(Structs(&[all(Str), all(Plain(&I32))])), all(I32)]);
+pub static ELECT_LEADERS: Schema = shape(2, &[since(1, I8), all(Structs(&[all(Str), all(Plain(&I32))])), all(I32)]);
 
 /// Key 74.
-pub static LIST_CONFIG_RESOURCES: Shape = shape(0, &[since(1, Plain(&I8))]);
+pub static LIST_CONFIG_RESOURCES: Schema = shape(0, &[since(1, Plain(&I8))]);
 
 /// Key 55.
-pub static DESCRIBE_QUORUM: Shape = shape(0, &[all(Structs(&[all(Str), all(Structs(&[all(I32)]))]))]);
+pub static DESCRIBE_QUORUM: Schema = shape(0, &[all(Structs(&[all(Str), all(Structs(&[all(I32)]))]))]);
 
 /// Key 80.
-pub static ADD_RAFT_VOTER: Shape =
+pub static ADD_RAFT_VOTER: Schema =
     shape(0, &[all(Str), all(I32), all(I32), all(Uuid), all(Structs(&[all(Str), all(Str), all(I16)]))]);
 
 /// Key 81.
-pub static REMOVE_RAFT_VOTER: Shape = shape(0, &[all(Str), all(I32), all(Uuid)]);
+pub static REMOVE_RAFT_VOTER: Schema = shape(0, &[all(Str), all(I32), all(Uuid)]);
 
 /// Key 61.
-pub static DESCRIBE_PRODUCERS: Shape = shape(0, &[TOPIC_PARTITIONS]);
+pub static DESCRIBE_PRODUCERS: Schema = shape(0, &[TOPIC_PARTITIONS]);
 
 /// Key 65.
-pub static DESCRIBE_TRANSACTIONS: Shape = shape(0, &[all(Plain(&Str))]);
+pub static DESCRIBE_TRANSACTIONS: Schema = shape(0, &[all(Plain(&Str))]);
 
 /// Key 66.
-pub static LIST_TRANSACTIONS: Shape = shape(0, &[all(Plain(&Str)), all(Plain(&I64)), since(1, I64), since(2, Str)]);
+pub static LIST_TRANSACTIONS: Schema = shape(0, &[all(Plain(&Str)), all(Plain(&I64)), since(1, I64), since(2, Str)]);
 
 /// Key 75.
-pub static DESCRIBE_TOPIC_PARTITIONS: Shape =
+pub static DESCRIBE_TOPIC_PARTITIONS: Schema =
     shape(0, &[all(Structs(&[all(Str)])), all(I32), all(Nullable(&[all(Str), all(I32)]))]);

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 };
 use tokio::sync::Semaphore;
 
-use crate::api::cluster::view::Standing;
+use crate::api::cluster::view::PartitionRole;
 use crate::api::context::TopicRef;
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
@@ -153,7 +153,7 @@ fn is_caught_up(api: &Api) -> bool {
 /// The role and the visible log index that all partitions of a request are looked up with.
 struct Lookup {
     api: Api,
-    role: Standing,
+    role: PartitionRole,
     visible: Option<LogIndex>,
 }
 
@@ -166,10 +166,10 @@ impl Lookup {
     /// Otherwise it could return an end offset below the consumer's position, which the consumer would take for
     /// truncation. If the wait times out, every partition gets NOT_LEADER_OR_FOLLOWER.
     async fn after_catch_up(api: &Api) -> Self {
-        let leads = matches!(api.cluster.standing(), Standing::Leads(_));
+        let leads = matches!(api.cluster.standing(), PartitionRole::Leads(_));
         let caught_up = !leads || api.cluster.caught_up_with_followers().await;
         let found = Self::new(api);
-        if caught_up { found } else { Self { role: Standing::Away(None), ..found } }
+        if caught_up { found } else { Self { role: PartitionRole::Away(None), ..found } }
     }
 
     /// Checks the role and the client's epoch. Returns the partition, its replicated state and the current epoch.
@@ -188,7 +188,7 @@ impl Lookup {
     /// Returns `found` if the leader's lease still holds. Otherwise another leader may have newer records.
     fn still_true<T>(&self, found: T) -> Result<T, E> {
         match self.role {
-            Standing::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
+            PartitionRole::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
             _ => Err(E::NotLeaderOrFollower),
         }
     }

@@ -29,7 +29,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use regex::{Regex, RegexBuilder};
 
-use crate::api::cluster::view::Standing;
+use crate::api::cluster::view::PartitionRole;
 use crate::api::context::wall_clock_ms;
 use crate::api::errors::{self, told};
 use crate::api::forward::proxy;
@@ -236,10 +236,10 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
     let (located, all) = api.log.read(|machine| (located(&requested, machine), machine.producers().clone()));
     let mut found = by_partition(&all, located.values().copied().collect());
     let leads = match role {
-        Standing::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
-        Standing::Follows(_) => false,
+        PartitionRole::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
+        PartitionRole::Follows(_) => false,
         // Another node may have been elected meanwhile, and there may be newer records.
-        Standing::Leads(_) | Standing::Away(_) => {
+        PartitionRole::Leads(_) | PartitionRole::Away(_) => {
             found.clear();
             return answer(requested, |_, _| Err(E::NotLeaderOrFollower));
         }

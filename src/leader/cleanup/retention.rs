@@ -16,14 +16,14 @@ const MINUTE_MS: i64 = 60_000;
 
 /// The retention limits of a topic. A negative value means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetentionLimits {
     /// `retention.ms`.
     pub ms: i64,
     /// `retention.bytes`.
     pub bytes: i64,
 }
 
-impl Kept {
+impl RetentionLimits {
     /// No limits.
     pub const ALL: Self = Self { ms: -1, bytes: -1 };
 
@@ -55,8 +55,8 @@ impl Kept {
 
 impl LeaderSettings {
     /// Returns this node's default retention limits.
-    pub fn kept(&self) -> Kept {
-        Kept { ms: self.log_retention_ms, bytes: self.log_retention_bytes }
+    pub fn kept(&self) -> RetentionLimits {
+        RetentionLimits { ms: self.log_retention_ms, bytes: self.log_retention_bytes }
     }
 }
 
@@ -82,14 +82,14 @@ impl Leader {
     fn due_trim(&self, machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<Trim> {
         let topic = machine.topics().get(facts.of.topic)?;
         let partition = machine.topics().partition(facts.of)?;
-        let kept = Kept::by(self.settings.kept(), machine, topic);
+        let kept = RetentionLimits::by(self.settings.kept(), machine, topic);
         let to = expired_to(&facts.segments, kept, now_ms, partition.next_offset)?;
         (to > partition.log_start_offset).then_some(Trim { of: facts.of, to })
     }
 }
 
 /// Returns the offset after the last segment to delete, if there is one. Applies the size limit, then the age limit.
-pub(super) fn expired_to(segments: &[SegmentFacts], kept: Kept, now_ms: i64, end: Offset) -> Option<Offset> {
+pub(super) fn expired_to(segments: &[SegmentFacts], kept: RetentionLimits, now_ms: i64, end: Offset) -> Option<Offset> {
     let mut rest = segments;
     // The active segment must stay while records are still to be written to it.
     let may_go = |first: &SegmentFacts, more: &[SegmentFacts]| !more.is_empty() || first.next == end;
@@ -135,7 +135,7 @@ mod tests {
         of.iter().zip(0..).map(one).collect()
     }
 
-    fn to(of: &[(u64, i64)], kept: Kept, now_ms: i64) -> Option<i64> {
+    fn to(of: &[(u64, i64)], kept: RetentionLimits, now_ms: i64) -> Option<i64> {
         let end = Offset(10 * of.len() as i64);
         expired_to(&segments(of), kept, now_ms, end).map(|offset| offset.0)
     }
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn segments_leave_oldest_first_while_the_log_stays_at_its_size_or_above() {
         let log = [(100, 0), (100, 0), (100, 0), (40, 0)];
-        let by = |bytes| to(&log, Kept { bytes, ..Kept::ALL }, 1_000);
+        let by = |bytes| to(&log, RetentionLimits { bytes, ..RetentionLimits::ALL }, 1_000);
         assert_eq!(by(-1), None);
         assert_eq!(by(340), None);
         assert_eq!(by(241), None, "one less would be too little");
@@ -158,28 +158,32 @@ mod tests {
     #[test]
     fn segments_leave_by_their_greatest_timestamp_until_the_first_that_stays() {
         let log = [(1, 100), (1, 300), (1, 200), (1, 900)];
-        let at = |now_ms| to(&log, Kept { ms: 50, ..Kept::ALL }, now_ms);
+        let at = |now_ms| to(&log, RetentionLimits { ms: 50, ..RetentionLimits::ALL }, now_ms);
         assert_eq!(at(150), None, "not older than allowed");
         assert_eq!(at(151), Some(10));
         assert_eq!(at(300), Some(10), "the second keeps the third");
         assert_eq!(at(351), Some(30));
         assert_eq!(at(950), Some(30));
         assert_eq!(at(951), Some(40), "the last one too");
-        assert_eq!(to(&log, Kept::ALL, i64::MAX), None);
-        assert_eq!(to(&[(1, i64::MAX), (1, 0)], Kept { ms: 0, ..Kept::ALL }, 5_000), None, "the future never expires");
+        assert_eq!(to(&log, RetentionLimits::ALL, i64::MAX), None);
+        assert_eq!(
+            to(&[(1, i64::MAX), (1, 0)], RetentionLimits { ms: 0, ..RetentionLimits::ALL }, 5_000),
+            None,
+            "the future never expires"
+        );
     }
 
     #[test]
     fn what_size_leaves_is_judged_by_time() {
         let log = [(100, 900), (100, 100), (100, 900)];
-        assert_eq!(to(&log, Kept { ms: 50, bytes: 200 }, 500), Some(20));
-        assert_eq!(to(&log, Kept { ms: 50, bytes: 201 }, 500), None);
+        assert_eq!(to(&log, RetentionLimits { ms: 50, bytes: 200 }, 500), Some(20));
+        assert_eq!(to(&log, RetentionLimits { ms: 50, bytes: 201 }, 500), None);
     }
 
     #[test]
     fn the_last_segment_stays_while_records_are_on_their_way_to_it() {
         let log = segments(&[(100, 0), (100, 0)]);
-        let all = Kept { ms: 0, bytes: 0 };
+        let all = RetentionLimits { ms: 0, bytes: 0 };
         assert_eq!(expired_to(&log, all, 1_000, Offset(21)), Some(Offset(10)));
         assert_eq!(expired_to(&log, all, 1_000, Offset(20)), Some(Offset(20)));
         assert_eq!(expired_to(&[], all, 1_000, Offset(20)), None);

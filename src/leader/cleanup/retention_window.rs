@@ -15,7 +15,7 @@ mod unstarted;
 pub use unstarted::each_unstarted;
 
 use crate::config::limits::RETENTION_LOOK_OFFSETS_MAX;
-use crate::leader::Kept;
+use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::group_offsets::GroupOffsetsState;
 use crate::state::partitions::Partition;
@@ -30,7 +30,7 @@ pub struct Window {
     /// The part of the lag that is below the log start offset, and so was deleted before the group committed it.
     pub lost_records: i64,
     /// The partition's retention limits.
-    pub kept: Kept,
+    pub kept: RetentionLimits,
     /// The timestamp from which age is counted; `None` if there is no lag, no limit, or the record is already deleted.
     pub newest_ms: Option<i64>,
     /// Time until the oldest uncommitted record may be deleted by age. 0 if it is due or deleted; `None` for never.
@@ -64,7 +64,7 @@ struct SegmentTotals {
 /// A partition's segments, prepared for finding the window of an offset by binary search.
 #[derive(Debug)]
 struct PartitionSegments<'a> {
-    kept: Kept,
+    kept: RetentionLimits,
     partition: &'a Partition,
     now_ms: i64,
     totals: Vec<SegmentTotals>,
@@ -73,7 +73,7 @@ struct PartitionSegments<'a> {
 }
 
 impl<'a> PartitionSegments<'a> {
-    fn new(kept: Kept, partition: &'a Partition, segments: &[SegmentFacts], now_ms: i64) -> Self {
+    fn new(kept: RetentionLimits, partition: &'a Partition, segments: &[SegmentFacts], now_ms: i64) -> Self {
         let mut greatest_ms = i64::MIN;
         let up_to = |of: &SegmentFacts| {
             greatest_ms = greatest_ms.max(of.greatest_ms);
@@ -121,12 +121,12 @@ impl<'a> PartitionSegments<'a> {
 }
 
 /// Returns whether the record at `committed` exists and retention can delete it. Only then are segments needed.
-fn is_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> bool {
+fn is_at_risk(kept: RetentionLimits, partition: &Partition, committed: Offset) -> bool {
     (partition.log_start_offset..partition.next_offset).contains(&committed) && (kept.ms >= 0 || kept.bytes >= 0)
 }
 
 /// Returns the window of an offset that is not at risk.
-fn window_not_at_risk(kept: Kept, partition: &Partition, committed: Offset) -> Window {
+fn window_not_at_risk(kept: RetentionLimits, partition: &Partition, committed: Offset) -> Window {
     let lost_records = (partition.log_start_offset.0 - committed.0).max(0);
     let left = (lost_records > 0).then_some(0);
     Window {
@@ -188,7 +188,7 @@ pub type FactsAt<'a> = &'a dyn Fn(TopicPartition, &[Offset]) -> Option<(Partitio
 /// No records are read. A partition's segments are examined only if a group lags there, and once for all groups (per
 /// [`RETENTION_LOOK_OFFSETS_MAX`] offsets).
 pub fn each<'a>(
-    (machine, node): (&'a Machine, Kept),
+    (machine, node): (&'a Machine, RetentionLimits),
     now_ms: i64,
     only: &Only,
     facts_at: FactsAt<'_>,
@@ -198,7 +198,7 @@ pub fn each<'a>(
     for (group, state) in only.groups(machine) {
         for (of, committed) in &state.offsets {
             let Some((topic, partition)) = only.partition(machine, *of) else { continue };
-            let kept = Kept::by(node, machine, topic);
+            let kept = RetentionLimits::by(node, machine, topic);
             if is_at_risk(kept, partition, committed.offset) {
                 at_risk.push((*of, group, committed.offset));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
@@ -215,7 +215,7 @@ pub fn each<'a>(
 
 /// Computes and visits the windows of these offsets, then clears the list.
 fn visit_at_risk<'a>(
-    (machine, node): (&'a Machine, Kept),
+    (machine, node): (&'a Machine, RetentionLimits),
     now_ms: i64,
     at_risk: &mut Vec<(TopicPartition, &'a str, Offset)>,
     facts_at: FactsAt<'_>,
@@ -227,7 +227,7 @@ fn visit_at_risk<'a>(
         let topic = machine.topics().get(of.topic).expect("it was just found");
         let partition = machine.topics().partition(of).expect("it was just found");
         let offsets: Vec<Offset> = same.iter().map(|(_, _, committed)| *committed).collect();
-        let kept = Kept::by(node, machine, topic);
+        let kept = RetentionLimits::by(node, machine, topic);
         let (segments, times) = segments_of(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
         for (at, (_, group, committed)) in same.iter().enumerate() {
             let window = segments.window(*committed, times.get(at).copied().flatten());
@@ -239,7 +239,7 @@ fn visit_at_risk<'a>(
 
 /// Loads a partition's segments, and the batch timestamps of those offsets that may not be in a segment yet.
 fn segments_of<'a>(
-    kept: Kept,
+    kept: RetentionLimits,
     (topic, partition): (&Topic, &'a Partition),
     (of, offsets): (TopicPartition, &[Offset]),
     now_ms: i64,

@@ -12,6 +12,10 @@ use crate::leader::{EventContext, Leader};
 use crate::state::transactions::{Phase, TransactionalId, Transactions};
 use crate::types::{ProducerIdAndEpoch, TopicPartition};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::TransactionStatus as Standing;
+
 /// A summary of an id's stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Held {
@@ -29,7 +33,7 @@ pub struct ListedTransactions {
 
 /// The status of one transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct TransactionStatus {
     /// The current producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// The transaction state, as Kafka names it.
@@ -42,7 +46,7 @@ pub struct Standing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedTransaction {
     /// Its status.
-    pub standing: Standing,
+    pub standing: TransactionStatus,
     /// The timeout of its transactions.
     pub timeout_ms: i32,
     /// The partitions of its open transaction.
@@ -51,12 +55,12 @@ pub struct DescribedTransaction {
 
 impl ListedTransactions {
     /// Iterates over all ids and their status.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Standing)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, TransactionStatus)> {
         self.known.iter().map(|(id, state)| (id, standing(state, self.held.get(id).copied())))
     }
 }
 
-fn standing(state: &TransactionalId, held: Option<Held>) -> Standing {
+fn standing(state: &TransactionalId, held: Option<Held>) -> TransactionStatus {
     let held = held.filter(|held| held.producer == state.producer);
     let (phase, since_ms) = match held {
         Some(Held { opened_ms: Some(opened_ms), .. }) => (Phase::Ongoing, Some(opened_ms)),
@@ -66,7 +70,7 @@ fn standing(state: &TransactionalId, held: Option<Held>) -> Standing {
             ended => (ended, Some(state.last_used_ms)),
         },
     };
-    Standing { producer: state.producer, phase, since_ms }
+    TransactionStatus { producer: state.producer, phase, since_ms }
 }
 
 fn held(stage: &Stage) -> Held {

@@ -22,10 +22,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::throttle::Giver;
+use super::throttle::Throttle;
 use super::{Cut, recovery};
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{Answer, Ask, Class};
+use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::peers::{ANSWER_WITHIN, Peers};
 use crate::log::raft::types::{LogId, Vote, log_id};
 use crate::log::repair::PeerReplicas;
@@ -33,7 +33,7 @@ use crate::log::sequencer::Raft;
 use crate::os::thread::{self, JoinHandle};
 use crate::os::{Instant, block_on};
 use crate::segments::{
-    Asked, Incoming, Offer, Piece, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
+    Incoming, Offer, Piece, PieceRequest, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
 };
 
 /// How often the leader polls for progress.
@@ -99,7 +99,7 @@ pub struct CatchUp {
     segments: Segments,
     /// The limit for pulling, in bytes per second. A change also affects a running transfer.
     rate: Arc<AtomicU64>,
-    giver: Arc<Giver>,
+    giver: Arc<Throttle>,
     transfer: Mutex<Option<Arc<Transfer>>>,
     /// The thread that pulls, or the last one that did.
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -119,7 +119,7 @@ pub struct CatchUpProgress {
 impl CatchUp {
     /// Creates the catch-up state. Pulling and sending are each limited to `rate` bytes per second.
     pub fn new(segments: Segments, rate: u64) -> Arc<Self> {
-        let (giver, rate) = (Giver::new(rate), Arc::new(rate.into()));
+        let (giver, rate) = (Throttle::new(rate), Arc::new(rate.into()));
         Arc::new(Self { segments, rate, giver, transfer: Mutex::default(), thread: Mutex::default() })
     }
 
@@ -130,7 +130,7 @@ impl CatchUp {
     }
 
     /// Returns the throttle for the catch-up traffic that this node sends.
-    pub fn giver(&self) -> &Arc<Giver> {
+    pub fn giver(&self) -> &Arc<Throttle> {
         &self.giver
     }
 
@@ -313,7 +313,7 @@ impl Puller {
         let mut incoming = Incoming::begin(self.segments.clone(), self.transfer.offer).map_err(failed)?;
         let source = Some(self.transfer.source.clone());
         incoming.repair_from(Box::new(PeerReplicas::new(self.peers.clone(), runtime.clone(), source)));
-        let mut throttle = Throttle { rate: self.rate.clone(), next: Instant::now() };
+        let mut throttle = PullLimiter { rate: self.rate.clone(), next: Instant::now() };
         let mut link = None;
         let (mut still, mut logged) = (Instant::now(), Instant::now());
         let counter = metrics::counter!("katomic_raft_catch_up_bytes_total");
@@ -352,13 +352,13 @@ impl Puller {
     }
 
     /// Requests one piece. Returns None if the source has released the checkpoint.
-    async fn ask(&self, link: &mut Option<Link>, request: &Asked) -> io::Result<Option<Piece>> {
+    async fn ask(&self, link: &mut Option<Link>, request: &PieceRequest) -> io::Result<Option<Piece>> {
         let (source, address) = &self.transfer.source;
         let link = match link {
             Some(link) => link,
             None => link.insert(Link::open(self.peers.clone(), Some(*source), address, Class::Bulk).await?),
         };
-        match link.ask(&Ask::Piece(request.want), None, PIECE_WITHIN).await? {
+        match link.ask(&PeerRequest::Piece(request.want), None, PIECE_WITHIN).await? {
             (Answer::Piece { crc }, bytes) => {
                 let piece = Piece { crc, bytes };
                 if piece.answers(&request.want) {
@@ -375,13 +375,13 @@ impl Puller {
 }
 
 /// Limits the rate of pulling. Idle time earns no credit.
-struct Throttle {
+struct PullLimiter {
     /// Bytes per second.
     rate: Arc<AtomicU64>,
     next: Instant,
 }
 
-impl Throttle {
+impl PullLimiter {
     fn take(&mut self, bytes: usize) {
         let (now, rate) = (Instant::now(), self.rate.load(Ordering::Relaxed).max(1));
         self.next = self.next.max(now) + Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -402,7 +402,7 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
         // This should not happen: the manifest becomes durable before openraft learns of it.
         return Err(io::Error::other("the newest checkpoint is older than openraft's snapshot"));
     }
-    let ask = Ask::Offer {
+    let ask = PeerRequest::Offer {
         vote: crate::log::raft::types::encode_vote(vote).to_vec(),
         offer,
         from: peers.identity().node_id,
@@ -450,7 +450,7 @@ mod tests {
     #[test]
     fn a_pace_is_kept_and_idle_time_is_not_made_up_for() {
         let start = Instant::now();
-        let mut throttle = Throttle { rate: Arc::new(1_000_000.into()), next: start };
+        let mut throttle = PullLimiter { rate: Arc::new(1_000_000.into()), next: start };
         (0..10).for_each(|_| throttle.take(10_000));
         let ran = start.elapsed();
         assert!(ran >= Duration::from_millis(100), "{ran:?}");

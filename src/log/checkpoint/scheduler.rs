@@ -19,6 +19,10 @@ use crate::os::Instant;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::CheckpointScheduler as Keeper;
+
 /// How often the task checks for failures and for a due checkpoint.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_millis(200);
 /// The interval of checkpoints and purges on a nearly full disk.
@@ -41,7 +45,7 @@ pub struct CheckpointTimes {
 
 /// Takes checkpoints and purges the Raft log. Clones share their state.
 #[derive(Clone)]
-pub struct Keeper {
+pub struct CheckpointScheduler {
     /// Raft.
     pub raft: Raft,
     /// The log.
@@ -56,7 +60,7 @@ pub struct Keeper {
     pub times: CheckpointTimes,
 }
 
-impl Keeper {
+impl CheckpointScheduler {
     /// Runs until a fatal error is reported.
     pub async fn run(self, fatal: Fatal) {
         let (mut bytes_then, mut then) = (0, Instant::now());

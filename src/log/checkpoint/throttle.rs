@@ -22,6 +22,10 @@ use crate::log::raft::log_store::LogStore;
 use crate::log::sequencer::Sequencer;
 use crate::os::Instant;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{RateController as Pace, Throttle as Giver, WriteLatency as Felt};
+
 /// How often the rate is adjusted. Under load, a window holds a few hundred writes.
 const WINDOW: Duration = Duration::from_millis(250);
 /// The minimum rate in bytes per second, unless the setting is lower. At this rate, 1 TiB takes a day and a half.
@@ -40,7 +44,7 @@ const DELAY_MAX: Duration = Duration::from_secs(4);
 
 /// The count and total latency of finished writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Felt {
+pub struct WriteLatency {
     /// The number of writes.
     pub writes: u64,
     /// The sum of their latencies.
@@ -53,7 +57,7 @@ pub struct Window {
     /// Catch-up data was sent.
     pub given: bool,
     /// The writes that finished.
-    pub felt: Felt,
+    pub felt: WriteLatency,
     /// Writes are in flight.
     pub waiting: bool,
     /// The log's growth in bytes per second.
@@ -62,7 +66,7 @@ pub struct Window {
 
 /// Computes the rate from a sequence of windows. It reads no clock.
 #[derive(Clone, Debug)]
-pub struct Pace {
+pub struct RateController {
     most: f64,
     rate: f64,
     /// The baseline latency of a write. None before the first write.
@@ -70,7 +74,7 @@ pub struct Pace {
     log_rate: f64,
 }
 
-impl Pace {
+impl RateController {
     /// Starts at the minimum rate, with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Self {
         let most = most.max(1) as f64;
@@ -116,11 +120,11 @@ impl Pace {
     }
 }
 
-/// Delays outgoing catch-up data to the rate that [`Pace`] computes.
-pub struct Giver(Mutex<Slots>);
+/// Delays outgoing catch-up data to the rate that [`RateController`] computes.
+pub struct Throttle(Mutex<Slots>);
 
 struct Slots {
-    pace: Pace,
+    pace: RateController,
     /// When the next piece may be sent.
     next: Instant,
     /// A piece was requested in the current window.
@@ -129,10 +133,15 @@ struct Slots {
     given: u64,
 }
 
-impl Giver {
+impl Throttle {
     /// Creates a throttle with a maximum of `most` bytes per second.
     pub fn new(most: u64) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Slots { pace: Pace::new(most), next: Instant::now(), requested: false, given: 0 })))
+        Arc::new(Self(Mutex::new(Slots {
+            pace: RateController::new(most),
+            next: Instant::now(),
+            requested: false,
+            given: 0,
+        })))
     }
 
     /// Changes the maximum to `most` bytes per second.
@@ -186,7 +195,7 @@ impl Giver {
             let seconds = (now - at).as_secs_f64().max(0.001);
             self.after(Window {
                 given: false,
-                felt: Felt { writes: felt_now.writes - felt.writes, micros: felt_now.micros - felt.micros },
+                felt: WriteLatency { writes: felt_now.writes - felt.writes, micros: felt_now.micros - felt.micros },
                 waiting: sequencer.proposals() > 0,
                 log_rate: ((log_now - log_bytes) as f64 / seconds) as u64,
             });
@@ -203,17 +212,17 @@ mod tests {
     const MOST: u64 = 100 << 20;
 
     fn writes(given: bool, millis: u64) -> Window {
-        Window { given, felt: Felt { writes: 100, micros: 100_000 * millis }, waiting: true, log_rate: 0 }
+        Window { given, felt: WriteLatency { writes: 100, micros: 100_000 * millis }, waiting: true, log_rate: 0 }
     }
 
-    fn after(pace: &mut Pace, windows: usize, window: Window) -> f64 {
+    fn after(pace: &mut RateController, windows: usize, window: Window) -> f64 {
         (0..windows).for_each(|_| pace.after(&window));
         pace.rate()
     }
 
     /// Returns a throttle with a baseline latency of 4 ms.
-    fn used_to_it() -> Pace {
-        let mut pace = Pace::new(MOST);
+    fn used_to_it() -> RateController {
+        let mut pace = RateController::new(MOST);
         after(&mut pace, 100, writes(false, 4));
         pace
     }
@@ -258,10 +267,10 @@ mod tests {
 
     #[test]
     fn tiny_times_are_not_slow() {
-        let mut pace = Pace::new(MOST);
-        let quick = Window { felt: Felt { writes: 10, micros: 1_000 }, ..writes(false, 0) };
+        let mut pace = RateController::new(MOST);
+        let quick = Window { felt: WriteLatency { writes: 10, micros: 1_000 }, ..writes(false, 0) };
         after(&mut pace, 100, quick);
-        let five_times = Window { given: true, felt: Felt { writes: 10, micros: 5_000 }, ..quick };
+        let five_times = Window { given: true, felt: WriteLatency { writes: 10, micros: 5_000 }, ..quick };
         assert_eq!(after(&mut pace, 20, five_times), MOST as f64);
     }
 
@@ -282,13 +291,13 @@ mod tests {
 
     #[test]
     fn a_setting_below_the_least_is_kept() {
-        let mut pace = Pace::new(1 << 20);
+        let mut pace = RateController::new(1 << 20);
         assert_eq!(after(&mut pace, 50, Window { log_rate: 50 << 20, ..writes(true, 4) }), MIB);
     }
 
     #[test]
     fn turns_keep_to_the_rate_and_idle_time_is_not_made_up_for() {
-        let giver = Giver::new(1_000_000);
+        let giver = Throttle::new(1_000_000);
         let began = Instant::now();
         assert_eq!(giver.reserve(500_000), Duration::ZERO, "nobody is before the first");
         let second = giver.reserve(500_000);

@@ -1,7 +1,7 @@
 //! Collects the segment facts that retention and compaction need to decide by age. This covers batches that were stored
 //! without a MaxTimestamp.
 
-use crate::leader::Kept;
+use crate::leader::RetentionLimits;
 use crate::log::raft::state_machine::Replica;
 use crate::log::sequencer::Sequencer;
 use crate::os::spawn_blocking;
@@ -16,8 +16,10 @@ pub(super) async fn for_retention(
     partitions: &[TopicPartition],
 ) -> Vec<PartitionFacts> {
     let node = sequencer.kept();
-    of(replica, sequencer, partitions, |machine, topic| Some(Kept::by(node, machine, topic).ms).filter(|ms| *ms >= 0))
-        .await
+    of(replica, sequencer, partitions, |machine, topic| {
+        Some(RetentionLimits::by(node, machine, topic).ms).filter(|ms| *ms >= 0)
+    })
+    .await
 }
 
 /// Returns the facts for applying `min.compaction.lag.ms`.

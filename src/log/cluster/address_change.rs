@@ -1,7 +1,7 @@
 //! Address changes: a member restarts with other ports, on another host or in another rack.
 //!
 //! ```text
-//!  moved, or no leader ─▶ queries seeds and members ─▶ stores their addresses as overrides (`Book`)
+//!  moved, or no leader ─▶ queries seeds and members ─▶ stores their addresses as overrides (`AddressOverrides`)
 //!        └─▶ announces its own address ─▶ they verify and store it ─▶ the leader writes it into the membership
 //! ```
 //!
@@ -24,7 +24,7 @@ use super::membership::{CHANGED_WITHIN, Change, Changed, Membership, MembershipE
 use crate::log::entry::Node;
 use crate::log::fatal::Fatal;
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{Answer, Ask, Class, Discovered, Standing};
+use crate::log::peers::message::{Answer, Class, ClusterStatus, Discovered, PeerRequest};
 use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, seen_by_leader};
 use crate::os::Instant;
 
@@ -147,12 +147,12 @@ impl Membership {
 
     async fn talk(&self, address: &str, announce: bool) -> io::Result<Result<Vec<String>, Duplicate>> {
         let mut link = Link::open(self.peers.clone(), None, address, Class::Control).await?;
-        let Answer::Discovered(found) = link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0 else {
+        let Answer::Discovered(found) = link.ask(&PeerRequest::Discover, None, ANSWER_WITHIN).await?.0 else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let others = match &found.standing {
-            Standing::Formed(_, others) => others.nodes.values().cloned().collect(),
-            Standing::Empty | Standing::Invited(_) | Standing::Removed(_) => Vec::new(),
+            ClusterStatus::Formed(_, others) => others.nodes.values().cloned().collect(),
+            ClusterStatus::Empty | ClusterStatus::Invited(_) | ClusterStatus::Removed(_) => Vec::new(),
         };
         let (id, me) = (found.node_id, self.me());
         let named = self.peers.named();
@@ -168,7 +168,7 @@ impl Membership {
             tracing::debug!(node = id, address, %error, "a member's new address was not recorded");
         }
         if announce {
-            let request = Ask::Change(Change::Move { id: me, node: self.peers.me().clone() });
+            let request = PeerRequest::Change(Change::Move { id: me, node: self.peers.me().clone() });
             match link.ask(&request, None, ANNOUNCE_WITHIN).await?.0 {
                 Answer::Changed(Err(MembershipError::Taken { id, address }))
                     if id == me && self.yields_to(&address).await =>
@@ -197,7 +197,7 @@ impl Membership {
     async fn yields_to(&self, address: &str) -> bool {
         let me = self.me();
         match self.discover(Some(me), address).await {
-            Ok(Discovered { standing: Standing::Formed(_, members), .. }) => {
+            Ok(Discovered { standing: ClusterStatus::Formed(_, members), .. }) => {
                 self.has_moved() || members.nodes.get(&me) != Some(&self.peers.me().rpc)
             }
             Ok(_) | Err(_) => false,
@@ -259,7 +259,7 @@ impl Membership {
         let Some(matched) = matched.filter(|_| id != self.me()) else { return Ok(()) };
         let response = async {
             let mut link = Link::open(self.peers.clone(), Some(id), &claimed.rpc, Class::Control).await?;
-            link.ask(&Ask::Overview, None, ANSWER_WITHIN).await
+            link.ask(&PeerRequest::Overview, None, ANSWER_WITHIN).await
         };
         match response.await {
             Ok((Answer::Overview(seen), _)) => {
@@ -308,7 +308,7 @@ fn check_claim(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &
         return Err("it says otherwise itself");
     }
     // Without a known directory id, a node that has no log may have lost its disk, and with it its vote.
-    if known.directory == [0; 16] && !matches!(found.standing, Standing::Formed(..)) {
+    if known.directory == [0; 16] && !matches!(found.standing, ClusterStatus::Formed(..)) {
         return Err("it has nothing of the cluster's log, and its data directory may be another one");
     }
     Ok(())
@@ -326,7 +326,7 @@ mod tests {
     #[test]
     fn a_node_is_the_member_by_its_directory_or_its_log() {
         let node = |rpc: &str, directory: u8| Node { rpc: rpc.into(), directory: [directory; 16], ..Node::default() };
-        let formed = || Standing::Formed([1; 16], Members::default());
+        let formed = || ClusterStatus::Formed([1; 16], Members::default());
         let says = |node: &Node, standing| Discovered {
             node_id: 2,
             process: [9; 16],
@@ -337,7 +337,7 @@ mod tests {
         let (known, moved) = (node("a:1", 5), node("b:1", 5));
         assert_eq!(check_claim(&known, &moved, &says(&moved, formed())), Ok(()));
         assert_eq!(
-            check_claim(&known, &moved, &says(&moved, Standing::Invited([1; 16]))),
+            check_claim(&known, &moved, &says(&moved, ClusterStatus::Invited([1; 16]))),
             Ok(()),
             "the same directory"
         );
@@ -346,7 +346,7 @@ mod tests {
         assert!(check_claim(&known, &moved, &says(&node("c:1", 5), formed())).unwrap_err().contains("otherwise"));
         let unknown = node("a:1", 0);
         assert_eq!(check_claim(&unknown, &moved, &says(&moved, formed())), Ok(()));
-        let empty = check_claim(&unknown, &moved, &says(&moved, Standing::Invited([1; 16])));
+        let empty = check_claim(&unknown, &moved, &says(&moved, ClusterStatus::Invited([1; 16])));
         assert!(empty.unwrap_err().contains("nothing of the cluster's log"));
     }
 }

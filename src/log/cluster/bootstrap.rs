@@ -26,7 +26,9 @@ use crate::disk::Disk;
 use crate::log::entry::Node;
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::{Link, greet};
-use crate::log::peers::message::{self, Answer, Ask, Class, Discovered, Founding, Hello, Members, Standing};
+use crate::log::peers::message::{
+    self, Answer, Class, ClusterStatus, Discovered, Hello, Invitation, Members, PeerRequest,
+};
 use crate::log::peers::{ANSWER_WITHIN, Peers, frame, server};
 use crate::os::Instant;
 use crate::os::net::{TcpListener, TcpStream};
@@ -83,7 +85,7 @@ impl Seeker<'_> {
                 process,
                 node: self.me.clone(),
                 seeds: self.seeds.clone(),
-                standing: Standing::Empty,
+                standing: ClusterStatus::Empty,
             },
             cluster_id: self.cluster_id,
             data_dir: self.data_dir,
@@ -148,7 +150,7 @@ impl Seeker<'_> {
         let hello =
             Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
         let (mut reader, mut writer) = greet(address, &hello).await?;
-        frame::write(&mut writer, message::ASK, 1, &message::encode(&Ask::Discover, None)).await?;
+        frame::write(&mut writer, message::ASK, 1, &message::encode(&PeerRequest::Discover, None)).await?;
         let answer = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??;
         let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
         match message::decode::<Answer>(answer.body).map_err(io::Error::other)?.0 {
@@ -171,10 +173,13 @@ impl Seeker<'_> {
                         "{seed} has node id {node_id} as well: every node needs an id of its own (--node-id)"
                     ));
                 }
-                Ok(Discovered { standing: Standing::Invited(cluster), .. }) => {
+                Ok(Discovered { standing: ClusterStatus::Invited(cluster), .. }) => {
                     missing.push(format!("{seed} is being invited to cluster {}", uuid::Uuid::from_bytes(cluster)));
                 }
-                Ok(Discovered { standing: Standing::Removed(cluster) | Standing::Formed(cluster, _), .. }) => {
+                Ok(Discovered {
+                    standing: ClusterStatus::Removed(cluster) | ClusterStatus::Formed(cluster, _),
+                    ..
+                }) => {
                     missing.push(format!("{seed} was removed from cluster {}", uuid::Uuid::from_bytes(cluster)));
                 }
                 Ok(discovered) => empty.push((seed, discovered)),
@@ -248,7 +253,7 @@ impl Seeker<'_> {
 /// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.
 fn formed(answers: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
     answers.iter().filter_map(|(seed, answer)| match answer {
-        Ok(Discovered { node_id, standing: Standing::Formed(cluster, members), .. }) => {
+        Ok(Discovered { node_id, standing: ClusterStatus::Formed(cluster, members), .. }) => {
             Some((seed.as_str(), *node_id, *cluster, members))
         }
         Ok(_) | Err(_) => None,
@@ -308,9 +313,9 @@ impl SeedServer<'_> {
         }
         frame::write(&mut writer, message::WELCOME, 0, &[Capabilities::WITHOUT_LOG.encode()]).await?;
         while let Some(frame) = reader.next().await? {
-            let answer = match message::decode::<Ask>(frame.body).map_err(io::Error::other)?.0 {
-                Ask::Discover => Answer::Discovered(self.me.clone()),
-                Ask::Found(founding) => self.found(founding),
+            let answer = match message::decode::<PeerRequest>(frame.body).map_err(io::Error::other)?.0 {
+                PeerRequest::Discover => Answer::Discovered(self.me.clone()),
+                PeerRequest::Found(founding) => self.found(founding),
                 _ => Answer::No("this node has no cluster yet".to_owned()),
             };
             frame::write(&mut writer, message::ANSWER, frame.id, &message::encode(&answer, None)).await?;
@@ -323,7 +328,7 @@ impl SeedServer<'_> {
     }
 
     /// Handles an invitation. The identity is stored durably before the invitation is accepted.
-    fn found(&self, founding: Founding) -> Answer {
+    fn found(&self, founding: Invitation) -> Answer {
         let me = &self.me;
         // The founder may have met an earlier process of this node, which stored nothing. Adopt its directory id.
         let listed = founding.members.get(&me.node_id).filter(|listed| {
@@ -350,7 +355,7 @@ impl SeedServer<'_> {
 
 /// Invites each member of a new cluster, and retries until all have stored the cluster id.
 pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
-    let founding = Founding { cluster_id: peers.identity().cluster_id, members: members.clone() };
+    let founding = Invitation { cluster_id: peers.identity().cluster_id, members: members.clone() };
     let me = peers.identity().node_id;
     let mut logged = Instant::now();
     for (id, node) in members.iter().filter(|(id, _)| **id != me) {
@@ -364,9 +369,9 @@ pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
     }
 }
 
-async fn invite_one(peers: &Arc<Peers>, id: u64, address: &str, founding: &Founding) -> io::Result<()> {
+async fn invite_one(peers: &Arc<Peers>, id: u64, address: &str, founding: &Invitation) -> io::Result<()> {
     let mut link = Link::open(peers.clone(), Some(id), address, Class::Control).await?;
-    match link.ask(&Ask::Found(founding.clone()), None, ANSWER_WITHIN).await?.0 {
+    match link.ask(&PeerRequest::Found(founding.clone()), None, ANSWER_WITHIN).await?.0 {
         Answer::Founded => Ok(()),
         Answer::No(why) => Err(io::Error::other(why)),
         other => Err(io::Error::other(format!("{other:?} to an invitation"))),

@@ -23,7 +23,7 @@ use super::leader_transfer::Transfer;
 use crate::log::Log;
 use crate::log::entry::Node;
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{self, Answer, Ask, Class, Discovered, Standing};
+use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, PeerRequest};
 use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::log::sequencer::Raft;
@@ -142,7 +142,7 @@ impl Membership {
 
     async fn forward(&self, leader: u64, node: &Node, change: &Change) -> Result<Changed, MembershipError> {
         let response = match Link::to(self.peers.clone(), leader, node, Class::Control).await {
-            Ok(mut link) => link.ask(&Ask::Change(change.clone()), None, FORWARD_WITHIN).await,
+            Ok(mut link) => link.ask(&PeerRequest::Change(change.clone()), None, FORWARD_WITHIN).await,
             // Nothing was sent. Without a majority, Raft goes on naming the last leader.
             Err(_) if self.peers.is_leader_gone() => return Err(MembershipError::NoLeader),
             Err(error) => Err(error),
@@ -220,15 +220,16 @@ impl Membership {
             }
             (Some(_), _) if voter => return Ok(Changed::Votes(found_id)),
             (Some(_), _) => return Ok(Changed::Learns(found_id)),
-            (None, Standing::Empty) => {
+            (None, ClusterStatus::Empty) => {
                 return Err(not("it still looks for a cluster; give it these nodes as --seeds".into()));
             }
-            (None, Standing::Invited(cluster) | Standing::Formed(cluster, _) | Standing::Removed(cluster))
-                if cluster != self.peers.identity().cluster_id =>
-            {
+            (
+                None,
+                ClusterStatus::Invited(cluster) | ClusterStatus::Formed(cluster, _) | ClusterStatus::Removed(cluster),
+            ) if cluster != self.peers.identity().cluster_id => {
                 return Err(not(format!("it belongs to cluster {}", uuid::Uuid::from_bytes(cluster))));
             }
-            (None, Standing::Invited(_) | Standing::Formed(..) | Standing::Removed(_)) => {}
+            (None, ClusterStatus::Invited(_) | ClusterStatus::Formed(..) | ClusterStatus::Removed(_)) => {}
         }
         self.check_joining(address, capabilities).await?;
         tracing::info!(node = found_id, address = node.rpc, "adding a node as a learner");
@@ -299,7 +300,7 @@ impl Membership {
     async fn notify_removed(&self, id: u64, node: &Node) {
         let notified = async {
             let mut link = Link::to(self.peers.clone(), id, node, Class::Control).await?;
-            link.ask(&Ask::Removed, None, ANSWER_WITHIN).await
+            link.ask(&PeerRequest::Removed, None, ANSWER_WITHIN).await
         };
         if let Err(error) = notified.await {
             tracing::info!(node = id, %error, "the removed node could not be notified");
@@ -365,7 +366,7 @@ impl Membership {
         });
         for (id, node) in others.into_iter().filter(|(id, _)| *id != me) {
             let node = self.peers.whereabouts(id, &node);
-            if let Ok(Discovered { standing: Standing::Formed(cluster, members), .. }) =
+            if let Ok(Discovered { standing: ClusterStatus::Formed(cluster, members), .. }) =
                 self.discover(Some(id), &node.rpc).await
                 && cluster == self.peers.identity().cluster_id
                 && !members.nodes.contains_key(&me)

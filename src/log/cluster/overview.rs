@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::listeners;
 use super::membership::Membership;
 use crate::log::entry::Node;
-use crate::log::peers::addresses::Book;
+use crate::log::peers::addresses::AddressOverrides;
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{Answer, Ask, Class};
+use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::peers::{ANSWER_WITHIN, Progress, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::log::{Log, Member};
@@ -121,7 +121,7 @@ impl Membership {
             return None;
         }
         let mut link = Link::to(self.peers.clone(), leader, &node, Class::Control).await.ok()?;
-        match link.ask(&Ask::Overview, None, ANSWER_WITHIN).await {
+        match link.ask(&PeerRequest::Overview, None, ANSWER_WITHIN).await {
             Ok((Answer::Overview(overview), _)) => Some(overview),
             Ok(_) | Err(_) => None,
         }
@@ -129,7 +129,7 @@ impl Membership {
 }
 
 /// Returns the members for clients and operators, by ascending id. A node without a membership lists only itself.
-pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &Book, me: &Member) -> Vec<Member> {
+pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &AddressOverrides, me: &Member) -> Vec<Member> {
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let mut members: Vec<Member> = metrics
         .membership_config

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::log::entry::Node;
 use crate::log::peers::Peers;
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{Ask, Class};
+use crate::log::peers::message::{Class, PeerRequest};
 
 /// How full the disk of a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,6 @@ impl Log {
 
 async fn ask(peers: Arc<Peers>, id: u64, node: &Node, within: Duration) -> std::io::Result<Option<DiskStatus>> {
     let mut link = Link::to(peers, id, node, Class::Control).await?;
-    let (_, attached) = link.ask(&Ask::Overview, None, within).await?;
+    let (_, attached) = link.ask(&PeerRequest::Overview, None, within).await?;
     Ok(postcard::from_bytes(&attached).ok())
 }

@@ -26,7 +26,7 @@ use super::cluster_clock;
 use super::entry::Node;
 use super::fatal::Fatal;
 use super::peers::link::Link;
-use super::peers::message::{self, Answer, Ask, Class, Id, id_of};
+use super::peers::message::{self, Answer, Class, Id, PeerRequest, id_of};
 use super::peers::{CONNECT_WITHIN, Peers};
 use super::raft::log_store::LogStore;
 use super::raft::state_machine::Replica;
@@ -200,7 +200,7 @@ impl CrossCheck {
             return None;
         }
         let (before, sent_ms) = (self.report(peers, local, id), super::clock::now().mono_ms);
-        let answer = link.ask(&Ask::CrossCheck(before.clone()), None, REPORT_WITHIN).await.ok()?;
+        let answer = link.ask(&PeerRequest::CrossCheck(before.clone()), None, REPORT_WITHIN).await.ok()?;
         *kept = Some(link);
         let (Answer::CrossChecked { report, matches }, _) = answer else { return None };
         let matches_here = report.applied.and_then(|mark| local.replica.log_hash().matches(&mark));

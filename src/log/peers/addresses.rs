@@ -9,9 +9,13 @@ use parking_lot::Mutex;
 
 use crate::log::entry::Node;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::AddressOverrides as Book;
+
 /// The address overrides, at most one for each member.
 #[derive(Debug, Default)]
-pub struct Book(Mutex<BTreeMap<u64, Moved>>);
+pub struct AddressOverrides(Mutex<BTreeMap<u64, Moved>>);
 
 #[derive(Debug)]
 struct Moved {
@@ -21,7 +25,7 @@ struct Moved {
     to: Node,
 }
 
-impl Book {
+impl AddressOverrides {
     /// Records that node `id` was found at `to`. `members` is the current membership.
     pub fn note(&self, members: &BTreeMap<u64, Node>, id: u64, to: Node) {
         let mut moved = self.0.lock();
@@ -53,7 +57,7 @@ mod tests {
 
     #[test]
     fn an_address_stands_for_the_one_that_the_membership_named() {
-        let book = Book::default();
+        let book = AddressOverrides::default();
         let mut members = BTreeMap::from([(1, at("a:1")), (2, at("b:1"))]);
         assert_eq!(book.moved(1, &at("a:1")), None);
         book.note(&members, 1, at("a:2"));

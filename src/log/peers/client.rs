@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use super::frame::Frame;
 use super::link::{Link, expect, slow};
-use super::message::{self, Answer, Ask, Ballot, Class};
+use super::message::{self, Answer, Ballot, Class, PeerRequest};
 use super::{ANSWER_WITHIN, Peers};
 use crate::config::limits::{PEER_APPENDS_MAX, PEER_UNACKNOWLEDGED_BYTES_MAX};
 use crate::log::checkpoint::{Cut, catch_up};
@@ -110,7 +110,7 @@ impl Client {
     }
 
     /// Sends a request on the control connection.
-    async fn ask(&mut self, ask: Ask, within: Duration) -> Result<Answer, RPCError<TypeConfig>> {
+    async fn ask(&mut self, ask: PeerRequest, within: Duration) -> Result<Answer, RPCError<TypeConfig>> {
         let response = match self.link(Class::Control).await {
             Ok(link) => link.ask(&ask, None, within).await,
             Err(error) => Err(error),
@@ -122,8 +122,8 @@ impl Client {
     }
 
     /// Sends a vote or pre-vote request, unless this node must not stand for election now.
-    async fn ballot(&mut self, ask: Ask) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (peers, is_pre_vote) = (self.peers.clone(), matches!(ask, Ask::PreVote(_)));
+    async fn ballot(&mut self, ask: PeerRequest) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let (peers, is_pre_vote) = (self.peers.clone(), matches!(ask, PeerRequest::PreVote(_)));
         let (check, elections) = (&peers.cross_check, &peers.elections);
         let waits =
             check.passed().await.is_some_and(|local| is_pre_vote && elections.is_waiting_for_syncs(&local.store));
@@ -372,7 +372,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(Ask::Vote(ballot(&rpc))).await
+        self.ballot(PeerRequest::Vote(ballot(&rpc))).await
     }
 
     async fn pre_vote(
@@ -380,7 +380,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(Ask::PreVote(ballot(&rpc))).await
+        self.ballot(PeerRequest::PreVote(ballot(&rpc))).await
     }
 
     async fn transfer_leader(
@@ -388,7 +388,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         req: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let ask = Ask::TransferLeader {
+        let ask = PeerRequest::TransferLeader {
             from: types::encode_vote(req.from_leader()).to_vec(),
             to: *req.to_node_id(),
             last: req.last_log_id().map(message::id_of),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
-use super::message::{self, Answer, Ask, Class, Hello};
+use super::message::{self, Answer, Class, Hello, PeerRequest};
 use super::{CONNECT_WITHIN, Counted, Peers, WRITE_WITHIN};
 use crate::log::entry::Node;
 use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
@@ -108,7 +108,12 @@ impl Link {
     ///
     /// # Errors
     /// If the peer does not respond in time, or the response is invalid.
-    pub async fn ask(&mut self, ask: &Ask, attached: Option<Bytes>, within: Duration) -> io::Result<(Answer, Bytes)> {
+    pub async fn ask(
+        &mut self,
+        ask: &PeerRequest,
+        attached: Option<Bytes>,
+        within: Duration,
+    ) -> io::Result<(Answer, Bytes)> {
         let frame = self.exchange(message::ASK, &message::encode(ask, attached), within).await?;
         expect(&frame, message::ANSWER)?;
         message::decode(frame.body).map_err(io::Error::other)

@@ -2,7 +2,7 @@
 //!
 //! - `HELLO` opens a connection and names the caller, the callee and the [`Class`]. `WELCOME` or `REFUSED` follows.
 //! - `APPEND` carries the leader's entries, on append and heartbeat connections. `APPENDED` responds, in order.
-//! - `ASK` and `ANSWER` carry everything else: a small message ([`Ask`], [`Answer`]) and optional attached bytes.
+//! - `ASK` and `ANSWER` carry everything else: a small message ([`PeerRequest`], [`Answer`]) and optional attached bytes.
 //!
 //! Small messages are encoded with postcard. Entries are sent in their stored form, so the sender neither copies nor
 //! re-encodes them.
@@ -22,6 +22,10 @@ use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_an
 use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{ClusterStatus as Standing, Invitation as Founding, PeerRequest as Ask};
+
 /// The lowest protocol version that this build speaks. Each connection negotiates its own in the handshake.
 pub const VERSION: u16 = 2;
 
@@ -35,7 +39,7 @@ pub const REFUSED: u8 = 3;
 pub const APPEND: u8 = 4;
 /// The result of an append.
 pub const APPENDED: u8 = 5;
-/// A request ([`Ask`]).
+/// A request ([`PeerRequest`]).
 pub const ASK: u8 = 6;
 /// A response ([`Answer`]).
 pub const ANSWER: u8 = 7;
@@ -86,7 +90,7 @@ pub struct Ballot {
 
 /// A request on a control or bulk connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
+pub enum PeerRequest {
     /// Requests a vote.
     Vote(Ballot),
     /// Requests a pre-vote.
@@ -103,7 +107,7 @@ pub enum Ask {
     /// Requests the node's identity and cluster.
     Discover,
     /// Invites the node into a new cluster.
-    Found(Founding),
+    Found(Invitation),
     /// Offers a checkpoint for catching up, or polls the progress of its transfer.
     Offer {
         /// The leader's vote.
@@ -125,14 +129,14 @@ pub enum Ask {
     Removed,
     /// Asks for the peer's report in exchange for the caller's. From protocol version 3 on.
     CrossCheck(Report),
-    /// Requests data to repair a segment, from version 3 on. The answers are those to [`Ask::Piece`].
+    /// Requests data to repair a segment, from version 3 on. The answers are those to [`PeerRequest::Piece`].
     Repair(RepairRequest),
 }
 
-/// The response to an [`Ask`].
+/// The response to an [`PeerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To [`Ask::Vote`] and [`Ask::PreVote`].
+    /// To [`PeerRequest::Vote`] and [`PeerRequest::PreVote`].
     Voted {
         /// The voter's vote.
         vote: Vec<u8>,
@@ -141,30 +145,30 @@ pub enum Answer {
         /// The voter's last log id.
         last: Option<Id>,
     },
-    /// To [`Ask::TransferLeader`]: accepted. The chosen node starts an election.
+    /// To [`PeerRequest::TransferLeader`]: accepted. The chosen node starts an election.
     TakingOver,
-    /// To [`Ask::Discover`].
+    /// To [`PeerRequest::Discover`].
     Discovered(Discovered),
-    /// To [`Ask::Found`]: the cluster id is stored durably.
+    /// To [`PeerRequest::Found`]: the cluster id is stored durably.
     Founded,
     /// The request failed, for this reason.
     No(String),
-    /// To [`Ask::Offer`].
+    /// To [`PeerRequest::Offer`].
     Offered(Offered),
-    /// To [`Ask::Piece`]. The piece's bytes are attached.
+    /// To [`PeerRequest::Piece`]. The piece's bytes are attached.
     Piece {
         /// CRC-32C of the piece.
         crc: u32,
     },
-    /// To [`Ask::Piece`]: the node does not hold that checkpoint.
+    /// To [`PeerRequest::Piece`]: the node does not hold that checkpoint.
     NotHeld,
-    /// To [`Ask::Change`].
+    /// To [`PeerRequest::Change`].
     Changed(Result<Changed, MembershipError>),
-    /// To [`Ask::Overview`].
+    /// To [`PeerRequest::Overview`].
     Overview(Overview),
-    /// To [`Ask::Removed`].
+    /// To [`PeerRequest::Removed`].
     Noted,
-    /// To [`Ask::CrossCheck`].
+    /// To [`PeerRequest::CrossCheck`].
     CrossChecked {
         /// The peer's report.
         report: Report,
@@ -175,7 +179,7 @@ pub enum Answer {
 
 /// A founder's invitation into a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founding {
+pub struct Invitation {
     /// Its id.
     pub cluster_id: [u8; 16],
     /// Its first members.
@@ -194,12 +198,12 @@ pub struct Discovered {
     /// The seeds that it was given, sorted.
     pub seeds: Vec<String>,
     /// Whether it has a cluster.
-    pub standing: Standing,
+    pub standing: ClusterStatus,
 }
 
 /// Whether a node has a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum ClusterStatus {
     /// Its directory is empty.
     Empty,
     /// It belongs to this cluster, whose log it has not seen yet.
@@ -442,9 +446,9 @@ mod tests {
 
     #[test]
     fn a_small_message_keeps_what_is_attached_to_it() {
-        let ask = Ask::PreVote(Ballot { vote: vec![1; 17], last: Some((1, 2)), transfer: false });
+        let ask = PeerRequest::PreVote(Ballot { vote: vec![1; 17], last: Some((1, 2)), transfer: false });
         let body = Bytes::from(encode(&ask, Some(Bytes::from_static(b"more"))).concat());
-        assert_eq!(decode::<Ask>(body.clone()).expect("decodes"), (ask, Bytes::from_static(b"more")));
-        assert!(decode::<Ask>(body.slice(..5)).is_err());
+        assert_eq!(decode::<PeerRequest>(body.clone()).expect("decodes"), (ask, Bytes::from_static(b"more")));
+        assert!(decode::<PeerRequest>(body.slice(..5)).is_err());
     }
 }

@@ -48,8 +48,8 @@ use super::raft::types::RaftMetrics;
 use super::sequencer::Raft;
 use crate::os::Instant;
 use crate::types::{LogIndex, Term};
-use addresses::Book;
-use message::{Discovered, Members, Standing};
+use addresses::AddressOverrides;
+use message::{ClusterStatus, Discovered, Members};
 
 /// How long a peer may take to accept a connection.
 pub const CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -85,14 +85,14 @@ pub struct Peers {
     /// The leader's last heartbeat.
     last_heard: Mutex<LastHeard>,
     /// The address overrides of members that have moved.
-    book: Book,
+    book: AddressOverrides,
     features: Features,
     cross_check: CrossCheck,
     elections: Elections,
     heartbeats: heartbeat::Heartbeats,
     /// When a refused peer was last logged.
     refusal_logged: Mutex<Option<Instant>>,
-    meters: Meters,
+    meters: LogMetrics,
 }
 
 /// What the leader's last heartbeat reported, and when it arrived.
@@ -139,7 +139,7 @@ impl LastHeard {
     }
 }
 
-struct Meters {
+struct LogMetrics {
     received: Counter,
     sent: Counter,
     errors: Counter,
@@ -169,7 +169,7 @@ impl Peers {
         catch_up: Arc<CatchUp>,
     ) -> Arc<Self> {
         seeds.sort();
-        let meters = Meters {
+        let meters = LogMetrics {
             received: metrics::counter!("redpanda_rpc_received_bytes", "redpanda_server" => "internal"),
             sent: metrics::counter!("redpanda_rpc_sent_bytes", "redpanda_server" => "internal"),
             errors: metrics::counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "internal"),
@@ -190,7 +190,7 @@ impl Peers {
             purge_index: AtomicU64::new(0),
             removed: AtomicBool::new(false),
             last_heard: Mutex::default(),
-            book: Book::default(),
+            book: AddressOverrides::default(),
             features: Features::default(),
             cross_check: CrossCheck::default(),
             elections: Elections::default(),
@@ -290,7 +290,7 @@ impl Peers {
     }
 
     /// Returns the address overrides of members that have moved.
-    pub fn book(&self) -> &Book {
+    pub fn book(&self) -> &AddressOverrides {
         &self.book
     }
 
@@ -346,9 +346,9 @@ impl Peers {
         let cluster = self.identity.cluster_id;
         let standing = match members {
             // A removed node's membership is outdated.
-            _ if self.is_removed() => Standing::Removed(cluster),
-            Some(members) if !members.nodes.is_empty() => Standing::Formed(cluster, members),
-            Some(_) | None => Standing::Invited(cluster),
+            _ if self.is_removed() => ClusterStatus::Removed(cluster),
+            Some(members) if !members.nodes.is_empty() => ClusterStatus::Formed(cluster, members),
+            Some(_) | None => ClusterStatus::Invited(cluster),
         };
         Discovered {
             node_id: self.identity.node_id,

@@ -13,7 +13,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
-use super::message::{self, Answer, Ask, Ballot, Class, Hello, Standing};
+use super::message::{self, Answer, Ballot, Class, ClusterStatus, Hello, PeerRequest};
 use super::{CONNECT_WITHIN, Counted, Peers};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
 use crate::log::checkpoint::catch_up;
@@ -279,9 +279,9 @@ async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest
 }
 
 /// Handles a request, and returns the response with its attachment.
-async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Option<Bytes>) {
+async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answer, Option<Bytes>) {
     let _ = attached;
-    if let Ask::Piece(want) = ask {
+    if let PeerRequest::Piece(want) = ask {
         let segments = peers.catch_up.segments().clone();
         peers.catch_up.giver().give(want.len as usize).await;
         let read = spawn_blocking(move || catch_up::piece(&segments, &want)).await;
@@ -289,40 +289,43 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
     }
     let Some(raft) = peers.raft.get() else {
         let answer = match ask {
-            Ask::Discover => Answer::Discovered(peers.discovered()),
-            Ask::Found(founding) => invited(peers, &founding.cluster_id),
+            PeerRequest::Discover => Answer::Discovered(peers.discovered()),
+            PeerRequest::Found(founding) => invited(peers, &founding.cluster_id),
             _ => Answer::No("this node is still starting".to_owned()),
         };
         return (answer, None);
     };
     let answer = match ask {
         // openraft forgets its promise not to vote on a restart. A leadership transfer overrides that promise.
-        Ask::Vote(ballot) | Ask::PreVote(ballot) if !ballot.transfer && !peers.lease.may_vote() => {
+        PeerRequest::Vote(ballot) | PeerRequest::PreVote(ballot) if !ballot.transfer && !peers.lease.may_vote() => {
             Answer::No("this node has just been started, and may have promised not to vote".to_owned())
         }
-        Ask::Vote(ballot) => vote(peers, raft, ballot, false).await,
-        Ask::PreVote(ballot) => vote(peers, raft, ballot, true).await,
-        Ask::CrossCheck(report) => peers.cross_check.answer(peers, report),
-        Ask::TransferLeader { from, to, last } => match types::decode_vote(&from) {
+        PeerRequest::Vote(ballot) => vote(peers, raft, ballot, false).await,
+        PeerRequest::PreVote(ballot) => vote(peers, raft, ballot, true).await,
+        PeerRequest::CrossCheck(report) => peers.cross_check.answer(peers, report),
+        PeerRequest::TransferLeader { from, to, last } => match types::decode_vote(&from) {
             Some(from) => take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await,
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
-        Ask::Discover => Answer::Discovered(peers.discovered()),
-        Ask::Found(founding) => invited(peers, &founding.cluster_id),
-        Ask::Offer { vote, offer, from, address } => match types::decode_vote(&vote) {
+        PeerRequest::Discover => Answer::Discovered(peers.discovered()),
+        PeerRequest::Found(founding) => invited(peers, &founding.cluster_id),
+        PeerRequest::Offer { vote, offer, from, address } => match types::decode_vote(&vote) {
             Some(vote) => Answer::Offered(peers.catch_up.offered(peers, raft, vote, offer, (from, address))),
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
-        Ask::Repair(request) => return crate::log::repair::answer(peers, request).await,
-        Ask::Piece(_) => Answer::No("answered above".to_owned()),
-        Ask::Change(_) | Ask::Overview => match peers.membership.get().and_then(std::sync::Weak::upgrade) {
-            Some(membership) => {
-                let disk = (ask == Ask::Overview).then(|| membership.transfer.sequencer.disk_status().encode());
-                return (operate(&membership, ask).await, disk);
+        PeerRequest::Repair(request) => return crate::log::repair::answer(peers, request).await,
+        PeerRequest::Piece(_) => Answer::No("answered above".to_owned()),
+        PeerRequest::Change(_) | PeerRequest::Overview => {
+            match peers.membership.get().and_then(std::sync::Weak::upgrade) {
+                Some(membership) => {
+                    let disk =
+                        (ask == PeerRequest::Overview).then(|| membership.transfer.sequencer.disk_status().encode());
+                    return (operate(&membership, ask).await, disk);
+                }
+                None => Answer::No("this node is still starting, or stops".to_owned()),
             }
-            None => Answer::No("this node is still starting, or stops".to_owned()),
-        },
-        Ask::Removed => {
+        }
+        PeerRequest::Removed => {
             peers.note_removed(true);
             Answer::Noted
         }
@@ -332,11 +335,11 @@ async fn answer(peers: &Arc<Peers>, ask: Ask, attached: Bytes) -> (Answer, Optio
 
 /// Handles an operator's request that another node forwarded. It is not forwarded again, because two nodes that each
 /// take the other for the leader would loop.
-async fn operate(membership: &Membership, ask: Ask) -> Answer {
+async fn operate(membership: &Membership, ask: PeerRequest) -> Answer {
     match ask {
         // Followers handle this too, but only the leader writes it into the membership.
-        Ask::Change(Change::Move { id, node }) => Answer::Changed(membership.moved(id, &node).await),
-        Ask::Change(change) => Answer::Changed(membership.change_here(&change).await),
+        PeerRequest::Change(Change::Move { id, node }) => Answer::Changed(membership.moved(id, &node).await),
+        PeerRequest::Change(change) => Answer::Changed(membership.change_here(&change).await),
         _ => Answer::Overview(membership.overview_here()),
     }
 }
@@ -344,9 +347,9 @@ async fn operate(membership: &Membership, ask: Ask) -> Answer {
 /// Handles a repeated invitation from a founder that was interrupted. It is accepted unless the cluster is formed.
 fn invited(peers: &Peers, cluster: &[u8; 16]) -> Answer {
     match peers.discovered().standing {
-        Standing::Invited(mine) if mine == *cluster => Answer::Founded,
-        Standing::Formed(mine, _) if mine == *cluster => Answer::No("the cluster is formed already".to_owned()),
-        Standing::Empty | Standing::Invited(_) | Standing::Formed(..) | Standing::Removed(_) => {
+        ClusterStatus::Invited(mine) if mine == *cluster => Answer::Founded,
+        ClusterStatus::Formed(mine, _) if mine == *cluster => Answer::No("the cluster is formed already".to_owned()),
+        ClusterStatus::Empty | ClusterStatus::Invited(_) | ClusterStatus::Formed(..) | ClusterStatus::Removed(_) => {
             Answer::No(format!("this node belongs to cluster {}", uuid::Uuid::from_bytes(peers.identity().cluster_id)))
         }
     }

@@ -9,8 +9,12 @@ use openraft::EntryPayload;
 
 use super::types::{LogId, RaftEntry, Vote};
 use crate::config::limits::{TAIL_ENTRY_OVERHEAD_BYTES, TAIL_PIECE_OVERHEAD_BYTES};
-use crate::traces::Trail;
+use crate::traces::RequestTrace;
 use crate::types::{BatchKeys, LogIndex};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::EntryCache as Tail;
 
 /// A cached entry and its size in memory.
 struct Cached {
@@ -19,7 +23,7 @@ struct Cached {
 }
 
 /// The entry cache, and the vote and ids that openraft asks for.
-pub struct Tail {
+pub struct EntryCache {
     entries: VecDeque<Cached>,
     bytes: usize,
     bytes_max: usize,
@@ -39,7 +43,7 @@ pub struct Tail {
     pub committed: Option<LogId>,
 }
 
-impl Tail {
+impl EntryCache {
     /// Creates an empty cache for a log that was just opened.
     pub fn new(bytes_max: usize, first: Option<LogIndex>, last: Option<LogId>, purged: Option<LogId>) -> Self {
         let last = last.or(purged);
@@ -186,7 +190,7 @@ fn bytes_beside(entry: &RaftEntry) -> usize {
     let EntryPayload::Normal(proposal) = &entry.payload else { return 0 };
     let keys = proposal.entry().command.batches().iter().filter_map(|batch| batch.keys.as_deref());
     let keys: usize = keys.map(|keys| size_of::<BatchKeys>() + keys.keys.size_bytes() + 4 * keys.dropped().len()).sum();
-    keys + proposal.trail().map_or(0, |_| size_of::<Trail>())
+    keys + proposal.trail().map_or(0, |_| size_of::<RequestTrace>())
 }
 
 #[cfg(test)]
@@ -202,8 +206,8 @@ mod tests {
     /// The cached size of a blank entry of ten bytes.
     const ONE: usize = 10 + TAIL_ENTRY_OVERHEAD_BYTES + TAIL_PIECE_OVERHEAD_BYTES;
 
-    fn tail(bytes_max: usize, indexes: std::ops::Range<u64>) -> Tail {
-        let mut tail = Tail::new(bytes_max, None, None, None);
+    fn tail(bytes_max: usize, indexes: std::ops::Range<u64>) -> EntryCache {
+        let mut tail = EntryCache::new(bytes_max, None, None, None);
         for index in indexes {
             tail.push(RaftEntry { log_id: id(index), payload: EntryPayload::Blank }, 10, 1);
         }

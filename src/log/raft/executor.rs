@@ -25,7 +25,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle, coop};
 
-use crate::log::fatal::WholeOrDead;
+use crate::log::fatal::AbortOnPanic;
 use crate::wal::Around;
 
 /// The most polls in one call of [`run_woken`]. The homes do the rest. It takes four from an fsync to the responses.
@@ -75,7 +75,7 @@ fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     let _rest = SendHome;
     let done = work();
     // A connection's thread survives a panic, but the process must not survive one inside Raft.
-    let _guard = WholeOrDead;
+    let _guard = AbortOnPanic;
     let next = || WOKEN.with_borrow_mut(|woken| woken.as_mut()?.pop_front());
     std::iter::from_fn(next).take(POLLS_MAX).for_each(|task| task.poll_here());
     done

@@ -1,4 +1,4 @@
-//! openraft's log storage on top of [`Wal`]. The WAL stores the bytes, and [`Tail`] caches the newest entries and ids.
+//! openraft's log storage on top of [`Wal`]. The WAL stores the bytes, and [`EntryCache`] caches the newest entries and ids.
 //!
 //! - `append` makes entries readable, queues them and returns. The WAL's writer thread completes them, with one
 //!   fdatasync per group.
@@ -27,12 +27,12 @@ use openraft::type_config::alias::LeaderIdOf;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::entry_cache::Tail;
+use super::entry_cache::EntryCache;
 use super::executor::SoleMember;
 use super::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term};
 use crate::config::limits::LOG_READ_BYTES_MAX;
 use crate::log::fatal::Fatal;
-use crate::log::metrics::Meters;
+use crate::log::metrics::LogMetrics;
 use crate::os::{Instant, spawn_blocking};
 use crate::traces::Moment;
 use crate::types::LogIndex;
@@ -46,7 +46,7 @@ pub struct LogStore {
 
 struct Shared {
     wal: Wal,
-    tail: Mutex<Tail>,
+    tail: Mutex<EntryCache>,
     /// The index after the last entry that is durable here. The writer thread raises it, and checkpoints wait for it.
     durable: watch::Sender<u64>,
     /// Bytes appended since the log was opened, for scheduling checkpoints.
@@ -55,7 +55,7 @@ struct Shared {
     vote_sync: Mutex<Option<(Instant, Duration)>>,
     sole_member: SoleMember,
     fatal: Fatal,
-    meters: Arc<Meters>,
+    meters: Arc<LogMetrics>,
 }
 
 /// The log's committed, purged and last ids.
@@ -80,7 +80,7 @@ impl LogStore {
         cache_bytes_max: usize,
         sole_member: SoleMember,
         fatal: Fatal,
-        meters: Arc<Meters>,
+        meters: Arc<LogMetrics>,
     ) -> Result<Self, io::Error> {
         let id = |what: &str, bytes: &Bytes| types::decode_log_id(bytes).ok_or_else(|| foreign(what));
         let purged = recovered.purged.as_ref().map(|(_, bytes)| id("purged id", bytes)).transpose()?;
@@ -92,7 +92,7 @@ impl LogStore {
         let last = recovered.last.map(|(index, term)| types::log_id(index, term));
         let last = last.filter(|last| purged.is_none_or(|purged| last.index() > purged.index()));
         let first = last.and(recovered.first);
-        let mut tail = Tail::new(cache_bytes_max, first, last, purged);
+        let mut tail = EntryCache::new(cache_bytes_max, first, last, purged);
         tail.vote = vote;
         tail.committed = committed;
         let (durable, _) = watch::channel(tail.stored().1);

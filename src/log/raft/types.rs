@@ -11,7 +11,7 @@ use openraft::raft::responder::Responder;
 use crate::log::entry::{self, EntryError, Members, Node, Stored};
 use crate::os::Instant;
 use crate::state::command::{Entry, Outcome};
-use crate::traces::{Moment, Trail};
+use crate::traces::{Moment, RequestTrace};
 use crate::types::{LogIndex, Term};
 
 /// openraft's type configuration. It is written out because `declare_raft_types` takes no generic responder.
@@ -66,12 +66,12 @@ struct Inner {
     pieces: Vec<Bytes>,
     bytes: usize,
     proposed: Option<Instant>,
-    trail: Option<Arc<Trail>>,
+    trail: Option<Arc<RequestTrace>>,
 }
 
 impl Proposal {
     /// Encodes an entry that this node proposes. `trail` is the trace of the request that caused it.
-    pub fn new(entry: Entry, trail: Option<Arc<Trail>>) -> Self {
+    pub fn new(entry: Entry, trail: Option<Arc<RequestTrace>>) -> Self {
         let pieces = entry::encode(&entry);
         let bytes = pieces.iter().map(Bytes::len).sum();
         let proposed = Instant::now();
@@ -102,7 +102,7 @@ impl Proposal {
     }
 
     /// Returns the trace of the request that caused the entry, if that request is traced.
-    pub fn trail(&self) -> Option<&Arc<Trail>> {
+    pub fn trail(&self) -> Option<&Arc<RequestTrace>> {
         self.0.trail.as_ref()
     }
 }

@@ -8,7 +8,7 @@ use super::Sequencer;
 use super::aborts::LogBudget;
 use crate::leader::groups::timers::ExpiredMember;
 use crate::leader::{LeaderSettings, Ticket};
-use crate::log::sequencer::in_flight::Fate;
+use crate::log::sequencer::in_flight::ProposalResult;
 use crate::state::Machine;
 use crate::state::command::{Command, Outcome};
 
@@ -54,23 +54,23 @@ impl EventLog {
     }
 
     /// Logs what a proposal changed.
-    pub fn ended(&mut self, now_ms: u64, ticket: Ticket, fate: &Fate) {
+    pub fn ended(&mut self, now_ms: u64, ticket: Ticket, fate: &ProposalResult) {
         match (self.pending.remove(&ticket), fate) {
-            (Some(Pending::Create(topics)), Fate::Applied(_, Outcome::Topics(results))) => {
+            (Some(Pending::Create(topics)), ProposalResult::Applied(_, Outcome::Topics(results))) => {
                 for ((topic, partitions), result) in topics.iter().zip(results) {
                     if result.is_ok() && self.topics.admits(now_ms) {
                         tracing::info!(topic, partitions, "created a topic");
                     }
                 }
             }
-            (Some(Pending::Delete(topics)), Fate::Applied(_, Outcome::Topics(results))) => {
+            (Some(Pending::Delete(topics)), ProposalResult::Applied(_, Outcome::Topics(results))) => {
                 for (topic, result) in topics.iter().zip(results) {
                     if result.is_ok() && self.topics.admits(now_ms) {
                         tracing::info!(topic, "deleted a topic");
                     }
                 }
             }
-            (Some(Pending::Retention), Fate::Applied(..)) => self.retention_changed = true,
+            (Some(Pending::Retention), ProposalResult::Applied(..)) => self.retention_changed = true,
             _ => {}
         }
     }

@@ -11,11 +11,15 @@ use tokio::sync::Notify;
 
 use crate::config::limits::{PROPOSALS_ADMITTED_MAX, PROPOSALS_MAX, PROPOSED_BYTES_MAX};
 use crate::leader::Ticket;
-use crate::log::checkpoint::throttle::Felt;
+use crate::log::checkpoint::throttle::WriteLatency;
 use crate::log::raft::types::WriteResult;
 use crate::os::Instant;
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Term};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::ProposalResult as Fate;
 
 /// How often a lagging segment writer is polled. It sends no notification when it catches up.
 const BEHIND_POLL: Duration = Duration::from_millis(2);
@@ -77,8 +81,8 @@ impl InFlight {
     }
 
     /// Returns the count and total latency of the finished proposals.
-    pub fn felt(&self) -> Felt {
-        Felt { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
+    pub fn felt(&self) -> WriteLatency {
+        WriteLatency { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
     }
 
     fn has_capacity(&self) -> bool {
@@ -121,7 +125,7 @@ impl InFlight {
 
 /// The result of a proposal.
 #[derive(Debug)]
-pub enum Fate {
+pub enum ProposalResult {
     /// Applied at this index.
     Applied(LogIndex, Outcome),
     /// Refused before it was appended. It will never be applied.
@@ -130,7 +134,7 @@ pub enum Fate {
     Unknown,
 }
 
-impl Fate {
+impl ProposalResult {
     /// Classifies the result of an openraft write.
     pub fn of(result: Option<WriteResult>) -> Self {
         match result {
@@ -152,7 +156,7 @@ pub struct Completion {
     /// The proposal.
     pub ticket: Ticket,
     /// Its result.
-    pub fate: Fate,
+    pub fate: ProposalResult,
 }
 
 /// Proposal results that the leader has not received yet, bounded by the proposals in flight. Any thread may add one,
@@ -167,7 +171,7 @@ pub struct Completions {
 impl Completions {
     /// Queues a result.
     pub fn push(&self, completion: Completion) {
-        let alone = !matches!(completion.fate, Fate::Applied(..));
+        let alone = !matches!(completion.fate, ProposalResult::Applied(..));
         self.queue.lock().push(completion);
         if alone {
             self.stirred.notify_one();
@@ -190,7 +194,7 @@ mod tests {
     fn what_ended_is_counted_with_its_time() {
         let in_flight = Arc::new(InFlight::default());
         let mut shares = [1, 1].map(|bytes| in_flight.enter(bytes).unwrap());
-        assert_eq!(in_flight.felt(), Felt::default());
+        assert_eq!(in_flight.felt(), WriteLatency::default());
         shares.iter_mut().for_each(|share| share.began -= Duration::from_millis(5));
         drop(shares);
         let felt = in_flight.felt();

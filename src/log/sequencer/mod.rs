@@ -19,10 +19,10 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use super::checkpoint::throttle::Felt;
+use super::checkpoint::throttle::WriteLatency;
 use super::cluster_clock::ClusterClock;
-use super::fatal::WholeOrDead;
-use super::metrics::Meters;
+use super::fatal::AbortOnPanic;
+use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::state_machine::{Replica, StateMachine};
 use super::raft::types::{Completer, Proposal, TypeConfig};
@@ -34,9 +34,9 @@ use crate::leader::{Action, Leader, Ticket};
 use crate::os::Instant;
 use crate::state::Machine;
 use crate::state::command::Entry;
-use crate::traces::Trail;
+use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
-use in_flight::{Completion, Completions, Fate, InFlight};
+use in_flight::{Completion, Completions, InFlight, ProposalResult};
 
 mod aborts;
 mod deadlines;
@@ -60,7 +60,7 @@ pub struct Handling {
     /// Their timeout, capped at the node's proposal timeout.
     pub within: Option<Duration>,
     /// The request's trace, if it is traced.
-    pub trail: Option<Arc<Trail>>,
+    pub trail: Option<Arc<RequestTrace>>,
 }
 
 struct Running {
@@ -85,7 +85,7 @@ pub struct Sequencer {
     newest: AtomicU64,
     /// The timer's next deadline. Only an earlier deadline wakes the timer.
     armed_ms: AtomicU64,
-    meters: Arc<Meters>,
+    meters: Arc<LogMetrics>,
     /// The timeout of a proposal, unless its request sets a shorter one.
     proposal_timeout: Duration,
     /// Notified when the start of a term waits for a check of the members' feature levels.
@@ -139,7 +139,7 @@ impl Sequencer {
         replica: Arc<Replica>,
         leader: Leader,
         lease: Arc<Lease>,
-        meters: Arc<Meters>,
+        meters: Arc<LogMetrics>,
         proposal_timeout: Duration,
     ) -> Arc<Self> {
         let state = State {
@@ -281,7 +281,7 @@ impl Sequencer {
 
     /// Runs one event: delivers proposal results, starts the term if it is due, calls `decide`, executes its actions.
     fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
-        let _guard = WholeOrDead;
+        let _guard = AbortOnPanic;
         let machine = self.replica.read();
         let now = self.clock.now();
         let handling = std::mem::take(&mut state.handling);
@@ -310,10 +310,10 @@ impl Sequencer {
             let Some(unknown) = state.proposals.remove(&ticket) else { continue };
             state.events.ended(now.mono_ms, ticket, &fate);
             let actions = match fate {
-                Fate::Applied(index, outcome) => state.leader.applied(machine, now, ticket, index, outcome),
-                Fate::Discarded => state.leader.discarded(machine, now, ticket),
-                Fate::Unknown if unknown => continue,
-                Fate::Unknown => state.leader.fate_unknown(machine, now, ticket),
+                ProposalResult::Applied(index, outcome) => state.leader.applied(machine, now, ticket, index, outcome),
+                ProposalResult::Discarded => state.leader.discarded(machine, now, ticket),
+                ProposalResult::Unknown if unknown => continue,
+                ProposalResult::Unknown => state.leader.fate_unknown(machine, now, ticket),
             };
             self.execute(state, machine, now, actions);
         }
@@ -376,7 +376,7 @@ impl Sequencer {
                     Action::Propose(ticket, entry) => {
                         state.events.proposed(ticket, &entry.command, machine);
                         if !self.propose(state, now, ticket, entry) {
-                            state.events.ended(now.mono_ms, ticket, &Fate::Discarded);
+                            state.events.ended(now.mono_ms, ticket, &ProposalResult::Discarded);
                             unsent.push(ticket);
                         }
                     }
@@ -405,7 +405,7 @@ impl Sequencer {
         let completions = self.completions.clone();
         let completer = Completer::new(Box::new(move |result| {
             drop(share);
-            completions.push(Completion { term, ticket, fate: Fate::of(result) });
+            completions.push(Completion { term, ticket, fate: ProposalResult::of(result) });
         }));
         let sending = running.raft.write(proposal).with_leader(term.0).responder(completer).into_future();
         // The channel holds more proposals than may be in flight, so sending never waits. If it does, or Raft has
@@ -456,7 +456,7 @@ impl Sequencer {
     }
 
     /// Returns the count and total latency of this node's finished proposals.
-    pub fn felt(&self) -> Felt {
+    pub fn felt(&self) -> WriteLatency {
         self.in_flight.felt()
     }
 

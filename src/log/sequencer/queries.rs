@@ -2,11 +2,11 @@
 
 use super::Sequencer;
 use crate::leader::request::{Client, MemberRef};
-use crate::leader::{GroupCounts, Kept, LeaderStats, OutboxStats};
+use crate::leader::{GroupCounts, LeaderStats, OutboxStats, RetentionLimits};
 
 impl Sequencer {
     /// Returns the default retention limits for topics that set none.
-    pub fn kept(&self) -> Kept {
+    pub fn kept(&self) -> RetentionLimits {
         self.state.lock().leader.kept()
     }
 

@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 use super::{Sequencer, State};
 use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
-use crate::log::fatal::WholeOrDead;
-use crate::log::metrics::Meters;
+use crate::log::fatal::AbortOnPanic;
+use crate::log::metrics::LogMetrics;
 use crate::log::raft::lease::{LOST_MS, Sent};
 use crate::os::Instant;
 use crate::types::{Now, Refusal};
@@ -28,7 +28,7 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    pub(super) fn answer(self, response: Response, meters: &Meters) {
+    pub(super) fn answer(self, response: Response, meters: &LogMetrics) {
         // Refusals are not recorded: they are immediate, and would make commits look fast.
         if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
             meters.end_txn[usize::from(!commit)].record(came.elapsed());
@@ -185,7 +185,7 @@ impl Sequencer {
         if lost == state.lost {
             return;
         }
-        let _guard = WholeOrDead;
+        let _guard = AbortOnPanic;
         state.lost = lost;
         self.publish_serving(state);
         if !lost {

@@ -47,16 +47,16 @@ where
 #[test]
 fn only_what_was_refused_before_it_was_appended_is_definite() {
     let refused = ClientWriteError::ForwardToLeader(forward::<TypeConfig>());
-    assert!(matches!(Fate::of(Some(Err(refused))), Fate::Discarded));
+    assert!(matches!(ProposalResult::of(Some(Err(refused))), ProposalResult::Discarded));
     let replaced = ClientWriteError::LogEntryDiscarded(forward::<TypeConfig>());
-    assert!(matches!(Fate::of(Some(Err(replaced))), Fate::Unknown));
-    assert!(matches!(Fate::of(None), Fate::Unknown));
+    assert!(matches!(ProposalResult::of(Some(Err(replaced))), ProposalResult::Unknown));
+    assert!(matches!(ProposalResult::of(None), ProposalResult::Unknown));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_discarded_proposal_is_refused_as_certainly_not_written() {
     let (node, gate, waiting, ticket, term) = with_a_proposal_in_flight(21).await;
-    node.sequencer().completions.push(Completion { term, ticket, fate: Fate::Discarded });
+    node.sequencer().completions.push(Completion { term, ticket, fate: ProposalResult::Discarded });
     let response = answer(waiting).await.expect("an answer, not a closed connection");
     let refusals = match response {
         Response::Refused(refusal) => vec![refusal],
@@ -73,7 +73,7 @@ async fn a_discarded_proposal_is_refused_as_certainly_not_written() {
 async fn the_end_of_another_terms_proposal_is_not_told() {
     let (node, gate, mut waiting, ticket, term) = with_a_proposal_in_flight(22).await;
     let other = Term(term.0 + 1);
-    node.sequencer().completions.push(Completion { term: other, ticket, fate: Fate::Discarded });
+    node.sequencer().completions.push(Completion { term: other, ticket, fate: ProposalResult::Discarded });
     node.sequencer().applied();
     assert!(waiting.try_recv().is_err(), "still waiting for its own");
     gate.open();
@@ -241,7 +241,7 @@ fn only_an_end_txn_that_ended_its_transaction_counts_as_a_commit() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let page = recorder.handle();
     metrics::with_local_recorder(&recorder, || {
-        let meters = Meters::default();
+        let meters = LogMetrics::default();
         let pair = crate::types::ProducerIdAndEpoch { producer_id: 1, epoch: 0 };
         for response in [Response::Refused(Refusal::ProducerFenced), Response::Ended(pair)] {
             let (sender, _receiver) = oneshot::channel();

@@ -10,7 +10,7 @@ use super::*;
 use crate::log::cluster::membership::{Changed, MembershipError};
 use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
-use crate::log::peers::message::{self, Answer, Ask, Class, Discovered, Hello, Standing};
+use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, Hello, PeerRequest};
 use crate::log::raft::types::Proposal;
 use crate::state::command::{Command, Entry, FeatureLevel};
 
@@ -44,7 +44,7 @@ impl Cluster {
     }
 }
 
-/// Answers hellos and [`Ask::Discover`] as a build of peer protocol 2 does, and stores nothing.
+/// Answers hellos and [`PeerRequest::Discover`] as a build of peer protocol 2 does, and stores nothing.
 struct OldNode {
     address: String,
     control_connections: Arc<AtomicU64>,
@@ -63,7 +63,7 @@ impl OldNode {
         };
         let address = listener.local_addr().unwrap().to_string();
         let node = entry::Node { rpc: address.clone(), ..entry::Node::default() };
-        let standing = Standing::Invited(of.log.node.identity.cluster_id);
+        let standing = ClusterStatus::Invited(of.log.node.identity.cluster_id);
         let me = Discovered { node_id, process: [2; 16], node, seeds: Vec::new(), standing };
         let control_connections = Arc::new(AtomicU64::new(0));
         let counter = control_connections.clone();
@@ -86,7 +86,7 @@ impl OldNode {
         frame::write(&mut writer, message::WELCOME, 0, &[]).await.ok()?;
         counter.fetch_add(u64::from(hello.class == Class::Control), Ordering::Relaxed);
         let request = reader.next().await.ok()?.filter(|frame| frame.kind == message::ASK)?;
-        (message::decode::<Ask>(request.body).unwrap().0 == Ask::Discover).then_some(())?;
+        (message::decode::<PeerRequest>(request.body).unwrap().0 == PeerRequest::Discover).then_some(())?;
         let answer = message::encode(&Answer::Discovered(me), None);
         frame::write(&mut writer, message::ANSWER, request.id, &answer).await.ok().map(drop)
     }

@@ -12,7 +12,9 @@ use proptest::sample::Index;
 use crate::log::cluster::membership::Change;
 use crate::log::entry::{self, Node};
 use crate::log::peers::frame::{self, FrameReader};
-use crate::log::peers::message::{self, Answer, Ask, Ballot, Class, Discovered, Founding, Hello, Standing};
+use crate::log::peers::message::{
+    self, Answer, Ballot, Class, ClusterStatus, Discovered, Hello, Invitation, PeerRequest,
+};
 use crate::log::raft::types::{self, Proposal, RaftEntry, Vote, log_id};
 use crate::segments::Offer;
 use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
@@ -56,20 +58,20 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         directory: [0; 16],
     };
     let raw = types::encode_vote(&vote).to_vec();
-    let founding = Founding { cluster_id: [1; 16], members: [(1, node())].into() };
+    let founding = Invitation { cluster_id: [1; 16], members: [(1, node())].into() };
     let offer = Offer { index: LogIndex(7), term: Term(1), manifest_bytes: 100 };
     let members =
         message::Members { at: (1, 2), voters: vec![BTreeSet::from([1, 2])], nodes: [(1, "a:1".into())].into() };
-    let standing = Standing::Formed([1; 16], members);
+    let standing = ClusterStatus::Formed([1; 16], members);
     let (seeds, process) = (vec!["a:1".into(), "b:1".into()], [3; 16]);
     let bodies = [
         message::encode_append(&append, &[1, 3]),
         vec![message::encode_appended(&Err(StreamAppendError::Conflict(id)))],
         message::encode(&hello, None),
-        message::encode(&Ask::Vote(Ballot { vote: raw.clone(), last: Some((1, 2)), transfer: false }), None),
-        message::encode(&Ask::Found(founding), None),
-        message::encode(&Ask::Offer { vote: raw, offer, from: 1, address: "a:1".into() }, None),
-        message::encode(&Ask::Change(Change::Move { id: 1, node: node() }), Some(Bytes::from_static(b"more"))),
+        message::encode(&PeerRequest::Vote(Ballot { vote: raw.clone(), last: Some((1, 2)), transfer: false }), None),
+        message::encode(&PeerRequest::Found(founding), None),
+        message::encode(&PeerRequest::Offer { vote: raw, offer, from: 1, address: "a:1".into() }, None),
+        message::encode(&PeerRequest::Change(Change::Move { id: 1, node: node() }), Some(Bytes::from_static(b"more"))),
         message::encode(&Answer::Discovered(Discovered { node_id: 1, process, node: node(), seeds, standing }), None),
     ];
     bodies.map(|pieces| pieces.concat()).into()
@@ -85,7 +87,7 @@ proptest! {
             let _ = message::decode_append(body.clone());
             let _ = message::decode_appended(body.clone());
             let _ = message::decode::<Hello>(body.clone());
-            let _ = message::decode::<Ask>(body.clone());
+            let _ = message::decode::<PeerRequest>(body.clone());
             let _ = message::decode::<Answer>(body.clone());
         });
         prop_assert!(held < HELD_MAX, "{held} bytes held for {}", body.len());

@@ -22,7 +22,7 @@ mod world;
 
 use clients::Session;
 use oracle::Counts;
-use relay::Fate;
+use relay::ProposalResult;
 use rng::Rng;
 use world::{FOUNDERS, World, Wrap};
 
@@ -63,8 +63,8 @@ enum Fault {
     Delay { from: usize, to: usize, ms: u64, for_ms: u64 },
     Hold { from: usize, to: usize, for_ms: u64 },
     Isolate { who: Who, way: Way, for_ms: u64 },
-    Doom { from: usize, to: usize, fate: Fate },
-    DoomAll { who: Who, fate: Fate },
+    Doom { from: usize, to: usize, fate: ProposalResult },
+    DoomAll { who: Who, fate: ProposalResult },
     Cuts { per_mille: u64, for_ms: u64 },
     Kill { who: Who, silent: bool, for_ms: u64 },
     KillAll { for_ms: u64 },
@@ -92,7 +92,7 @@ fn fault(rng: &mut Rng, kind: u64) -> Fault {
     let to = (from + other) % FOUNDERS;
     let who = who(rng);
     let for_ms = if rng.chance(700) { rng.between(50, 700) } else { rng.between(700, 2_500) };
-    let fate = [Fate::Cut, Fate::Reset, Fate::Lost][rng.index(3)];
+    let fate = [ProposalResult::Cut, ProposalResult::Reset, ProposalResult::Lost][rng.index(3)];
     match kind {
         0 => Fault::Delay { from, to, ms: rng.between(2, 120), for_ms },
         1 => Fault::Hold { from, to, for_ms },

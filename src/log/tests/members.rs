@@ -6,7 +6,7 @@ use super::cluster::{Cluster, node_options};
 use super::*;
 use crate::log::cluster::membership::{Changed, MembershipError};
 use crate::log::cluster::overview::MemberView;
-use crate::log::peers::message::Standing;
+use crate::log::peers::message::ClusterStatus;
 
 impl Cluster {
     /// Starts a node with an empty disk that is given one node as its seed, and asks the others too; its place.
@@ -105,7 +105,7 @@ async fn a_node_is_replaced_by_adding_one_and_removing_the_other() {
     cluster.produce(b"after").await;
     cluster.agree(leader).await;
     assert!(gone.log.status().applied < cluster.node(leader).log.status().applied);
-    assert!(matches!(gone.log.node.peers.discovered().standing, Standing::Removed(_)), "it vouches for nobody");
+    assert!(matches!(gone.log.node.peers.discovered().standing, ClusterStatus::Removed(_)), "it vouches for nobody");
     gone.log.shutdown().await;
     cluster.stop().await;
 }
@@ -141,7 +141,7 @@ async fn a_member_that_was_away_when_a_node_was_added_does_not_make_it_a_removed
     }
     cluster.restart(away).await;
     let knows = cluster.node(away).log.node.peers.discovered().standing;
-    assert!(matches!(&knows, Standing::Formed(_, members) if members.nodes.len() == 3), "{knows:?}");
+    assert!(matches!(&knows, ClusterStatus::Formed(_, members) if members.nodes.len() == 3), "{knows:?}");
     assert!(!cluster.node(new).log.node.membership.is_removed().await);
     cluster.stop().await;
 }

@@ -9,7 +9,7 @@ use crate::log::cluster::membership::Change;
 use crate::log::entry::Stored;
 use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
-use crate::log::peers::message::{self, Answer, Ask, Class, Hello};
+use crate::log::peers::message::{self, Answer, Class, Hello, PeerRequest};
 use crate::state::command::{Command, FeatureLevel};
 use crate::types::{RecordBatch, records};
 
@@ -200,7 +200,7 @@ fn node_json_of_version_1_is_read_and_gets_a_directory_id() {
 #[derive(Default)]
 struct Decoded {
     hellos: Vec<Hello>,
-    requests: Vec<Ask>,
+    requests: Vec<PeerRequest>,
     answers: Vec<Answer>,
     entries: Vec<RaftEntry>,
 }
@@ -251,14 +251,14 @@ async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
     assert!(matches!(
         &requests[..],
         [
-            Ask::Vote(_),
-            Ask::PreVote(_),
-            Ask::TransferLeader { .. },
-            Ask::Discover,
-            Ask::Found(founding),
-            Ask::Change(Change::Move { id: 1, .. }),
-            Ask::Overview,
-            Ask::Removed,
+            PeerRequest::Vote(_),
+            PeerRequest::PreVote(_),
+            PeerRequest::TransferLeader { .. },
+            PeerRequest::Discover,
+            PeerRequest::Found(founding),
+            PeerRequest::Change(Change::Move { id: 1, .. }),
+            PeerRequest::Overview,
+            PeerRequest::Removed,
         ] if founding.members.keys().eq(&[1, 2])
     ));
     assert!(answers.contains(&Answer::TakingOver) && answers.contains(&Answer::Founded), "{answers:?}");

@@ -38,7 +38,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             around_small_groups: None,
         };
         let (wal, recovered) = Wal::open(disk.clone(), wal_options).unwrap();
-        let (fatal, meters) = (Fatal::default(), Arc::new(Meters::default()));
+        let (fatal, meters) = (Fatal::default(), Arc::new(LogMetrics::default()));
         // A cache of nothing: whatever is written is read from files.
         let store = LogStore::new(wal, &recovered, 0, Default::default(), fatal.clone(), meters.clone()).unwrap();
         let segment_options = SegmentOptions {

@@ -16,8 +16,8 @@ fn all(count: usize) -> Vec<(Named, Wanted)> {
     (0..count).map(|partition| (named(partition as i32), wanted(0))).collect()
 }
 
-fn fetch(id: i32, epoch: i32, partitions: Vec<(Named, Wanted)>) -> Asked {
-    Asked { id, epoch, by_id: false, partitions, forgotten: Vec::new() }
+fn fetch(id: i32, epoch: i32, partitions: Vec<(Named, Wanted)>) -> SessionRequest {
+    SessionRequest { id, epoch, by_id: false, partitions, forgotten: Vec::new() }
 }
 
 /// Answers with this high watermark in every partition; the id, and the partitions that are told of.
@@ -28,7 +28,7 @@ fn answer(
     now: Instant,
 ) -> Result<(i32, Vec<i32>), SessionError> {
     let mut answers: Vec<i32> = asked.iter().map(|((_, partition), _)| *partition).collect();
-    let told = |_: &i32| Told { high_watermark, log_start_offset: 0, records: false, insists: false };
+    let told = |_: &i32| PartitionSummary { high_watermark, log_start_offset: 0, records: false, insists: false };
     let id = sessions.answer(context, asked.into_iter(), &mut answers, told, now)?;
     Ok((id, answers))
 }
@@ -109,7 +109,7 @@ fn a_fetch_that_waits_while_its_session_loses_all_partitions_is_refused() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 2, now).unwrap();
     let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
-    let nothing = Asked { forgotten: vec![named(0), named(1)], ..fetch(id, 2, Vec::new()) };
+    let nothing = SessionRequest { forgotten: vec![named(0), named(1)], ..fetch(id, 2, Vec::new()) };
     let (context, asked) = sessions.begin(nothing, now).unwrap();
     assert!(matches!(context, FetchContext::Sessionless) && asked.is_empty());
     assert_eq!(answer(&sessions, waits, 7, now), Err(SessionError::Epoch));

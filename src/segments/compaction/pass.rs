@@ -15,7 +15,7 @@ use crate::segments::format::walk::{Fault, Rules, Walk};
 use crate::segments::manifest::is_no_space;
 use crate::segments::repair::damage::is_damage;
 use crate::segments::writer::queue::Job;
-use crate::types::records::{Keyed, Sifted, each_key, sift};
+use crate::types::records::{Filtered, Keyed, each_key, sift};
 use crate::types::{Key, RecordBatch, keys::KEY_BYTES};
 
 /// How long to wait for disk space, or for the cancellation that follows a topic's deletion.
@@ -195,7 +195,7 @@ impl<'a> Passes<'a> {
             let position = batches.place().position;
             let Some(batch) = self.next(at, &mut batches)? else { break };
             let left = self.filter_batch(at, &batch, until);
-            if out.is_none() && left == Sifted::Whole {
+            if out.is_none() && left == Filtered::Whole {
                 continue;
             }
             let out = match &mut out {
@@ -203,9 +203,9 @@ impl<'a> Passes<'a> {
                 none => none.insert(self.begin_draft(at, position)?),
             };
             let left = match &left {
-                Sifted::Whole => &batch,
-                Sifted::Part(part) => part,
-                Sifted::Nothing => continue,
+                Filtered::Whole => &batch,
+                Filtered::Part(part) => part,
+                Filtered::Nothing => continue,
             };
             self.moved += left.size_bytes() as u64;
             out.push(left).map_err(Stopped::Write)?;
@@ -259,7 +259,7 @@ impl<'a> Passes<'a> {
 
     /// Returns what remains of a batch, by the rules of Kafka's `Cleaner.shouldRetainRecord`. No batch is kept to
     /// preserve producer state, because that state is replicated separately.
-    fn filter_batch(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Sifted {
+    fn filter_batch(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Filtered {
         let Compacted { by, horizon_ms, .. } = self.sources[at].segment.compacted;
         let tombstones_go = by > 0 && horizon_ms <= self.work.pending.now_ms && !self.unread;
         let base = batch.base_offset();
@@ -275,7 +275,7 @@ impl<'a> Passes<'a> {
         // A batch that cannot be decoded is kept.
         sift(batch, COMPACTION_UNPACKED_BYTES_MAX, stays).unwrap_or_else(|_| {
             self.unread = true;
-            Sifted::Whole
+            Filtered::Whole
         })
     }
 

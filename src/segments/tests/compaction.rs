@@ -455,7 +455,7 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 #[derive(Clone, Debug)]
-enum Pace {
+enum RateController {
     GoOn,
     Flush,
     Settle,
@@ -464,14 +464,14 @@ enum Pace {
     PowerCut,
 }
 
-fn pace() -> impl Strategy<Value = Pace> {
+fn pace() -> impl Strategy<Value = RateController> {
     prop_oneof![
-        8 => Just(Pace::GoOn),
-        2 => Just(Pace::Flush),
-        3 => Just(Pace::Settle),
-        2 => Just(Pace::Checkpoint),
-        1 => Just(Pace::Restart),
-        1 => Just(Pace::PowerCut),
+        8 => Just(RateController::GoOn),
+        2 => Just(RateController::Flush),
+        3 => Just(RateController::Settle),
+        2 => Just(RateController::Checkpoint),
+        1 => Just(RateController::Restart),
+        1 => Just(RateController::PowerCut),
     ]
 }
 
@@ -542,22 +542,22 @@ fn assert_compacted(world: &World, of: TopicPartition) {
 }
 
 /// A replica at its own pace; at the end all is compacted and checkpointed, and nobody reads.
-fn replica(seed: u64, steps: &[Step], paces: &[Pace]) -> World {
+fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
     let mut world = World::new(seed);
     for (step, pace) in steps.iter().zip(paces.iter().cycle()) {
         world.apply(step.effects.clone());
         world.publish();
         match pace {
-            Pace::GoOn => {}
-            Pace::Flush => world.flush(),
-            Pace::Settle => assert!(world.settle()),
-            Pace::Checkpoint => world.checkpoint().unwrap(),
-            Pace::Restart => {
+            RateController::GoOn => {}
+            RateController::Flush => world.flush(),
+            RateController::Settle => assert!(world.settle()),
+            RateController::Checkpoint => world.checkpoint().unwrap(),
+            RateController::Restart => {
                 let disk = world.disk.clone();
                 world.segments.close();
                 world = world.reopen(disk);
             }
-            Pace::PowerCut => {
+            RateController::PowerCut => {
                 let survivor = world.disk.crash();
                 world = world.reopen(survivor);
             }

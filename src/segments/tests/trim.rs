@@ -295,7 +295,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 /// What one replica does between two entries and the other does not.
 #[derive(Clone, Debug)]
-enum Pace {
+enum RateController {
     GoOn,
     Flush,
     Checkpoint,
@@ -303,13 +303,13 @@ enum Pace {
     PowerCut,
 }
 
-fn pace() -> impl Strategy<Value = Pace> {
+fn pace() -> impl Strategy<Value = RateController> {
     prop_oneof![
-        8 => Just(Pace::GoOn),
-        3 => Just(Pace::Flush),
-        2 => Just(Pace::Checkpoint),
-        1 => Just(Pace::Restart),
-        1 => Just(Pace::PowerCut),
+        8 => Just(RateController::GoOn),
+        3 => Just(RateController::Flush),
+        2 => Just(RateController::Checkpoint),
+        1 => Just(RateController::Restart),
+        1 => Just(RateController::PowerCut),
     ]
 }
 
@@ -362,22 +362,22 @@ fn steps_of(ops: &[Op]) -> Vec<Step> {
 }
 
 /// A replica at its own pace; at the end everything is checkpointed and nobody reads.
-fn replica(seed: u64, steps: &[Step], paces: &[Pace]) -> World {
+fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
     let mut world = World::new(seed);
     for (step, pace) in steps.iter().zip(paces.iter().cycle()) {
         world.settings = step.settings.clone();
         world.apply(step.effects.clone());
         world.publish();
         match pace {
-            Pace::GoOn => {}
-            Pace::Flush => world.flush(),
-            Pace::Checkpoint => world.checkpoint().unwrap(),
-            Pace::Restart => {
+            RateController::GoOn => {}
+            RateController::Flush => world.flush(),
+            RateController::Checkpoint => world.checkpoint().unwrap(),
+            RateController::Restart => {
                 let disk = world.disk.clone();
                 world.segments.close();
                 world = world.reopen(disk);
             }
-            Pace::PowerCut => {
+            RateController::PowerCut => {
                 let survivor = world.disk.crash();
                 world = world.reopen(survivor);
             }

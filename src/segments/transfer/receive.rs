@@ -55,7 +55,7 @@ pub struct TransferProgress {
 
 /// An outstanding request for a piece. It must be passed to [`Incoming::got`] or [`Incoming::lost`].
 #[derive(Clone, Copy, Debug)]
-pub struct Asked {
+pub struct PieceRequest {
     /// The request to send.
     pub want: Want,
     /// The position of its file in `Incoming::plans`.
@@ -138,7 +138,7 @@ pub struct Incoming {
     plans: Vec<Plan>,
     /// The first plan that still has pieces to request.
     next: usize,
-    again: Vec<Asked>,
+    again: Vec<PieceRequest>,
     progress: TransferProgress,
     /// Keeps compaction from replacing the local segments that the transfer relies on.
     hold: Hold,
@@ -203,14 +203,14 @@ impl Incoming {
     }
 
     /// Returns the next piece to request. Returns None if none is left, or the rest depends on outstanding requests.
-    pub fn wants(&mut self) -> Option<Asked> {
+    pub fn wants(&mut self) -> Option<PieceRequest> {
         if let Some(again) = self.again.pop() {
             return Some(again);
         }
         if self.manifest_requested < self.offer.manifest_bytes {
             let want = self.want(Name::Manifest, self.manifest_requested, self.offer.manifest_bytes, true);
             self.manifest_requested += u64::from(want.len);
-            return Some(Asked { want, plan: 0 });
+            return Some(PieceRequest { want, plan: 0 });
         }
         while let Some(plan) = self.plans.get(self.next) {
             if plan.requested < plan.len {
@@ -222,7 +222,7 @@ impl Incoming {
                 let name = Name::of(plan.of, plan.segment.name(), plan.kind);
                 let want = self.want(name, plan.requested, split, bytes);
                 self.plans[self.next].requested += u64::from(want.len);
-                return Some(Asked { want, plan: self.next });
+                return Some(PieceRequest { want, plan: self.next });
             }
             self.next += 1;
         }
@@ -230,7 +230,7 @@ impl Incoming {
     }
 
     /// Queues a failed request to be sent again.
-    pub fn lost(&mut self, asked: Asked) {
+    pub fn lost(&mut self, asked: PieceRequest) {
         self.again.push(asked);
     }
 
@@ -239,7 +239,7 @@ impl Incoming {
     /// # Errors
     /// If the piece does not match the request ([`Piece::answers`]), a completed file is not what was offered, or a
     /// file cannot be written. The transfer cannot continue after an error.
-    pub fn got(&mut self, asked: &Asked, piece: &Piece) -> Result<(), SegmentError> {
+    pub fn got(&mut self, asked: &PieceRequest, piece: &Piece) -> Result<(), SegmentError> {
         let want = &asked.want;
         let len = u64::from(want.len);
         if !piece.answers(want) {
@@ -269,7 +269,7 @@ impl Incoming {
             let from = own.as_ref().map_or(Some(&file), |own| own.as_ref().ok());
             let read = from.is_some_and(|from| read_exact(from, &mut here, want.position).is_ok());
             if !read || crc32c(&here) != piece.crc {
-                self.again.push(Asked { want: Want { bytes: true, ..*want }, ..*asked });
+                self.again.push(PieceRequest { want: Want { bytes: true, ..*want }, ..*asked });
                 return Ok(());
             }
             if own.is_some() {

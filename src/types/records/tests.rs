@@ -4,12 +4,12 @@ use super::*;
 const ALL: [(Option<&str>, Option<&str>); 5] =
     [(Some("a"), Some("1")), (None, Some("2")), (Some("b"), None), (Some("a"), Some("3")), (Some("c"), Some("4"))];
 
-fn sifted(of: &RecordBatch, drop: &[i64]) -> Sifted {
+fn sifted(of: &RecordBatch, drop: &[i64]) -> Filtered {
     sift(of, 1 << 20, |keyed| !drop.contains(&keyed.offset_delta)).expect("real records")
 }
 
-fn part(of: Sifted) -> RecordBatch {
-    let Sifted::Part(batch) = of else { panic!("{of:?}") };
+fn part(of: Filtered) -> RecordBatch {
+    let Filtered::Part(batch) = of else { panic!("{of:?}") };
     batch
 }
 
@@ -25,8 +25,8 @@ fn what_stays_keeps_its_offset_its_time_and_its_codec() {
         assert_eq!((left.codec(), left.last_offset_delta(), left.record_count()), (codec, 4, 2));
         assert_eq!((left.base_timestamp(), left.max_timestamp()), (1_000, 1_003));
         assert!(left.is_whole());
-        assert_eq!(sifted(&whole, &[]), Sifted::Whole);
-        assert_eq!(sifted(&whole, &[0, 1, 2, 3, 4]), Sifted::Nothing);
+        assert_eq!(sifted(&whole, &[]), Filtered::Whole);
+        assert_eq!(sifted(&whole, &[0, 1, 2, 3, 4]), Filtered::Nothing);
     }
 }
 

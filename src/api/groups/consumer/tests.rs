@@ -69,7 +69,7 @@ fn of(topic: u8, partition: i32) -> TopicPartition {
 fn an_assignment_is_told_by_topic_and_left_out_where_it_is_as_before() {
     let assignment = Some(vec![of(1, 0), of(1, 2), of(2, 1)]);
     let status =
-        ConsumerGroupStanding { member_id: "m".into(), member_epoch: 4, heartbeat_interval_ms: 5_000, assignment };
+        ConsumerGroupStatus { member_id: "m".into(), member_epoch: 4, heartbeat_interval_ms: 5_000, assignment };
     for version in 0..=1 {
         let mut body = bytes::BytesMut::new();
         heartbeat_response(status.clone()).encode(&mut body, version).unwrap();
@@ -80,7 +80,7 @@ fn an_assignment_is_told_by_topic_and_left_out_where_it_is_as_before() {
             topics.into_iter().map(|topic| (topic.topic_id.into_bytes()[0], topic.partitions)).collect();
         assert_eq!(topics, [(1, vec![0, 2]), (2, vec![1])]);
     }
-    assert_eq!(heartbeat_response(ConsumerGroupStanding { assignment: None, ..status }).assignment, None);
+    assert_eq!(heartbeat_response(ConsumerGroupStatus { assignment: None, ..status }).assignment, None);
 }
 
 #[test]

@@ -24,12 +24,12 @@ fn partition(start: i64, end: i64) -> Partition {
     Partition { log_start_offset: Offset(start), next_offset: Offset(end), ..Partition::default() }
 }
 
-fn window(log: &[(u64, i64)], kept: Kept, committed: i64, now_ms: i64) -> Window {
+fn window(log: &[(u64, i64)], kept: RetentionLimits, committed: i64, now_ms: i64) -> Window {
     let partition = partition(0, 10 * log.len() as i64);
     PartitionSegments::new(kept, &partition, &segments(log), now_ms).window(Offset(committed), None)
 }
 
-const BY_AGE: Kept = Kept { ms: 50, bytes: -1 };
+const BY_AGE: RetentionLimits = RetentionLimits { ms: 50, bytes: -1 };
 
 #[test]
 fn age_counts_from_the_youngest_segment_up_to_the_one_with_the_record() {
@@ -48,17 +48,17 @@ fn age_counts_from_the_youngest_segment_up_to_the_one_with_the_record() {
 #[test]
 fn size_counts_the_segments_behind_the_one_with_the_record() {
     let log = [(100, 300), (70, 200), (40, 900)];
-    let at = |committed| window(&log, Kept { ms: -1, bytes: 150 }, committed, 0);
+    let at = |committed| window(&log, RetentionLimits { ms: -1, bytes: 150 }, committed, 0);
     assert_eq!((at(0).left_bytes, at(0).left_ms), (Some(40), None));
     assert_eq!(at(10).left_bytes, Some(110));
     assert_eq!((at(29).left_bytes, at(29).left_ratio()), (Some(150), Some(1.0)));
-    assert_eq!(window(&log, Kept { ms: -1, bytes: 100 }, 0, 0).left_bytes, Some(0));
+    assert_eq!(window(&log, RetentionLimits { ms: -1, bytes: 100 }, 0, 0).left_bytes, Some(0));
 }
 
 #[test]
 fn where_size_may_remove_what_is_in_front_the_own_segment_counts() {
     let log = [(100, 300), (100, 200), (100, 900)];
-    let found = window(&log, Kept { ms: 50, bytes: 1_000 }, 10, 210);
+    let found = window(&log, RetentionLimits { ms: 50, bytes: 1_000 }, 10, 210);
     assert_eq!((found.newest_ms, found.left_ms), (Some(200), Some(40)));
     assert_eq!(found.left_ratio(), Some(0.8), "less than what size leaves");
 }
@@ -66,7 +66,7 @@ fn where_size_may_remove_what_is_in_front_the_own_segment_counts() {
 #[test]
 fn what_nobody_waits_for_and_what_stays_for_ever_have_no_end() {
     let log = [(100, 300)];
-    for (kept, committed) in [(BY_AGE, 10), (BY_AGE, 11), (Kept::ALL, 0)] {
+    for (kept, committed) in [(BY_AGE, 10), (BY_AGE, 11), (RetentionLimits::ALL, 0)] {
         let found = window(&log, kept, committed, 99_999);
         assert_eq!((found.left_ms, found.left_bytes, found.left_ratio()), (None, None, None), "{kept:?} {committed}");
         assert_eq!(found.lost_records, 0);
@@ -78,7 +78,7 @@ fn what_nobody_waits_for_and_what_stays_for_ever_have_no_end() {
 fn records_in_front_of_the_logs_start_are_lost() {
     let partition = partition(20, 30);
     let facts = &segments(&[(100, 300), (100, 200), (100, 900)])[2..];
-    for kept in [BY_AGE, Kept::ALL] {
+    for kept in [BY_AGE, RetentionLimits::ALL] {
         let found = PartitionSegments::new(kept, &partition, facts, 310).window(Offset(7), None);
         assert_eq!((found.lost_records, found.lag_records, found.left_ms), (13, 23, Some(0)));
         assert_eq!((found.left_bytes, found.left_ratio()), (Some(0), Some(0.0)));
@@ -96,14 +96,15 @@ fn a_record_that_no_segment_holds_yet_counts_by_its_batch() {
     assert_eq!(age(&[], Some(290)), Some(290));
     assert_eq!(age(&old, Some(290)), Some(300), "what is in front must go first");
     assert_eq!(age(&old, Some(305)), Some(305));
-    let by_size_too = PartitionSegments::new(Kept { ms: 50, bytes: 500 }, &partition, &old, 310);
+    let by_size_too = PartitionSegments::new(RetentionLimits { ms: 50, bytes: 500 }, &partition, &old, 310);
     let found = by_size_too.window(Offset(11), Some(290));
     assert_eq!((found.newest_ms, found.left_bytes), (Some(290), Some(500)));
     // Segments that went since the state was looked at, with the record in them.
     let gone = PartitionSegments::new(BY_AGE, &partition, &[], 310).window(Offset(11), None);
     assert_eq!((gone.newest_ms, gone.left_ms), (None, Some(0)));
     let behind = SegmentFacts { base: Offset(12), next: Offset(20), ..old[0] };
-    let gone = PartitionSegments::new(Kept { ms: 50, bytes: 500 }, &partition, &[behind], 310).window(Offset(11), None);
+    let gone = PartitionSegments::new(RetentionLimits { ms: 50, bytes: 500 }, &partition, &[behind], 310)
+        .window(Offset(11), None);
     assert_eq!((gone.newest_ms, gone.left_ms, gone.left_bytes), (None, Some(0), Some(0)));
 }
 
@@ -122,7 +123,7 @@ proptest! {
         later_ms in 0i64..500,
     ) {
         let committed = committed % (10 * log.len() as i64);
-        let kept = Kept { ms: kept_ms, bytes: kept_bytes };
+        let kept = RetentionLimits { ms: kept_ms, bytes: kept_bytes };
         let found = window(&log, kept, committed, now_ms);
         let mut then = segments(&log);
         then.last_mut().unwrap().bytes += grows;
@@ -202,7 +203,7 @@ fn told(machine: &Machine, only: &Only) -> (Vec<Told>, Asked) {
         let committed = committed.expect("these are").0;
         all.push((group.to_owned(), topic.name.clone(), partition, committed, window.left_ms, window.lost_records));
     };
-    let asked = asked(|facts_at| each((machine, Kept::ALL), 130, only, facts_at, look));
+    let asked = asked(|facts_at| each((machine, RetentionLimits::ALL), 130, only, facts_at, look));
     all.sort();
     (all, asked)
 }
@@ -217,7 +218,7 @@ fn unstarted(machine: &Machine, only: &Only) -> (Unstarted, Asked) {
         assert_eq!((found.committed, window.lost_records), (None, 0));
         all.push((group.to_owned(), topic.name.clone(), partition, window.left_ms, window.lag_records));
     };
-    let asked = asked(|facts_at| others = each_unstarted((machine, Kept::ALL), 130, only, facts_at, look));
+    let asked = asked(|facts_at| others = each_unstarted((machine, RetentionLimits::ALL), 130, only, facts_at, look));
     ((all, others), asked)
 }
 

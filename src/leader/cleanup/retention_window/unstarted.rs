@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use super::{FactsAt, Found, Only, Window, found, is_at_risk, segments_of, window_not_at_risk};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
-use crate::leader::Kept;
+use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::group_offsets::GroupOffsetsState;
 use crate::state::topics::Topic;
@@ -34,7 +34,7 @@ impl<'a> Read<'a> {
 /// Like [`super::each`], but visits the [`RETENTION_WINDOWS_MAX`] most urgent unstarted partitions. Returns how many
 /// were left out.
 pub fn each_unstarted<'a>(
-    (machine, node): (&'a Machine, Kept),
+    (machine, node): (&'a Machine, RetentionLimits),
     now_ms: i64,
     only: &Only,
     facts_at: FactsAt<'_>,
@@ -75,14 +75,14 @@ fn read<'a>(machine: &'a Machine, only: &Only) -> BTreeMap<TopicId, Read<'a>> {
 /// Returns the unstarted partitions, smallest remaining window first. Each yields at least one row, so the list is cut
 /// to the row limit.
 fn most_urgent(
-    (machine, node): (&Machine, Kept),
+    (machine, node): (&Machine, RetentionLimits),
     now_ms: i64,
     topics: &BTreeMap<TopicId, Read<'_>>,
     facts_at: FactsAt<'_>,
 ) -> Vec<(TopicPartition, Window)> {
     let mut all = Vec::new();
     for (id, read) in topics {
-        let kept = Kept::by(node, machine, read.topic);
+        let kept = RetentionLimits::by(node, machine, read.topic);
         for (number, partition) in (0..).zip(&read.topic.partitions) {
             let of = TopicPartition { topic: *id, partition: number };
             if read.unstarted(of).next().is_none() {

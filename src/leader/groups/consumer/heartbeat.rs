@@ -19,6 +19,10 @@ use crate::leader::request::Caller;
 use crate::state::Machine;
 use crate::types::{Now, Refusal, TopicPartition};
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
+
 /// Epoch of a member that joins.
 const JOINS: i32 = 0;
 /// Epoch of a member that leaves.
@@ -67,7 +71,7 @@ impl ConsumerGroupHeartbeat {
 
 /// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumerGroupStanding {
+pub struct ConsumerGroupStatus {
     /// Its id.
     pub member_id: Arc<str>,
     /// Its epoch from now on.
@@ -92,7 +96,7 @@ impl Groups {
         caller: &Caller,
         request: ConsumerGroupHeartbeat,
         out: &mut Vec<Action>,
-    ) -> Result<ConsumerGroupStanding, Refusal> {
+    ) -> Result<ConsumerGroupStatus, Refusal> {
         let id = Arc::clone(&request.group);
         if matches!(request.member_epoch, LEAVES | AWAY) {
             let left = self.with_consumers(now, &id, out, |group, cx| leave(group, &request, cx));
@@ -170,7 +174,7 @@ fn heartbeat(
     caller: &Caller,
     request: ConsumerGroupHeartbeat,
     cx: &mut Context<'_>,
-) -> Result<ConsumerGroupStanding, Refusal> {
+) -> Result<ConsumerGroupStatus, Refusal> {
     let send_assignment = request.member_epoch == JOINS || request.is_full();
     admit(group, machine, caller, &request, cx)?;
     let member_id = request.member_id;
@@ -192,7 +196,7 @@ fn heartbeat(
     let session_ms = u64::try_from(cx.settings.group_consumer_session_timeout_ms).unwrap_or(1);
     cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + session_ms);
     let member = group.members.get(&member_id).ok_or(Refusal::UnknownMemberId)?;
-    Ok(ConsumerGroupStanding {
+    Ok(ConsumerGroupStatus {
         member_epoch: member.epoch,
         heartbeat_interval_ms: cx.settings.group_consumer_heartbeat_interval_ms,
         assignment: (send_assignment || reassigned).then(|| member.assigned.keys().copied().collect()),
@@ -331,7 +335,7 @@ fn leave(
     group: &mut ConsumerGroup,
     request: &ConsumerGroupHeartbeat,
     cx: &mut Context<'_>,
-) -> Result<ConsumerGroupStanding, Refusal> {
+) -> Result<ConsumerGroupStatus, Refusal> {
     let member_id = Arc::clone(&group.validate(&request.member_id, request.instance_id.as_ref())?.id);
     if request.member_epoch == AWAY {
         cx.shared.writes.mark_member(&group.id, &member_id);
@@ -343,7 +347,7 @@ fn leave(
         remove_members(group, std::slice::from_ref(&member_id), cx);
     }
     let member_epoch = request.member_epoch;
-    Ok(ConsumerGroupStanding { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None })
+    Ok(ConsumerGroupStatus { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None })
 }
 
 /// Removes members that did not ask to leave.

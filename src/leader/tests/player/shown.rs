@@ -2,7 +2,7 @@
 
 use super::Player;
 use crate::leader::request::*;
-use crate::leader::transactions::describe::Standing;
+use crate::leader::transactions::describe::TransactionStatus;
 use crate::state::command::{
     Appended, Command, Compact, DeletedOffsets, Gap, GroupOffsets, OffsetWrite, Trim, TxnFence, TxnStep,
 };
@@ -107,7 +107,7 @@ impl Player {
     }
 
     /// Times as milliseconds before now.
-    fn standing(&self, standing: Standing) -> String {
+    fn standing(&self, standing: TransactionStatus) -> String {
         let since = standing.since_ms.map(|since| format!(" since {} ms", self.now.wall_ms - since));
         let (pair, phase) = (standing.producer, standing.phase);
         format!("{phase:?} as {}/{}{}", pair.producer_id, pair.epoch, since.unwrap_or_default())

@@ -19,7 +19,7 @@ fn node(id: u64) -> Node {
 }
 
 /// What the node `id` says; the one that asks has process `MINE`.
-fn says(id: u64, seeds: &[&str], standing: Standing) -> (String, io::Result<Discovered>) {
+fn says(id: u64, seeds: &[&str], standing: ClusterStatus) -> (String, io::Result<Discovered>) {
     let process = if id == 1 { MINE } else { [id as u8; 16] };
     let seeds: Vec<String> = seeds.iter().map(|seed| (*seed).to_owned()).collect();
     (format!("n{id}:1"), Ok(Discovered { node_id: id, process, node: node(id), seeds, standing }))
@@ -28,7 +28,7 @@ fn says(id: u64, seeds: &[&str], standing: Standing) -> (String, io::Result<Disc
 const ALL: [&str; 3] = ["n1:1", "n2:1", "n3:1"];
 
 fn empty(id: u64) -> (String, io::Result<Discovered>) {
-    says(id, &ALL, Standing::Empty)
+    says(id, &ALL, ClusterStatus::Empty)
 }
 
 fn waits(verdict: Verdict) -> String {
@@ -49,17 +49,17 @@ fn the_lowest_id_founds_once_all_seeds_agree() {
 fn nothing_is_founded_while_a_seed_is_missing_or_thinks_otherwise() {
     let gone = ("n3:1".to_owned(), Err(io::Error::from(io::ErrorKind::ConnectionRefused)));
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), empty(2), gone])).contains("n3:1"));
-    let other = says(3, &["n3:1"], Standing::Empty);
+    let other = says(3, &["n3:1"], ClusterStatus::Empty);
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), empty(2), other])).contains("other seeds"));
-    let invited = says(3, &ALL, Standing::Invited([7; 16]));
+    let invited = says(3, &ALL, ClusterStatus::Invited([7; 16]));
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), empty(2), invited])).contains("being invited"));
-    let stranger = seeker(4, &["n1:1"]).decide([4; 16], vec![says(1, &["n1:1"], Standing::Empty)]);
+    let stranger = seeker(4, &["n1:1"]).decide([4; 16], vec![says(1, &["n1:1"], ClusterStatus::Empty)]);
     assert!(waits(stranger).contains("not one of them"));
 }
 
 #[test]
 fn two_nodes_with_one_id_are_refused() {
-    let (address, twin) = says(1, &ALL, Standing::Empty);
+    let (address, twin) = says(1, &ALL, ClusterStatus::Empty);
     let twin = twin.map(|twin| Discovered { process: [9; 16], ..twin });
     let verdict = seeker(1, &ALL).decide(MINE, vec![empty(1), (address, twin), empty(3)]);
     assert!(matches!(&verdict, Verdict::Refuse(why) if why.contains("--node-id")), "{verdict:?}");
@@ -69,7 +69,7 @@ fn two_nodes_with_one_id_are_refused() {
 fn formed(id: u64, at: u64, voters: &[u64]) -> (String, io::Result<Discovered>) {
     let nodes = voters.iter().map(|id| (*id, format!("n{id}:1"))).collect();
     let members = Members { at: (1, at), voters: vec![voters.iter().copied().collect()], nodes };
-    says(id, &ALL, Standing::Formed([8; 16], members))
+    says(id, &ALL, ClusterStatus::Formed([8; 16], members))
 }
 
 fn silent(id: u64) -> (String, io::Result<Discovered>) {
@@ -118,7 +118,7 @@ fn without_a_majority_of_the_newest_voters_nothing_is_joined() {
     // Of both sets while they change.
     let (address, answer) = formed(1, 5, &[1, 2, 3]);
     let answer = answer.map(|mut answer| {
-        let Standing::Formed(_, members) = &mut answer.standing else { panic!("formed") };
+        let ClusterStatus::Formed(_, members) = &mut answer.standing else { panic!("formed") };
         members.at = (1, 6);
         members.voters.push([3, 4, 5].into());
         answer
@@ -128,9 +128,9 @@ fn without_a_majority_of_the_newest_voters_nothing_is_joined() {
 
 #[test]
 fn a_removed_node_says_nothing_about_its_cluster() {
-    let removed = says(2, &ALL, Standing::Removed([8; 16]));
+    let removed = says(2, &ALL, ClusterStatus::Removed([8; 16]));
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), removed, empty(3)])).contains("was removed"));
-    let removed = says(2, &ALL, Standing::Removed([8; 16]));
+    let removed = says(2, &ALL, ClusterStatus::Removed([8; 16]));
     let verdict = seeker(4, &ALL).decide([4; 16], vec![removed, formed(3, 5, &[1, 3]), formed(1, 5, &[1, 3])]);
     assert_eq!(verdict, Verdict::Join([8; 16]));
 }
@@ -139,7 +139,7 @@ fn a_removed_node_says_nothing_about_its_cluster() {
 fn seeds_of_different_clusters_are_not_joined() {
     let (address, other) = formed(3, 5, &[3]);
     let other = other.map(|mut other| {
-        let Standing::Formed(cluster, _) = &mut other.standing else { panic!("formed") };
+        let ClusterStatus::Formed(cluster, _) = &mut other.standing else { panic!("formed") };
         *cluster = [7; 16];
         other
     });

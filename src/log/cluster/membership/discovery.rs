@@ -6,7 +6,7 @@ use super::Membership;
 use crate::log::peers::ANSWER_WITHIN;
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::Link;
-use crate::log::peers::message::{Answer, Ask, Class, Discovered};
+use crate::log::peers::message::{Answer, Class, Discovered, PeerRequest};
 
 /// How often the query is tried before a node to be added counts as unreachable.
 const FIND_TRIES: u32 = 3;
@@ -31,7 +31,7 @@ impl Membership {
 
     async fn find_once(&self, id: Option<u64>, address: &str) -> io::Result<(Discovered, Capabilities)> {
         let mut link = Link::open(self.peers.clone(), id, address, Class::Control).await?;
-        match link.ask(&Ask::Discover, None, ANSWER_WITHIN).await?.0 {
+        match link.ask(&PeerRequest::Discover, None, ANSWER_WITHIN).await?.0 {
             Answer::Discovered(discovered) => Ok((discovered, link.agreement().peer)),
             other => Err(io::Error::other(format!("{other:?}"))),
         }

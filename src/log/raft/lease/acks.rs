@@ -25,52 +25,56 @@ use crate::log::entry::Node;
 use crate::log::raft::types::TypeConfig;
 use crate::types::Term;
 
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{LeaseClient as Witness, LeaseNetwork as Witnessed};
+
 type Answers<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<Answers<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
 /// A network factory whose clients renew the lease.
 #[derive(Clone, Debug)]
-pub struct Witnessed<F> {
+pub struct LeaseNetwork<F> {
     network: F,
     lease: Arc<Lease>,
 }
 
-impl<F> Witnessed<F> {
+impl<F> LeaseNetwork<F> {
     /// Wraps `network`.
     pub fn new(network: F, lease: Arc<Lease>) -> Self {
         Self { network, lease }
     }
 }
 
-impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for Witnessed<F> {
-    type Network = Witness<F::Network>;
+impl<F: RaftNetworkFactory<TypeConfig>> RaftNetworkFactory<TypeConfig> for LeaseNetwork<F> {
+    type Network = LeaseClient<F::Network>;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Self::Network {
         let client = self.network.new_client(target, node).await;
-        Witness { client, target, lease: self.lease.clone() }
+        LeaseClient { client, target, lease: self.lease.clone() }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Self::Network {
         let client = self.network.new_heartbeat_client(target, node).await;
-        Witness { client, target, lease: self.lease.clone() }
+        LeaseClient { client, target, lease: self.lease.clone() }
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &Node) -> Self::Network {
         let client = self.network.new_snapshot_client(target, node).await;
-        Witness { client, target, lease: self.lease.clone() }
+        LeaseClient { client, target, lease: self.lease.clone() }
     }
 }
 
 /// A client of one peer that reports accepted appends to the lease.
 #[derive(Debug)]
-pub struct Witness<N> {
+pub struct LeaseClient<N> {
     client: N,
     target: u64,
     lease: Arc<Lease>,
 }
 
-impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for Witness<N> {
+impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for LeaseClient<N> {
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> Opening<'s>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -95,13 +99,13 @@ impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for Witness<N> 
     }
 }
 
-impl<N: NetBackoff<TypeConfig>> NetBackoff<TypeConfig> for Witness<N> {
+impl<N: NetBackoff<TypeConfig>> NetBackoff<TypeConfig> for LeaseClient<N> {
     fn backoff(&self) -> Option<Backoff> {
         self.client.backoff()
     }
 }
 
-impl<N: NetVote<TypeConfig>> NetVote<TypeConfig> for Witness<N> {
+impl<N: NetVote<TypeConfig>> NetVote<TypeConfig> for LeaseClient<N> {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
@@ -119,7 +123,7 @@ impl<N: NetVote<TypeConfig>> NetVote<TypeConfig> for Witness<N> {
     }
 }
 
-impl<N: NetSnapshot<TypeConfig>> NetSnapshot<TypeConfig> for Witness<N> {
+impl<N: NetSnapshot<TypeConfig>> NetSnapshot<TypeConfig> for LeaseClient<N> {
     type SnapshotData = N::SnapshotData;
 
     async fn full_snapshot(
@@ -133,7 +137,7 @@ impl<N: NetSnapshot<TypeConfig>> NetSnapshot<TypeConfig> for Witness<N> {
     }
 }
 
-impl<N: NetTransferLeader<TypeConfig>> NetTransferLeader<TypeConfig> for Witness<N> {
+impl<N: NetTransferLeader<TypeConfig>> NetTransferLeader<TypeConfig> for LeaseClient<N> {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,

@@ -33,7 +33,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 
 /// What becomes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum ProposalResult {
     /// It works.
     Live,
     /// The next bytes on it arrive in part, then it ends.
@@ -67,7 +67,7 @@ struct Way {
 struct Connection {
     from: usize,
     to: usize,
-    fate: watch::Sender<Fate>,
+    fate: watch::Sender<ProposalResult>,
 }
 
 struct State {
@@ -144,14 +144,16 @@ impl Net {
     }
 
     /// What becomes of the connections between two nodes, or of all of one if it is named twice.
-    pub(super) fn doom(&self, a: usize, b: usize, fate: Fate) {
+    pub(super) fn doom(&self, a: usize, b: usize, fate: ProposalResult) {
         let mut state = self.state.lock();
         state.connections.retain(|connection| connection.strong_count() > 0);
         for connection in state.connections.iter().filter_map(Weak::upgrade) {
             let (from, to) = (connection.from, connection.to);
             let meant = if a == b { from == a || to == a } else { (from, to) == (a, b) || (from, to) == (b, a) };
             if meant {
-                let live = |now: &mut Fate| *now == Fate::Live && std::mem::replace(now, fate) == Fate::Live;
+                let live = |now: &mut ProposalResult| {
+                    *now == ProposalResult::Live && std::mem::replace(now, fate) == ProposalResult::Live
+                };
                 if connection.fate.send_if_modified(live) {
                     self.troubled.fetch_add(1, Ordering::Relaxed);
                 }
@@ -185,7 +187,7 @@ impl Net {
             return;
         }
         self.opened.fetch_add(1, Ordering::Relaxed);
-        let connection = Arc::new(Connection { from, to, fate: watch::Sender::new(Fate::Live) });
+        let connection = Arc::new(Connection { from, to, fate: watch::Sender::new(ProposalResult::Live) });
         self.state.lock().connections.push(Arc::downgrade(&connection));
         let ((near_in, near_out), (far_in, far_out)) = (stream.into_split(), target.into_split());
         let there = self.carry(&connection, (from, to), near_in, far_out);
@@ -203,7 +205,7 @@ impl Net {
     ) {
         let mut fate = connection.fate.subscribe();
         let mut over = connection.fate.subscribe();
-        let over = over.wait_for(|fate| matches!(fate, Fate::Reset | Fate::Ended));
+        let over = over.wait_for(|fate| matches!(fate, ProposalResult::Reset | ProposalResult::Ended));
         let carrying = async {
             let mut buffer = vec![0; 16 << 10];
             loop {
@@ -211,21 +213,21 @@ impl Net {
                 self.passes(from, to).await;
                 let now = *fate.borrow_and_update();
                 if read == 0 {
-                    if now != Fate::Lost {
+                    if now != ProposalResult::Lost {
                         let _ = writer.shutdown().await;
                     }
                     return;
                 }
-                if now == Fate::Lost {
+                if now == ProposalResult::Lost {
                     continue;
                 }
                 if let Some(part) = self.cuts(now, read) {
                     let _ = writer.write_all(&buffer[..part]).await;
-                    connection.fate.send_replace(Fate::Ended);
+                    connection.fate.send_replace(ProposalResult::Ended);
                     return;
                 }
                 if writer.write_all(&buffer[..read]).await.is_err() {
-                    connection.fate.send_replace(Fate::Ended);
+                    connection.fate.send_replace(ProposalResult::Ended);
                     return;
                 }
             }
@@ -233,7 +235,7 @@ impl Net {
         tokio::select! {
             biased;
             fate = over => {
-                if fate.is_ok_and(|fate| *fate == Fate::Reset) {
+                if fate.is_ok_and(|fate| *fate == ProposalResult::Reset) {
                     let _ = writer.as_ref().set_zero_linger();
                 }
             }
@@ -242,14 +244,14 @@ impl Net {
     }
 
     /// How much of a chunk still arrives, if it is cut.
-    fn cuts(&self, fate: Fate, read: usize) -> Option<usize> {
+    fn cuts(&self, fate: ProposalResult, read: usize) -> Option<usize> {
         let mut state = self.state.lock();
         let per_mille = state.cuts_per_mille;
-        let by_chance = fate == Fate::Live && state.rng.chance(per_mille);
+        let by_chance = fate == ProposalResult::Live && state.rng.chance(per_mille);
         if by_chance {
             self.troubled.fetch_add(1, Ordering::Relaxed);
         }
-        (by_chance || fate == Fate::Cut).then(|| state.rng.index(read))
+        (by_chance || fate == ProposalResult::Cut).then(|| state.rng.index(read))
     }
 
     /// Waits for as long as bytes take in that direction now.

@@ -64,7 +64,7 @@ impl Rig {
     /// Cuts a node's power. Returns a copy of its disk.
     pub fn kill(&mut self, at: usize) -> FaultyDisk {
         self.net.door(at, Door::Closed);
-        self.net.doom(at, at, Fate::Reset);
+        self.net.doom(at, at, ProposalResult::Reset);
         self.nodes[at].take().expect("it runs").log.node.sequencer.stop();
         let survivors = self.disks[at].crash();
         self.disks[at] = survivors.crash();

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::super::*;
 use super::oracle::{Oracle, View};
-use super::relay::{Door, Fate, NODES_MAX, Net};
+use super::relay::{Door, NODES_MAX, Net, ProposalResult};
 use super::rng::Rng;
 use crate::types::Offset;
 
@@ -174,7 +174,7 @@ impl World {
         node.log.node.sequencer.stop();
         drop(slots);
         self.net.door(at, if silent { Door::Silent } else { Door::Closed });
-        self.net.doom(at, at, if silent { Fate::Lost } else { Fate::Reset });
+        self.net.doom(at, at, if silent { ProposalResult::Lost } else { ProposalResult::Reset });
         self.note(format_args!("node {} is killed{}", at + 1, if silent { ", silently" } else { "" }));
         drop(node);
     }

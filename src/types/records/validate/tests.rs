@@ -4,13 +4,13 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::testing::fuzz::{cases, damage, damaged, held_by};
-use crate::types::codec::{Packing, packed, packed_like};
+use crate::types::codec::{CodecChoice, packed, packed_like};
 use crate::types::keys::sample::{batch_of, put_varint, record};
 use crate::types::records::each_key;
 
 /// Returns a batch of these records. Snappy is framed in small blocks, as Java's producer sends it.
 fn batch(codec: i16, records: &[Vec<u8>]) -> RecordBatch {
-    let body = packed(Packing { codec, level: None }, &records.concat()).unwrap();
+    let body = packed(CodecChoice { codec, level: None }, &records.concat()).unwrap();
     batch_of((-1, -1), -1, false, 0, records).repacked(codec, &body)
 }
 
