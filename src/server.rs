@@ -29,7 +29,7 @@ use crate::config::address::Address;
 use crate::config::listeners::Listener;
 use crate::config::logging::FATAL;
 use crate::config::reload::{Read, Reload};
-use crate::config::settings::Settings;
+use crate::config::settings::{Settings, bytes};
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
 use crate::log::{Log, LogError, LogOptions, Member};
@@ -37,8 +37,7 @@ use crate::net::NetSettings;
 use crate::read::Reader;
 use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
-pub(crate) use options::leader_settings;
-use options::{bytes, net_settings, segment_options, staging_settings};
+use options::{net_settings, segment_options};
 
 /// How long pending responses may take during a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
@@ -310,12 +309,12 @@ fn open_storage(
         checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
         runs_first: settings.threads_realtime,
         feature_level_max: settings.feature_level_max().into(),
-        staging: staging_settings(settings),
+        staging: settings.into(),
         raft_timing: crate::log::RaftTiming {
             heartbeat_interval: Duration::from_millis(settings.raft_heartbeat_interval_ms.unsigned_abs()),
             election_timeout: Duration::from_millis(settings.raft_election_timeout_ms.unsigned_abs()),
         },
-        ..LogOptions::new(data_dir, me, leader_settings(settings))
+        ..LogOptions::new(data_dir, me, settings.into())
     };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
@@ -329,7 +328,7 @@ fn enable_reload(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
     let (log, running) = (log.clone(), api.settings.running.clone());
     reload.start(Box::new(move |settings, changes| {
         crate::net::log_slower_than(settings.slow_request_ms.unsigned_abs());
-        log.change_settings(leader_settings(settings), settings.recovery_bytes_per_second.unsigned_abs());
+        log.change_settings(settings.into(), settings.recovery_bytes_per_second.unsigned_abs());
         log.allow_feature_level(settings.feature_level_max().into());
         let mut running = running.write();
         for (name, value) in changes {

@@ -444,6 +444,11 @@ fn integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, Co
     }
 }
 
+/// Converts a setting to `usize`. Parsing has checked that it is not negative.
+pub(crate) fn bytes(setting: i64) -> usize {
+    usize::try_from(setting).unwrap_or(usize::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

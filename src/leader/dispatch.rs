@@ -10,7 +10,7 @@ use crate::types::{LogIndex, Refusal};
 impl Leader {
     /// Routes a request while this node leads.
     pub(super) fn dispatch(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
-        if self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX && may_propose(&request) {
+        if self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX && request.may_propose() {
             return match request {
                 Request::Produce(produce) => self.produce_later(cx, token, &produce),
                 _ => cx.reply(token, Response::Refused(Refusal::Overloaded)),
@@ -78,7 +78,7 @@ impl Leader {
         index: LogIndex,
         outcome: Outcome,
     ) {
-        self.dedupe.settled(ticket);
+        self.produces.dedupe.settled(ticket);
         match purpose {
             Purpose::Produce(slots) => self.produce_applied(cx, ticket, slots, outcome),
             Purpose::ProducerId(token) => {
@@ -90,11 +90,11 @@ impl Leader {
             Purpose::Step(id) => self.step_applied(cx, &id, ticket, (index, &outcome)),
             Purpose::OffsetCommit(token, group, refused) => {
                 Self::offset_commit_applied(cx, token, refused, outcome);
-                self.commits.settled(&group, ticket);
+                self.offsets.commits.settled(&group, ticket);
                 self.answer_fetches(cx);
             }
             Purpose::LateOffsetCommit(group) => {
-                self.commits.settled(&group, ticket);
+                self.offsets.commits.settled(&group, ticket);
                 self.answer_fetches(cx);
             }
             Purpose::Topics(token) => {
@@ -125,7 +125,7 @@ impl Leader {
 
     /// Handles a proposal of this term that will never be applied.
     pub(super) fn was_discarded(&mut self, cx: &mut EventContext<'_>, ticket: Ticket, purpose: Purpose) {
-        self.dedupe.settled(ticket);
+        self.produces.dedupe.settled(ticket);
         match purpose {
             Purpose::Produce(slots) => {
                 self.settle_produce(cx.machine, ticket);
@@ -137,7 +137,7 @@ impl Leader {
             Purpose::Expire => self.expired(cx, false),
             Purpose::OffsetCommit(token, group, _) => {
                 cx.reply(token, Response::Refused(Refusal::NotLeader));
-                self.commits.settled(&group, ticket);
+                self.offsets.commits.settled(&group, ticket);
                 self.answer_fetches(cx);
             }
             Purpose::ProducerId(token)
@@ -148,7 +148,7 @@ impl Leader {
                 cx.reply(token, Response::Refused(Refusal::NotLeader));
             }
             Purpose::LateOffsetCommit(group) => {
-                self.commits.settled(&group, ticket);
+                self.offsets.commits.settled(&group, ticket);
                 self.answer_fetches(cx);
             }
             Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, None),
@@ -167,7 +167,7 @@ impl Leader {
             Purpose::Begin(id) => self.begin_timed_out(cx, id, ticket),
             Purpose::Step(id) => self.step_timed_out(cx, id, ticket),
             Purpose::OffsetCommit(_, group, _) => {
-                self.commits.timed_out(ticket);
+                self.offsets.commits.timed_out(ticket);
                 self.answer_fetches(cx);
                 self.proposals.put_back(ticket, Purpose::LateOffsetCommit(group.clone()));
             }
@@ -189,7 +189,7 @@ impl Leader {
         }
         let purpose = match purpose {
             Purpose::Produce(slots) => {
-                self.unknown_produces.insert(ticket);
+                self.produces.unknown.insert(ticket);
                 let no_waiters = slots.iter().map(|_| Vec::new()).collect();
                 self.produce_failed(cx, slots, Refusal::FateUnknown);
                 Purpose::Produce(no_waiters)
@@ -236,36 +236,5 @@ impl Purpose {
             | Purpose::FeatureLevel
             | Purpose::Nothing => None,
         }
-    }
-}
-
-/// Returns whether a request adds proposals of its own. Group membership has a separate bound.
-fn may_propose(request: &Request) -> bool {
-    match request {
-        Request::JoinGroup(_)
-        | Request::SyncGroup(_)
-        | Request::Heartbeat(_)
-        | Request::LeaveGroup(_)
-        | Request::ConsumerGroupHeartbeat(_)
-        | Request::OffsetFetch(_)
-        | Request::ListGroups
-        | Request::DescribeGroups(_)
-        | Request::DescribeConsumerGroups(_)
-        | Request::ListTransactions
-        | Request::DescribeTransactions(_) => false,
-        Request::Produce(_)
-        | Request::InitProducerId(_)
-        | Request::AddPartitionsToTxn(_)
-        | Request::AddOffsetsToTxn(_)
-        | Request::TxnOffsetCommit(_)
-        | Request::EndTxn(_)
-        | Request::OffsetCommit(_)
-        | Request::DeleteGroups(_)
-        | Request::DeleteOffsets(_)
-        | Request::CreateTopics(_)
-        | Request::DeleteTopics(_)
-        | Request::DeleteRecords(_)
-        | Request::CreatePartitions(_)
-        | Request::AlterConfigs(_) => true,
     }
 }

@@ -30,14 +30,16 @@ pub mod outbox;
 mod produce;
 mod proposals;
 pub mod request;
+mod settings;
+mod stats;
 pub mod transactions;
 
 // The paths of earlier releases.
 #[doc(hidden)]
 pub use self::{cleanup::retention_window as windows, transactions::describe as inspect};
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+pub use settings::LeaderSettings;
+pub use stats::{GroupCounts, LeaderStats};
 
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
@@ -74,83 +76,6 @@ pub enum Action {
     ReplyConfirmed(Token, Response, Refusal),
     /// Writes an outbox event to the server log.
     Note(OutboxNote),
-}
-
-/// The broker settings that the leader uses.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LeaderSettings {
-    /// `transaction.max.timeout.ms`.
-    pub transaction_max_timeout_ms: i32,
-    /// The entry size limit. A transaction that stages more bytes than this is logged.
-    pub entry_bytes_max: usize,
-    /// The memory budget of all in-memory transactions. A transaction that grows beyond it is logged.
-    pub staged_bytes_max: usize,
-    /// Every open transaction is logged: `katomic.txn.staging=replicated`.
-    pub replicated_staging: bool,
-    /// `group.min.session.timeout.ms`.
-    pub group_min_session_timeout_ms: i32,
-    /// `group.max.session.timeout.ms`.
-    pub group_max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`.
-    pub group_initial_rebalance_delay_ms: i32,
-    /// `group.max.size`.
-    pub group_max_size: usize,
-    /// `group.consumer.session.timeout.ms`.
-    pub group_consumer_session_timeout_ms: i32,
-    /// `group.consumer.heartbeat.interval.ms`.
-    pub group_consumer_heartbeat_interval_ms: i32,
-    /// `group.consumer.max.size`.
-    pub group_consumer_max_size: usize,
-    /// `offset.metadata.max.bytes`.
-    pub offset_metadata_max_bytes: usize,
-    /// `producer.id.expiration.ms`.
-    pub producer_id_expiration_ms: i64,
-    /// `transactional.id.expiration.ms`.
-    pub transactional_id_expiration_ms: i64,
-    /// `offsets.retention.minutes`, in milliseconds.
-    pub offsets_retention_ms: i64,
-    /// `log.retention.ms` (or `.minutes`, or `.hours`) for topics that set none; −1 means unlimited.
-    pub log_retention_ms: i64,
-    /// `log.retention.bytes` for topics that set none; −1 means unlimited.
-    pub log_retention_bytes: i64,
-    /// `message.max.bytes` for topics that set no limit of their own.
-    pub message_max_bytes: u32,
-    /// Settings of the fused outbox.
-    pub outbox: OutboxSettings,
-}
-
-/// The values that metrics report for one group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupCounts {
-    /// The group id.
-    pub id: Arc<str>,
-    /// The number of members.
-    pub members: usize,
-    /// The generation of a classic group, or the assignment epoch of a consumer group.
-    pub generation: i32,
-}
-
-/// Counters and gauges for metrics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeaderStats {
-    /// Transactions whose commit was applied.
-    pub committed: u64,
-    /// Transactions that the client aborted.
-    pub aborted: u64,
-    /// Transactions that timed out.
-    pub timed_out: u64,
-    /// Requests refused because the producer was fenced.
-    pub fenced: u64,
-    /// Begin, step and commit entries applied.
-    pub raft_entries: u64,
-    /// Gauge: open stages.
-    pub open: u64,
-    /// Gauge: bytes of all open stages.
-    pub staged_bytes: u64,
-    /// Gauge: when the oldest open stage was opened (monotonic ms), if there is one.
-    pub oldest_open_mono_ms: Option<u64>,
-    /// Records of deduplicated topics that were dropped as duplicates.
-    pub duplicates: u64,
 }
 
 /// Whether this node serves requests as the leader.
@@ -199,16 +124,8 @@ pub struct Leader {
     transactions: transactions::Transactions,
     placement: transactions::placement::Placement,
     aborts: transactions::aborts::Aborts,
-    admission: produce::sequences::Admission,
-    dedupe: produce::dedupe::Dedupe,
-    /// Plain Produce requests that wait for entries.
-    calls: BTreeMap<Token, produce::ProduceCall>,
-    /// Produce proposals that timed out. A retry of their batches gets `FateUnknown` at once.
-    unknown_produces: BTreeSet<Ticket>,
-    /// OffsetFetches that wait for an EndTxn or an OffsetCommit.
-    fetches: Vec<groups::offsets::Fetching>,
-    /// OffsetCommits in flight.
-    commits: groups::offsets::Commits,
+    produces: produce::Produces,
+    offsets: groups::offsets::OffsetRequests,
     earlier_terms: transactions::connections::EarlierTerms,
     groups: Groups,
     expiry: cleanup::expiry::Expiry,
@@ -231,12 +148,8 @@ impl Leader {
             transactions: transactions::Transactions::default(),
             placement: transactions::placement::Placement::default(),
             aborts: transactions::aborts::Aborts::default(),
-            admission: produce::sequences::Admission::default(),
-            dedupe: produce::dedupe::Dedupe::default(),
-            calls: BTreeMap::new(),
-            unknown_produces: BTreeSet::new(),
-            fetches: Vec::new(),
-            commits: groups::offsets::Commits::default(),
+            produces: produce::Produces::default(),
+            offsets: groups::offsets::OffsetRequests::default(),
             earlier_terms: transactions::connections::EarlierTerms::default(),
             expiry: cleanup::expiry::Expiry::default(),
             deletion_time: cleanup::clock_guard::DeletionTime::default(),
@@ -288,25 +201,13 @@ impl Leader {
                 refuse(token, Refusal::FateUnknown);
             }
         }
-        for token in std::mem::take(&mut self.calls).into_keys() {
-            refuse(token, Refusal::FateUnknown);
-        }
-        for transaction in std::mem::take(&mut self.transactions).by_id.into_values() {
-            let acks = transaction.stage.into_iter().flat_map(|mut stage| stage.take_acks());
-            acks.for_each(|(token, _)| refuse(token, Refusal::FateUnknown));
-            let waiters = transaction.pending_end.into_iter().flat_map(|pending_end| pending_end.waiters);
-            waiters.for_each(|token| refuse(token, Refusal::FateUnknown));
-            transaction.queue.into_iter().for_each(|queued| refuse(queued.token, Refusal::NotLeader));
-        }
+        self.produces.end_term(&mut refuse);
+        self.transactions.end_term(&mut refuse);
         self.end_outbox().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
-        std::mem::take(&mut self.fetches).into_iter().for_each(|fetching| refuse(fetching.token, Refusal::NotLeader));
+        self.offsets.end_term(&mut refuse);
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
         self.handover = transactions::handover::HandoverState::NotStarted;
         self.placement = transactions::placement::Placement::default();
-        self.admission.clear();
-        self.dedupe.clear();
-        self.commits = groups::offsets::Commits::default();
-        self.unknown_produces.clear();
         self.expiry = cleanup::expiry::Expiry::default();
         self.earlier_terms.term_ended();
         if matches!(self.role, Role::Leading(_)) {
@@ -410,35 +311,15 @@ impl Leader {
     /// Returns when [`Leader::handle_timeout`] is due next (monotonic ms), if ever.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let Role::Leading(_) = self.role else { return None };
-        let stage = self.transactions.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
+        let stage = self.transactions.next_timeout_ms();
         let flush = self.outbox.next_deadline_ms();
         let placement = [self.transactions.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()];
         [stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms].into_iter().chain(placement).flatten().min()
     }
 
-    /// Returns the metric values of every group that has members or a generation.
-    pub fn group_counts(&self) -> impl Iterator<Item = GroupCounts> {
-        let of = |id: &Arc<str>, members, generation| GroupCounts { id: Arc::clone(id), members, generation };
-        let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
-        let consumers = self.groups.consumers();
-        classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
-    }
-
     /// Returns the client of a group member, or `None` if the member is unknown.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.groups.client_of(&member.group, &member.member_id)
-    }
-
-    /// Returns counters and gauges for metrics.
-    pub fn stats(&self) -> LeaderStats {
-        let oldest = self.transactions.by_number.values().next();
-        let oldest = oldest.and_then(|id| self.transactions.by_id.get(id)).and_then(|oldest| oldest.stage.as_ref());
-        LeaderStats {
-            open: self.transactions.by_number.len() as u64,
-            staged_bytes: (self.transactions.usage.memory_bytes + self.transactions.usage.logged_bytes) as u64,
-            oldest_open_mono_ms: oldest.map(|stage| stage.opened_ms),
-            ..self.stats
-        }
     }
 }
 

@@ -4,6 +4,10 @@
 //! ([`RecordBatch::check`](crate::types::RecordBatch::check)). Each request gets one response, whose parts are in the
 //! order of the request's parts.
 
+mod classes;
+pub(super) mod consumer_group;
+pub(super) mod transactions;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,11 +15,10 @@ use bytes::Bytes;
 
 pub use super::groups::consumer::assignor::Assignor;
 pub use super::groups::consumer::describe::{DescribedConsumer, DescribedConsumerGroup};
-pub use super::groups::consumer::heartbeat::{ConsumerGroupHeartbeat, ConsumerGroupStatus};
-pub use super::groups::consumer::subscriptions::TopicPattern;
-pub use super::transactions::describe::{DescribedTransaction, ListedTransactions};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
 use crate::types::{ConnectionId, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
+pub use consumer_group::{ConsumerGroupHeartbeat, ConsumerGroupStatus, TopicPattern};
+pub use transactions::{DescribedTransaction, ListedTransactions};
 
 // The names of earlier releases.
 #[doc(hidden)]

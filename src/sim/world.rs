@@ -78,26 +78,16 @@ pub enum Staging {
 /// Settings of the leader: short times, so that a run meets them.
 pub fn settings() -> LeaderSettings {
     LeaderSettings {
-        transaction_max_timeout_ms: 900_000,
-        message_max_bytes: 1_048_588,
         entry_bytes_max: 600,
         staged_bytes_max: 64 << 20,
-        replicated_staging: false,
         group_min_session_timeout_ms: 500,
-        group_max_session_timeout_ms: 1_800_000,
         group_initial_rebalance_delay_ms: 50,
         group_max_size: 100,
-        group_consumer_session_timeout_ms: 45_000,
-        group_consumer_heartbeat_interval_ms: 5_000,
         group_consumer_max_size: 100,
-        offset_metadata_max_bytes: 4_096,
-        producer_id_expiration_ms: 86_400_000,
-        transactional_id_expiration_ms: 604_800_000,
-        offsets_retention_ms: 604_800_000,
         log_retention_ms: -1,
-        log_retention_bytes: -1,
         // Clients opt in by a `client.id` that starts with `outbox.`.
         outbox: OutboxSettings { fused: true, flush_ms: 300, ..OutboxSettings::default() },
+        ..LeaderSettings::default()
     }
 }
 

@@ -15,13 +15,10 @@ use uuid::Uuid;
 
 use super::*;
 use crate::api::cluster::metadata::sample;
-use crate::config::Mode;
-use crate::config::settings::Settings;
 use crate::disk::Disk;
 use crate::disk::faulty::FaultyDisk;
 use crate::log::{LogOptions, LogStatus, Member};
 use crate::segments::{SegmentOptions, Segments};
-use crate::server::leader_settings;
 use crate::types::{ConnectionId, LogIndex, Term};
 
 const NOT_LEADER: i16 = 6;
@@ -44,7 +41,7 @@ pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
         };
         let (segments, checkpoint) = Segments::open(disk.clone(), segments).unwrap();
         let me = Member { node_id: 1, host: "host-1".into(), port: 9092, ..Member::default() };
-        let options = LogOptions::new(PathBuf::from("/data"), me, leader_settings(&Settings::for_mode(Mode::Dev)));
+        let options = LogOptions::new(PathBuf::from("/data"), me, Default::default());
         let reader = Reader::new(segments.clone(), 10);
         let waiting = reader.clone();
         let wake: crate::log::raft::state_machine::Wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
-use crate::leader::transactions::Transaction;
 use crate::leader::{EventContext, Leader};
 use crate::state::command::{Command, Expire};
 use crate::types::TopicPartition;
@@ -156,12 +155,8 @@ impl Leader {
     }
 
     fn idle_transactional_ids(&self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<String> {
-        let in_use = |id: &str| {
-            let transaction = self.transactions.by_id.get(id);
-            transaction.is_some_and(|transaction| transaction.live().is_some() || transaction.pending_end.is_some())
-        };
         let ids = cx.machine.transactions().iter();
-        let idle = ids.filter(|(id, state)| state.last_used_ms < since_ms && !in_use(id));
+        let idle = ids.filter(|(id, state)| state.last_used_ms < since_ms && !self.transactions.is_in_use(id));
         idle.take_while(|(id, _)| list.takes(id.len())).map(|(id, _)| id.to_owned()).collect()
     }
 
@@ -180,7 +175,7 @@ impl Leader {
                 // rejoined yet after a leader change.
                 if old.peek().is_some()
                     && cx.now.mono_ms >= self.expiry.offsets_from_ms
-                    && !self.transactions.by_group.contains_key(group)
+                    && !self.transactions.has_offsets_of(group)
                     && self.groups.get(group).is_none_or(|group| group.is_stable() && group.is_of_consumers())
                     && let Some(reads) = self.groups.reads(group)
                 {
@@ -195,7 +190,7 @@ impl Leader {
             if let Some(last) = last {
                 last_members_ms.insert(name, last);
             } else if cx.now.mono_ms >= self.expiry.offsets_from_ms
-                && !self.transactions.by_group.contains_key(group)
+                && !self.transactions.has_offsets_of(group)
                 && !list.full
             {
                 let old = state.offsets.iter().filter(|(_, committed)| committed.committed_ms < since_ms);
@@ -252,11 +247,8 @@ impl Leader {
         }
         let known = cx.machine.transactions();
         for id in std::mem::take(&mut self.expiry.expiring) {
-            let busy = |transaction: &Transaction| {
-                transaction.live().is_some() || transaction.pending_end.is_some() || !transaction.queue.is_empty()
-            };
-            if known.get(&id).is_none() && self.transactions.by_id.get(&id).is_some_and(|found| !busy(found)) {
-                self.transactions.by_id.remove(&id);
+            if known.get(&id).is_none() {
+                self.transactions.forget_if_idle(&id);
             }
         }
     }

@@ -74,7 +74,7 @@ impl Leader {
             if deleted.len() >= limits::DELETED_PER_ENTRY_MAX || bytes + id.len() > limits::DELETED_NAME_BYTES_MAX {
                 return Err(Refusal::Overloaded);
             }
-            if self.transactions.by_group.contains_key(id) {
+            if self.transactions.has_offsets_of(id) {
                 return Err(Refusal::NonEmptyGroup);
             }
             let stored = cx.machine.groups().get(id);

@@ -65,8 +65,10 @@ impl Groups {
     /// Returns the client of a member, or `None` if the member is unknown.
     pub(in crate::leader) fn client_of(&self, group: &str, member_id: &str) -> Option<Client> {
         let ((principal, client_id), host) = match self.consumers.get(group) {
-            Some(group) => group.members.get(member_id).map(|member| (member.client(), &member.host))?,
-            None => self.table.get(group)?.members.get(member_id).map(|member| (member.client(), &member.host))?,
+            Some(group) => group.members.get(member_id).map(|member| (member.client(), &member.client.host))?,
+            None => {
+                self.table.get(group)?.members.get(member_id).map(|member| (member.client(), &member.client.host))?
+            }
         };
         Some(Client { principal, client_id, host: Arc::clone(host) })
     }
@@ -87,13 +89,13 @@ impl Groups {
         if let Some(group) = self.consumers.get(group) {
             let member = group.members.get(member_id)?;
             let session_timeout_ms = u64::try_from(self.settings.group_consumer_session_timeout_ms).unwrap_or(0);
-            let (host, assigned) = (Arc::clone(&member.host), named(machine, member));
+            let (host, assigned) = (Arc::clone(&member.client.host), named(machine, member));
             return Some(Synced { host, session_timeout_ms, assigned, may_be_armed: false });
         }
         let group = self.table.get(group)?;
         let member = group.members.get(member_id).filter(|_| !group.pending_sync.contains(member_id))?;
         Some(Synced {
-            host: Arc::clone(&member.host),
+            host: Arc::clone(&member.client.host),
             session_timeout_ms: member.session_timeout_ms,
             assigned: assigned(group, member)?,
             may_be_armed: true,

@@ -22,6 +22,7 @@ pub mod consumer;
 pub(super) mod consumer_protocol;
 pub(super) mod offsets;
 mod stored;
+mod stored_member;
 pub(crate) mod timers;
 mod validate;
 pub mod view;

@@ -11,9 +11,7 @@ use std::sync::Arc;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Caller, FetchedOffset, OffsetCommit, OffsetFetch, Response, Token};
-use crate::leader::transactions::stage::Stage;
 use crate::leader::transactions::writes::check_offset;
-use crate::leader::transactions::{PendingEndKind, Transaction};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, GroupOffsets, OffsetWrite, Outcome};
@@ -82,6 +80,22 @@ pub(in crate::leader) struct Fetching {
     pub after: Ticket,
 }
 
+/// The OffsetCommit and OffsetFetch requests in progress.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct OffsetRequests {
+    /// OffsetFetches that wait for an EndTxn or an OffsetCommit.
+    fetches: Vec<Fetching>,
+    /// OffsetCommits in flight.
+    pub commits: Commits,
+}
+
+impl OffsetRequests {
+    /// Refuses the waiting OffsetFetches, and forgets the commits in flight.
+    pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
+        std::mem::take(self).fetches.into_iter().for_each(|fetching| refuse(fetching.token, Refusal::NotLeader));
+    }
+}
+
 impl Leader {
     /// Handles OffsetCommit.
     pub(in crate::leader) fn offset_commit(
@@ -104,7 +118,7 @@ impl Leader {
         };
         let command = Command::OffsetCommit(GroupOffsets { group: group.to_string(), offsets });
         let ticket = self.proposals.propose(cx, command, Purpose::OffsetCommit(token, group.clone(), refused));
-        self.commits.proposed(&group, ticket);
+        self.offsets.commits.proposed(&group, ticket);
     }
 
     /// Validates the offsets of an OffsetCommit. If none can be proposed, replies and returns `None`.
@@ -171,7 +185,7 @@ impl Leader {
     fn answer_fetch(&mut self, cx: &mut EventContext<'_>, fetching: Fetching) {
         let Fetching { caller, token, request, .. } = &fetching;
         let pending = self.abort_former_owners(cx, caller, request);
-        let blocked = |id: &Arc<str>| self.transactions.by_id.get(id).is_some_and(Transaction::is_blocked);
+        let blocked = |id: &Arc<str>| self.transactions.is_blocked(id);
         let former = pending.iter().map(|id| if blocked(id) { Obstacle::Unknown } else { Obstacle::Waits }).max();
         match self.obstacle(&fetching).max(self.commit_before(&fetching)).max(former.unwrap_or(Obstacle::None)) {
             Obstacle::Unknown => cx.reply(*token, Response::Refused(Refusal::FateUnknown)),
@@ -181,16 +195,16 @@ impl Leader {
                     cx.reply(*token, response);
                 }
             }
-            Obstacle::Waits if self.fetches.len() >= limits::WAITING_OFFSET_FETCHES_MAX => {
+            Obstacle::Waits if self.offsets.fetches.len() >= limits::WAITING_OFFSET_FETCHES_MAX => {
                 cx.reply(*token, Response::Refused(Refusal::Overloaded));
             }
-            Obstacle::Waits => self.fetches.push(fetching),
+            Obstacle::Waits => self.offsets.fetches.push(fetching),
         }
     }
 
     /// Retries the waiting OffsetFetches after a proposal was applied, was discarded or timed out.
     pub(in crate::leader) fn answer_fetches(&mut self, cx: &mut EventContext<'_>) {
-        for fetching in std::mem::take(&mut self.fetches) {
+        for fetching in std::mem::take(&mut self.offsets.fetches) {
             self.answer_fetch(cx, fetching);
         }
     }
@@ -199,61 +213,32 @@ impl Leader {
     /// partition since (Java's `commitAsync`, then a rebalance), and the new owner must not start before that commit.
     fn commit_before(&self, fetching: &Fetching) -> Obstacle {
         let group = &fetching.request.group;
-        let Some(in_flight) = self.commits.in_flight.get(group) else { return Obstacle::None };
+        let Some(in_flight) = self.offsets.commits.in_flight.get(group) else { return Obstacle::None };
         let before = in_flight.range(..=fetching.after);
-        let how = |ticket| if self.commits.unknown.contains(ticket) { Obstacle::Unknown } else { Obstacle::Waits };
+        let how =
+            |ticket| if self.offsets.commits.unknown.contains(ticket) { Obstacle::Unknown } else { Obstacle::Waits };
         before.map(how).max().unwrap_or(Obstacle::None)
-    }
-
-    /// Returns the live stages with offsets of this group.
-    fn stages_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = (&'a Transaction, &'a Stage)> {
-        let ids = self.transactions.by_group.get(group).into_iter().flatten();
-        let transactions = ids.filter_map(|id| self.transactions.by_id.get(id));
-        transactions.filter_map(|transaction| transaction.live().map(|stage| (transaction, stage)))
     }
 
     /// Checks for earlier proposals that may still change these offsets. Later commits are ignored, or the OffsetFetch
     /// could wait forever in a busy group.
     fn obstacle(&self, fetching: &Fetching) -> Obstacle {
         let Fetching { request, after, .. } = fetching;
-        let is_requested = |stage: &Stage| {
-            let Some(staged) = stage.offsets.get(&request.group) else { return false };
-            let requested = request.partitions.as_ref();
-            requested.is_none_or(|requested| requested.iter().any(|partition| staged.contains_key(partition)))
-        };
-        let in_the_way = |(transaction, stage): (&Transaction, &Stage)| match &transaction.pending_end {
-            Some(pending_end)
-                if pending_end.ticket <= *after
-                    && matches!(pending_end.kind, PendingEndKind::End { commit: true, .. })
-                    && is_requested(stage) =>
-            {
-                if pending_end.unknown {
-                    Obstacle::Unknown
-                } else {
-                    Obstacle::Waits
-                }
-            }
-            Some(_) | None => Obstacle::None,
-        };
         let of = |in_flight| match in_flight {
             (_, true) => Obstacle::Unknown,
             (true, false) => Obstacle::Waits,
             (false, false) => Obstacle::None,
         };
         let others = of(self.fused_in_flight(request, *after)).max(of(self.abort_in_flight(&request.group)));
-        self.stages_of(&request.group).map(in_the_way).max().unwrap_or(Obstacle::None).max(others)
+        of(self.transactions.commit_in_flight(request, *after)).max(others)
     }
 
     pub(in crate::leader) fn fetched(&self, cx: &EventContext<'_>, request: &OffsetFetch) -> Response {
         let table = cx.machine.group_offsets();
         let all = || table.group(&request.group).map(|group| group.offsets.keys().copied().collect());
         let partitions: Vec<TopicPartition> = request.partitions.clone().or_else(all).unwrap_or_default();
-        let staged = |partition: &TopicPartition| {
-            let holds = |stage: &Stage| stage.offsets.get(&request.group).is_some_and(|of| of.contains_key(partition));
-            self.stages_of(&request.group).any(|(_, stage)| holds(stage))
-        };
         let answer = |partition: TopicPartition| {
-            if request.require_stable && staged(&partition) {
+            if request.require_stable && self.transactions.stages_offset(&request.group, partition) {
                 return (partition, Err(Refusal::UnstableOffsetCommit));
             }
             let committed = table.get(&request.group, partition).map(|committed| FetchedOffset {

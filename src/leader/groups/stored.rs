@@ -3,11 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::Groups;
 use super::classic::group::{Group, Member, State};
 use super::consumer::stored::Patterns;
+use super::stored_member::{loaded_protocols, stored_client, stored_protocols};
 use super::writes::{Marked, Writes};
 use crate::leader::groups::classic::rebalance;
 use crate::state::Machine;
@@ -131,9 +130,9 @@ impl Member {
     fn stored(&self) -> Option<GroupMember> {
         (!self.is_new).then(|| GroupMember {
             instance_id: self.instance_id.clone(),
-            client_id: Arc::clone(&self.client_id),
-            principal: Arc::clone(&self.principal),
-            host: Arc::clone(&self.host),
+            client_id: Arc::clone(&self.client.client_id),
+            principal: Arc::clone(&self.client.principal),
+            host: Arc::clone(&self.client.host),
             rebalance_timeout_ms: self.rebalance_timeout_ms,
             classic: Some(ClassicMember {
                 session_timeout_ms: self.session_timeout_ms,
@@ -146,8 +145,7 @@ impl Member {
 
     fn load(id: &Arc<str>, stored: &GroupMember) -> Option<Self> {
         let classic = stored.classic.as_ref()?;
-        let client = (Arc::clone(&stored.principal), Arc::clone(&stored.client_id));
-        let mut member = Self::new(Arc::clone(id), stored.instance_id.clone(), client, Arc::clone(&stored.host));
+        let mut member = Self::new(Arc::clone(id), stored.instance_id.clone(), stored_client(stored));
         member.session_timeout_ms = classic.session_timeout_ms;
         member.rebalance_timeout_ms = stored.rebalance_timeout_ms;
         member.protocols = loaded_protocols(classic);
@@ -155,12 +153,4 @@ impl Member {
         member.is_new = false;
         Some(member)
     }
-}
-
-pub(super) fn stored_protocols(protocols: &[(Arc<str>, Bytes)]) -> Vec<(Arc<str>, Opaque)> {
-    protocols.iter().map(|(name, metadata)| (Arc::clone(name), Opaque(metadata.clone()))).collect()
-}
-
-pub(super) fn loaded_protocols(member: &ClassicMember) -> Vec<(Arc<str>, Bytes)> {
-    member.protocols.iter().map(|(name, metadata)| (Arc::clone(name), metadata.0.clone())).collect()
 }

@@ -115,12 +115,12 @@ impl<'a> MemberView<'a> {
 
     /// Returns the client id with which this member id joined.
     pub fn client_id(self) -> &'a Arc<str> {
-        &self.member.client_id
+        &self.member.client.client_id
     }
 
     /// Returns the host from which this member id joined.
     pub fn host(self) -> &'a Arc<str> {
-        &self.member.host
+        &self.member.client.host
     }
 
     /// Returns its metadata for the group's protocol, or empty bytes if there is none.

@@ -309,7 +309,7 @@ impl Leader {
         };
         let gone: Vec<ClientKey> = self.outbox.workers.iter().filter(gone).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| self.outbox.remove(key));
-        self.admission.forget_gaps(cx.machine);
+        self.produces.admission.forget_gaps(cx.machine);
         let idle_since_ms = now_ms - self.settings.transactional_id_expiration_ms;
         let mut bytes = 0;
         let idle = armed.iter().filter(|(id, armed)| {

@@ -58,20 +58,7 @@ impl Leader {
             cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
             return None;
         }
-        let partitions = request.offsets.iter().map(|write| write.of);
-        let has_stage = self.outbox.workers.get(&key).is_some_and(|worker| worker.stage.is_some());
-        let checked = self.groups.check_offset_commit(cx.now, member, partitions);
-        // The client may have lost a partition in a background rejoin. Its next owner produces those records too.
-        let lost = itself && has_stage && self.commits_what_it_lost(cx, &key, &request);
-        if let Err(refusal) = if lost { Err(Refusal::UnknownMemberId) } else { checked } {
-            if itself && has_stage {
-                // After other errors the application might just commit again. UNKNOWN_MEMBER_ID forces a rewind.
-                self.taint(cx, &key, Taint::CommitRefused);
-                self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
-                cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
-            } else {
-                cx.reply(token, Response::Refused(refusal));
-            }
+        if !self.validate_worker_commit(cx, caller, token, &request, itself) {
             return None;
         }
         let worker = self.outbox.workers.get_mut(&key)?;
@@ -93,6 +80,33 @@ impl Leader {
         }
         self.commit_fused(cx, &key, caller.connection, token, request);
         None
+    }
+
+    /// Validates a worker's commit against its group. Replies and returns false if it is refused. `armed` says whether
+    /// the commit is of the member that the worker is armed with.
+    fn validate_worker_commit(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        token: Token,
+        request: &OffsetCommit,
+        armed: bool,
+    ) -> bool {
+        let (key, member) = (key(caller), &request.member);
+        let has_records = armed && self.outbox.workers.get(&key).is_some_and(|worker| worker.stage.is_some());
+        let checked = self.groups.check_offset_commit(cx.now, member, request.offsets.iter().map(|write| write.of));
+        // The client may have lost a partition in a background rejoin. Its next owner produces those records too.
+        let lost = has_records && self.commits_what_it_lost(cx, &key, request);
+        let Err(refusal) = (if lost { Err(Refusal::UnknownMemberId) } else { checked }) else { return true };
+        if has_records {
+            // After other errors the application might just commit again. UNKNOWN_MEMBER_ID forces a rewind.
+            self.taint(cx, &key, Taint::CommitRefused);
+            self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
+            cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
+        } else {
+            cx.reply(token, Response::Refused(refusal));
+        }
+        false
     }
 
     /// Returns whether a worker commits a partition that it lost during this arming. Clients that commit every
@@ -191,7 +205,7 @@ impl Leader {
         let Some(ticket) = self.propose_fused(cx, key, stage, Some(offsets)) else { return };
         self.groups.hold(&group);
         self.outbox.list(key, &group);
-        self.commits.proposed(&group, ticket);
+        self.offsets.commits.proposed(&group, ticket);
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         if let Some(arming) = worker.arming.as_mut() {
             arming.ordered.take_if(|why| *why == Fallback::OverCap);
@@ -215,7 +229,7 @@ impl Leader {
             return self.fused_lost(cx, key, ticket, entry, true);
         }
         if let Some(stage) = entry.stage {
-            self.admission.settled(cx.machine, stage);
+            self.produces.admission.settled(cx.machine, stage);
             self.outbox.stats.committed += u64::from(entry.commit.is_some());
         }
         if let Some(commit) = entry.commit {
@@ -242,7 +256,7 @@ impl Leader {
         if let Some(token) = commit.token.take() {
             cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
-        self.commits.timed_out(ticket);
+        self.offsets.commits.timed_out(ticket);
         self.answer_fetches(cx);
     }
 
@@ -256,7 +270,7 @@ impl Leader {
         refused: bool,
     ) {
         if let Some(stage) = entry.stage {
-            self.admission.dropped(cx.machine, stage);
+            self.produces.admission.dropped(cx.machine, stage);
         }
         let is_current = self.outbox.workers.get(key).is_some_and(|worker| worker.incarnation == entry.incarnation);
         if is_current {
@@ -280,7 +294,7 @@ impl Leader {
     }
 
     fn commit_settled(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>, ticket: Ticket) {
-        self.commits.settled(group, ticket);
+        self.offsets.commits.settled(group, ticket);
         self.groups.release(cx.now, group, &mut cx.out);
         self.answer_fetches(cx);
         self.follow_groups(cx);

@@ -140,13 +140,13 @@ impl Leader {
         };
         let of_earlier_term = self.outbox.workers.get(key)?.of_earlier_term;
         let now = (cx.term, cx.now.mono_ms);
-        if of_earlier_term && !drops && !self.admission.presume_lost(cx.machine, now, at, batch) {
+        if of_earlier_term && !drops && !self.produces.admission.presume_lost(cx.machine, now, at, batch) {
             return Some(Err(Refusal::Overloaded));
         }
         // The worker may be armed again after losing earlier records. Readers must not see the later ones first.
         drops |= self.is_outbox(&key.1)
             && self.outbox.workers.get(key)?.awaits_notification(cx.now.mono_ms)
-            && self.admission.is_behind_lost(cx.machine, at, batch);
+            && self.produces.admission.is_behind_lost(cx.machine, at, batch);
         match self.admit(cx.machine, at, batch) {
             Admitted::Dropped => Some(Ok(staged(cx.machine, at, batch, None))),
             _ if !stages && !drops => None,
@@ -160,7 +160,7 @@ impl Leader {
             // While dropping, a batch after a sequence gap is dropped too.
             Admitted::Propose | Admitted::Refused(Refusal::OutOfOrderSequenceNumber) if drops => {
                 self.outbox.stats.dropped_batches += 1;
-                let noted = self.admission.drop_batch(cx.machine, at, batch);
+                let noted = self.produces.admission.drop_batch(cx.machine, at, batch);
                 let worker = self.outbox.workers.get_mut(key)?;
                 worker.note_loss(cx.now.mono_ms);
                 if !worker.notified.is_empty() {
@@ -173,7 +173,7 @@ impl Leader {
                 }
                 Some(if noted { Ok(staged(cx.machine, at, batch, None)) } else { Err(Refusal::Overloaded) })
             }
-            Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, batch) => {
+            Admitted::Propose if !self.produces.admission.may_begin(cx.machine, cx.now.mono_ms, at, batch) => {
                 Some(Err(Refusal::Overloaded))
             }
             Admitted::Propose => self.stage_worker_batch(cx, key, at, batch, keys),
@@ -194,7 +194,7 @@ impl Leader {
         let cost = staged_batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
         let worker = self.outbox.workers.get(key)?;
         let staged_bytes = worker.stage.as_ref().map_or(0, |stage| stage.bytes);
-        let all_bytes = self.outbox.staged_bytes + self.transactions.usage.memory_bytes;
+        let all_bytes = self.outbox.staged_bytes + self.transactions.usage().memory_bytes;
         let over =
             staged_bytes + cost > self.settings.entry_bytes_max || all_bytes + cost > self.settings.staged_bytes_max;
         if over || worker.arming.as_ref()?.ordered.is_some() {
@@ -203,7 +203,7 @@ impl Leader {
             self.fall_back(cx, key, Fallback::OverCap);
             return None;
         }
-        let gap = self.admission.gap_before(cx.machine, at, batch);
+        let gap = self.produces.admission.gap_before(cx.machine, at, batch);
         let worker = self.outbox.workers.get_mut(key)?;
         let due_ms = cx.now.mono_ms.saturating_add(self.settings.outbox.flush_ms);
         if worker.stage.is_none() {
@@ -213,7 +213,7 @@ impl Leader {
             self.outbox.due.insert((due_ms, key.clone()));
         }
         let stage = worker.stage.as_mut()?;
-        self.admission.proposed(cx.machine, stage.ticket, stage.batches.len(), at, batch);
+        self.produces.admission.proposed(cx.machine, stage.ticket, stage.batches.len(), at, batch);
         stage.batches.push(staged_batch);
         stage.gaps.extend(gap);
         stage.bytes += cost;
@@ -319,7 +319,7 @@ impl Leader {
     pub(super) fn drop_stage(&mut self, cx: &EventContext<'_>, key: &ClientKey) {
         if let Some(stage) = self.outbox.take_stage(key) {
             self.outbox.stats.dropped_batches += stage.batches.len() as u64;
-            self.admission.dropped(cx.machine, stage.ticket);
+            self.produces.admission.dropped(cx.machine, stage.ticket);
             if let Some(worker) = self.outbox.workers.get_mut(key) {
                 worker.note_loss(cx.now.mono_ms);
             }

@@ -233,7 +233,7 @@ impl Leader {
     ) -> Result<Batch, Acked> {
         let Some(keys) = keys else { return Ok(Batch::new(at, sent)) };
         let records = keys.keys.len() as u64;
-        match self.dedupe.deduplicate(cx.machine, cx.now.wall_ms, at, sent, keys) {
+        match self.produces.dedupe.deduplicate(cx.machine, cx.now.wall_ms, at, sent, keys) {
             Deduplicated::Propose(batch) => {
                 let dropped = batch.keys.as_ref().map_or(0, |keys| keys.dropped().len());
                 self.stats.duplicates += dropped as u64;
@@ -259,13 +259,13 @@ impl Leader {
         let (Command::TxnCommit(commit), Some(stage)) = (command, self.transactions.live(id)) else {
             return KeysAt::new();
         };
-        if stage.steps.is_none() {
+        let Some(logged_keys) = stage.keys_in_steps() else {
             return self.deduplicate_staged(cx, &mut commit.batches);
-        }
+        };
         let mut stored = KeysAt::new();
-        for (at, keys) in &stage.logged_keys {
+        for (at, keys) in logged_keys {
             let Some(topic) = deduplicated_topic(cx.machine, *at) else { continue };
-            let known = self.dedupe.known(cx.machine, cx.now.wall_ms, *at, topic);
+            let known = self.produces.dedupe.known(cx.machine, cx.now.wall_ms, *at, topic);
             self.staging_stats.stored_duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
             // Include keys that another proposal has in flight, because that one may be discarded.
             stored.push((*at, keys.iter().copied().collect()));
@@ -276,12 +276,12 @@ impl Leader {
     /// Removes duplicates from batches that were acknowledged from memory, and returns the remaining keys.
     pub(in crate::leader) fn deduplicate_staged(&mut self, cx: &EventContext<'_>, batches: &mut [Batch]) -> KeysAt {
         let mut own = BTreeMap::new();
-        self.stats.duplicates += deduplicate_batches(cx, &self.dedupe.in_flight, batches, &mut own);
+        self.stats.duplicates += deduplicate_batches(cx, &self.produces.dedupe.in_flight, batches, &mut own);
         own.into_iter().map(|(at, keys)| (at, keys.into_iter().collect())).collect()
     }
 
     /// Records the keys of a proposed entry as in flight.
     pub(in crate::leader) fn keys_proposed(&mut self, ticket: Ticket, keys: KeysAt) {
-        keys.into_iter().for_each(|(at, keys)| self.dedupe.note(ticket, at, keys));
+        keys.into_iter().for_each(|(at, keys)| self.produces.dedupe.note(ticket, at, keys));
     }
 }

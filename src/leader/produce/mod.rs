@@ -6,6 +6,8 @@
 pub(super) mod dedupe;
 pub(super) mod sequences;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::outbox::ProduceMode;
 use super::proposals::Purpose;
 use super::request::{Acked, Caller, Produce, Response, Token};
@@ -15,6 +17,27 @@ use crate::state::Machine;
 use crate::state::command::{Batch, Command, Gap, Outcome, ProduceBehind};
 use crate::types::{RecordBatch, Refusal, TopicPartition};
 use sequences::Admitted;
+
+/// The state of Produce requests in this term.
+#[derive(Debug, Default)]
+pub(super) struct Produces {
+    pub admission: sequences::Admission,
+    pub dedupe: dedupe::Dedupe,
+    /// Plain Produce requests that wait for entries.
+    pub calls: BTreeMap<Token, ProduceCall>,
+    /// Proposals that timed out. A retry of their batches gets `FateUnknown` at once.
+    pub unknown: BTreeSet<Ticket>,
+}
+
+impl Produces {
+    /// Refuses the waiting requests, and forgets what is in flight.
+    pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
+        std::mem::take(&mut self.calls).into_keys().for_each(|token| refuse(token, Refusal::FateUnknown));
+        self.admission.clear();
+        self.dedupe.clear();
+        self.unknown.clear();
+    }
+}
 
 /// A Produce that waits for entries.
 #[derive(Debug)]
@@ -54,7 +77,7 @@ pub(super) fn check_size(
 impl Leader {
     /// Handles a Produce without a transactional id.
     pub(super) fn produce(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, mut request: Produce) {
-        if self.calls.len() >= limits::WAITING_PRODUCES_MAX {
+        if self.produces.calls.len() >= limits::WAITING_PRODUCES_MAX {
             return self.produce_later(cx, token, &request);
         }
         let mode = self.produce_mode(cx, caller, &request);
@@ -70,7 +93,7 @@ impl Leader {
                 continue;
             }
             match self.admit(cx.machine, at, &batch) {
-                Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, &batch) => {
+                Admitted::Propose if !self.produces.admission.may_begin(cx.machine, cx.now.mono_ms, at, &batch) => {
                     parts[part] = Some(Err(Refusal::Overloaded));
                 }
                 Admitted::Propose => match self.deduplicate(cx, at, &batch, keys) {
@@ -82,7 +105,7 @@ impl Leader {
                 Admitted::Dropped => parts[part] = Some(Err(Refusal::OutOfOrderSequenceNumber)),
                 Admitted::Refused(refusal) => parts[part] = Some(Err(refusal)),
                 Admitted::InFlight(ticket, slot) => {
-                    if self.unknown_produces.contains(&ticket) || !self.proposals.join(ticket, slot, (token, part)) {
+                    if self.produces.unknown.contains(&ticket) || !self.proposals.join(ticket, slot, (token, part)) {
                         parts[part] = Some(Err(Refusal::FateUnknown));
                     }
                 }
@@ -93,14 +116,14 @@ impl Leader {
         if missing == 0 {
             return cx.reply(token, Response::Produced(parts.into_iter().flatten().collect()));
         }
-        self.calls.insert(token, ProduceCall { parts, missing, proved: false });
+        self.produces.calls.insert(token, ProduceCall { parts, missing, proved: false });
         self.propose_split(cx, token, proposed);
     }
 
     /// Refuses a Produce with a retriable error.
     pub(super) fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
         for (at, batch) in &request.batches {
-            self.admission.wait_for(cx.machine, cx.now.mono_ms, *at, batch);
+            self.produces.admission.wait_for(cx.machine, cx.now.mono_ms, *at, batch);
         }
         cx.reply(token, Response::Refused(Refusal::Overloaded));
     }
@@ -112,7 +135,7 @@ impl Leader {
         if batch.is_transactional() {
             return Admitted::Refused(Refusal::InvalidTxnState);
         }
-        self.admission.validate(machine, at, batch)
+        self.produces.admission.validate(machine, at, batch)
     }
 
     /// Proposes batches in as few entries as the entry size limit allows.
@@ -135,7 +158,7 @@ impl Leader {
 
     fn propose_batches(&mut self, cx: &mut EventContext<'_>, token: Token, entry: Vec<Part>) {
         let batches = entry.iter().map(|part| part.batch.clone()).collect();
-        let gap = |part: &Part| self.admission.gap_before(cx.machine, part.batch.to, &part.sent);
+        let gap = |part: &Part| self.produces.admission.gap_before(cx.machine, part.batch.to, &part.sent);
         let gaps: Vec<Gap> = entry.iter().filter_map(gap).collect();
         let waiters = entry.iter().map(|part| vec![(token, part.number)]).collect();
         let command = match gaps.is_empty() {
@@ -143,11 +166,11 @@ impl Leader {
             false => Command::ProduceBehind(ProduceBehind { gaps, batches }),
         };
         let ticket = self.proposals.propose(cx, command, Purpose::Produce(waiters));
-        self.dedupe.proposed(ticket, entry.iter().map(|part| &part.batch));
+        self.produces.dedupe.proposed(ticket, entry.iter().map(|part| &part.batch));
         for (slot, part) in entry.iter().enumerate() {
-            self.admission.proposed(cx.machine, ticket, slot, part.batch.to, &part.sent);
+            self.produces.admission.proposed(cx.machine, ticket, slot, part.batch.to, &part.sent);
             if part.batch.keys.as_ref().is_some_and(|keys| !keys.dropped().is_empty()) {
-                self.admission.was_cut(part.batch.to, &part.sent);
+                self.produces.admission.was_cut(part.batch.to, &part.sent);
             }
         }
     }
@@ -164,7 +187,7 @@ impl Leader {
         let gap = Err(Refusal::OutOfOrderSequenceNumber);
         if results.contains(&gap) {
             // If the broker dropped the missing batches, return a retriable error: a gap is fatal for some producers.
-            let behind = self.admission.behind_dropped(cx.machine, ticket);
+            let behind = self.produces.admission.behind_dropped(cx.machine, ticket);
             let ours = results.iter_mut().enumerate().filter(|(slot, result)| **result == gap && behind.contains(slot));
             ours.for_each(|(_, result)| *result = Err(Refusal::Overloaded));
         }
@@ -172,7 +195,7 @@ impl Leader {
         self.count_fenced(results.iter());
         for (waiters, result) in slots.into_iter().zip(results) {
             for (token, part) in waiters {
-                if let Some(call) = self.calls.get_mut(&token) {
+                if let Some(call) = self.produces.calls.get_mut(&token) {
                     call.proved = true;
                 }
                 self.resolve(cx, token, part, result.map(Acked::Written));
@@ -194,17 +217,17 @@ impl Leader {
 
     /// Stops tracking a Produce entry that was applied or discarded.
     pub(super) fn settle_produce(&mut self, machine: &Machine, ticket: Ticket) {
-        self.unknown_produces.remove(&ticket);
-        self.admission.settled(machine, ticket);
+        self.produces.unknown.remove(&ticket);
+        self.produces.admission.settled(machine, ticket);
     }
 
     fn resolve(&mut self, cx: &mut EventContext<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
-        let Some(call) = self.calls.get_mut(&token) else { return };
+        let Some(call) = self.produces.calls.get_mut(&token) else { return };
         if call.parts[part].replace(result).is_none() {
             call.missing -= 1;
         }
         if call.missing == 0
-            && let Some(call) = self.calls.remove(&token)
+            && let Some(call) = self.produces.calls.remove(&token)
         {
             let response = Response::Produced(call.parts.into_iter().flatten().collect());
             // Unless an applied batch proves leadership, the response must wait for the lease.

@@ -3,75 +3,18 @@
 //! The responses combine the replicated state with the leader's open stages, both taken at the same moment. Cloning the
 //! replicated part is cheap, so listing a very large number of ids does not block other requests.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::stage::Stage;
+pub use crate::leader::request::transactions::{DescribedTransaction, ListedTransactions, TransactionStatus};
+use crate::leader::request::transactions::{Held, standing};
 use crate::leader::request::{Response, Token};
 use crate::leader::{EventContext, Leader};
-use crate::state::transactions::{Phase, TransactionalId, Transactions};
-use crate::types::{ProducerIdAndEpoch, TopicPartition};
+use crate::state::transactions::Phase;
 
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::TransactionStatus as Standing;
-
-/// A summary of an id's stage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Held {
-    producer: ProducerIdAndEpoch,
-    /// When it was opened (wall clock); `None` if it is abort-only.
-    opened_ms: Option<i64>,
-}
-
-/// A snapshot of all transactional ids.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ListedTransactions {
-    known: Transactions,
-    held: BTreeMap<Arc<str>, Held>,
-}
-
-/// The status of one transactional id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TransactionStatus {
-    /// The current producer id and epoch.
-    pub producer: ProducerIdAndEpoch,
-    /// The transaction state, as Kafka names it.
-    pub phase: Phase,
-    /// When the open transaction began, or the last one ended (wall clock, ms); `None` for [`Phase::Empty`].
-    pub since_ms: Option<i64>,
-}
-
-/// A transactional id in a DescribeTransactions response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DescribedTransaction {
-    /// Its status.
-    pub standing: TransactionStatus,
-    /// The timeout of its transactions.
-    pub timeout_ms: i32,
-    /// The partitions of its open transaction.
-    pub partitions: Vec<TopicPartition>,
-}
-
-impl ListedTransactions {
-    /// Iterates over all ids and their status.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, TransactionStatus)> {
-        self.known.iter().map(|(id, state)| (id, standing(state, self.held.get(id).copied())))
-    }
-}
-
-fn standing(state: &TransactionalId, held: Option<Held>) -> TransactionStatus {
-    let held = held.filter(|held| held.producer == state.producer);
-    let (phase, since_ms) = match held {
-        Some(Held { opened_ms: Some(opened_ms), .. }) => (Phase::Ongoing, Some(opened_ms)),
-        Some(Held { opened_ms: None, .. }) => (Phase::CompleteAbort, Some(state.last_used_ms)),
-        None => match state.ended() {
-            Phase::Empty => (Phase::Empty, None),
-            ended => (ended, Some(state.last_used_ms)),
-        },
-    };
-    TransactionStatus { producer: state.producer, phase, since_ms }
-}
 
 fn held(stage: &Stage) -> Held {
     Held { producer: stage.producer, opened_ms: stage.is_live().then_some(stage.opened_wall_ms) }

@@ -14,6 +14,7 @@ pub(super) mod handover;
 mod init_producer_id;
 pub(super) mod placement;
 mod promotion;
+mod queries;
 mod replicated;
 pub(super) mod stage;
 mod staged_offsets;
@@ -33,12 +34,12 @@ use aborts::AbortCause;
 use connections::{Class, Newest};
 use handover::HandoverState;
 use placement::Activity;
-use replicated::Steps;
+use stage::steps::Steps;
 use stage::{Begin, Stage, Usage};
 
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
-pub(super) struct PendingEndTxn {
+struct PendingEndTxn {
     /// The proposal's ticket.
     pub ticket: Ticket,
     /// The request that was proposed.
@@ -55,7 +56,7 @@ pub(super) struct PendingEndTxn {
 
 /// The request behind a [`PendingEndTxn`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PendingEndKind {
+enum PendingEndKind {
     /// EndTxn.
     End {
         /// The producer id and epoch in the request.
@@ -71,7 +72,7 @@ pub(super) enum PendingEndKind {
 
 /// A queued request.
 #[derive(Debug)]
-pub(super) struct Queued {
+struct Queued {
     pub caller: Caller,
     pub token: Token,
     pub request: Request,
@@ -79,7 +80,7 @@ pub(super) struct Queued {
 
 /// One transactional id in this term.
 #[derive(Debug, Default)]
-pub(super) struct Transaction {
+struct Transaction {
     /// The open transaction, live or aborted.
     pub stage: Option<Stage>,
     /// The EndTxn or InitProducerId in flight.
@@ -130,21 +131,39 @@ impl Transaction {
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// By transactional id.
-    pub by_id: BTreeMap<Arc<str>, Transaction>,
+    by_id: BTreeMap<Arc<str>, Transaction>,
     /// Live stages by order of opening.
-    pub by_number: BTreeMap<u64, Arc<str>>,
+    by_number: BTreeMap<u64, Arc<str>>,
     /// (deadline, number) of the live stages, except those whose EndTxn is in flight.
-    pub deadlines: BTreeSet<(u64, u64)>,
+    deadlines: BTreeSet<(u64, u64)>,
     /// By group, the ids that have staged its offsets, in a live stage or in one whose abort is not logged yet.
-    pub by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+    by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// In-memory stages by the time at which they are checked for promotion.
     promotions: BTreeSet<(u64, u64)>,
     /// The sum over all stages.
-    pub usage: Usage,
+    usage: Usage,
     last_number: u64,
 }
 
 impl Transactions {
+    /// Refuses the waiting requests, and drops all stages.
+    pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
+        for transaction in std::mem::take(self).by_id.into_values() {
+            let acks = transaction.stage.into_iter().flat_map(|mut stage| stage.take_acks());
+            acks.for_each(|(token, _)| refuse(token, Refusal::FateUnknown));
+            let waiters = transaction.pending_end.into_iter().flat_map(|pending_end| pending_end.waiters);
+            waiters.for_each(|token| refuse(token, Refusal::FateUnknown));
+            transaction.queue.into_iter().for_each(|queued| refuse(queued.token, Refusal::NotLeader));
+        }
+    }
+
+    /// Drops an id's state, unless it is in use or has queued requests.
+    pub fn forget_if_idle(&mut self, id: &str) {
+        if !self.is_in_use(id) && self.by_id.get(id).is_some_and(|transaction| transaction.queue.is_empty()) {
+            self.by_id.remove(id);
+        }
+    }
+
     /// Returns the number for a new stage.
     pub fn next_number(&mut self) -> u64 {
         self.last_number += 1;
@@ -152,7 +171,7 @@ impl Transactions {
     }
 
     /// Returns the id's state, creating it if necessary.
-    pub fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
+    fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
         self.by_id.entry(id.clone()).or_default()
     }
 
@@ -279,40 +298,10 @@ pub(super) fn is_lost(cx: &EventContext<'_>, id: &str, state: &TransactionalId, 
         || !tv1 && !transactions.is_clean(id, state, cx.term)
 }
 
-fn transactional_id(request: &Request) -> Option<&Arc<str>> {
-    match request {
-        Request::Produce(produce) => produce.transactional_id.as_ref(),
-        Request::InitProducerId(init) => init.transactional_id.as_ref(),
-        Request::AddPartitionsToTxn(add) => Some(&add.transactional_id),
-        Request::AddOffsetsToTxn(add) => Some(&add.transactional_id),
-        Request::TxnOffsetCommit(commit) => Some(&commit.transactional_id),
-        Request::EndTxn(end) => Some(&end.transactional_id),
-        Request::JoinGroup(_)
-        | Request::SyncGroup(_)
-        | Request::Heartbeat(_)
-        | Request::LeaveGroup(_)
-        | Request::ConsumerGroupHeartbeat(_)
-        | Request::OffsetCommit(_)
-        | Request::OffsetFetch(_)
-        | Request::ListGroups
-        | Request::DescribeGroups(_)
-        | Request::DescribeConsumerGroups(_)
-        | Request::DeleteGroups(_)
-        | Request::DeleteOffsets(_)
-        | Request::CreateTopics(_)
-        | Request::DeleteTopics(_)
-        | Request::DeleteRecords(_)
-        | Request::CreatePartitions(_)
-        | Request::AlterConfigs(_)
-        | Request::ListTransactions
-        | Request::DescribeTransactions(_) => None,
-    }
-}
-
 impl Leader {
     /// Runs a request of a transactional producer, or queues it.
     pub(super) fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
-        let Some(id) = transactional_id(&request).cloned() else { unreachable!("dispatched as transactional") };
+        let Some(id) = request.transactional_id().cloned() else { unreachable!("dispatched as transactional") };
         if !self.earlier_terms.note(caller.connection) {
             return cx.reply(token, Response::Close);
         }
@@ -482,7 +471,7 @@ impl Leader {
         }
         self.transactions.free_aborted_offsets(id);
         let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
-        self.admission.ended(stage.producer.producer_id);
+        self.produces.admission.ended(stage.producer.producer_id);
         Some(stage)
     }
 }

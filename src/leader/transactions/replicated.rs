@@ -9,12 +9,11 @@
 //!
 //! A new leader resumes every stage in the log, regardless of its own `katomic.txn.staging`.
 
-mod queue;
-
 use std::sync::Arc;
 
 use super::aborts::AbortCause;
 use super::stage::Stage;
+use super::stage::steps::{Arrival, Steps};
 use super::{Transaction, Transactions};
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
@@ -22,7 +21,6 @@ use crate::leader::request::{Response, Token};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::command::{Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
-pub(in crate::leader) use queue::{Arrival, Steps};
 
 impl Transactions {
     /// Aborts a live stage and takes it out of every index. OffsetFetch waits for the offsets of a logged one until the

@@ -5,12 +5,12 @@
 
 mod partition;
 mod recover;
+pub(super) mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::aborts::AbortCause;
-use super::replicated::{Arrival, Steps};
 use crate::config::limits;
 use crate::leader::Ticket;
 use crate::leader::request::{MemberRef, Response, Token};
@@ -20,6 +20,7 @@ use crate::types::keys::KeySet;
 use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
 pub(in crate::leader) use partition::Inserted;
 use partition::StagedPartition;
+use steps::{Arrival, Steps};
 
 /// The state of a TV1 transaction's begin marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,52 +75,52 @@ impl Usage {
 #[derive(Debug)]
 pub(in crate::leader) struct Stage {
     /// The producer id and epoch that opened it.
-    pub producer: ProducerIdAndEpoch,
+    pub(super) producer: ProducerIdAndEpoch,
     /// It contains a TV1 request, so it needs a begin marker while it is in memory.
-    pub gated: bool,
+    pub(super) gated: bool,
     /// The state of that marker.
-    pub begin: Begin,
+    pub(super) begin: Begin,
     /// If set, the transaction is abort-only and its data has been freed.
-    pub aborted: Option<AbortCause>,
+    pub(super) aborted: Option<AbortCause>,
     /// The group expelled a member that staged offsets in it.
-    pub member_expelled: bool,
+    pub(super) member_expelled: bool,
     /// It may have acknowledged sequences that it has no record of.
-    pub skips_unknown: bool,
+    pub(super) skips_unknown: bool,
     /// Order of opening.
-    pub number: u64,
+    pub(super) number: u64,
     /// When it was opened (monotonic).
-    pub opened_ms: u64,
+    pub(super) opened_ms: u64,
     /// When it was opened (wall clock), for DescribeTransactions.
-    pub opened_wall_ms: i64,
+    pub(super) opened_wall_ms: i64,
     /// When it times out (monotonic).
-    pub deadline_ms: u64,
+    pub(super) deadline_ms: u64,
     /// When its client last got an answer from memory (monotonic).
-    pub active_ms: u64,
+    pub(super) active_ms: u64,
     /// When it is checked for promotion next (monotonic).
-    pub promotion_check_ms: Option<u64>,
+    pub(super) promotion_check_ms: Option<u64>,
     /// Whether any of its requests was acknowledged from memory.
-    pub acknowledged: bool,
+    pub(super) acknowledged: bool,
     /// Partitions added by AddPartitionsToTxn.
-    pub added_partitions: BTreeSet<TopicPartition>,
+    pub(super) added_partitions: BTreeSet<TopicPartition>,
     /// Groups added by AddOffsetsToTxn.
-    pub added_groups: BTreeSet<Arc<str>>,
+    pub(super) added_groups: BTreeSet<Arc<str>>,
     partitions: BTreeMap<TopicPartition, StagedPartition>,
     /// Offsets by group.
-    pub offsets: BTreeMap<Arc<str>, BTreeMap<TopicPartition, StagedOffset>>,
+    pub(super) offsets: BTreeMap<Arc<str>, BTreeMap<TopicPartition, StagedOffset>>,
     /// Bytes of everything staged, including overhead.
-    pub bytes: usize,
+    pub(super) bytes: usize,
     /// Memory needed to index its batches once they are logged.
-    pub index_bytes: usize,
+    pub(super) index_bytes: usize,
     /// Record bytes and metadata that its commit entry carries if it stays in memory.
-    pub entry_bytes: usize,
+    pub(super) entry_bytes: usize,
     /// The part of `entry_bytes` that is offsets. The commit of a logged stage carries these too.
-    pub offset_bytes: usize,
+    pub(super) offset_bytes: usize,
     /// Deduplication keys of the records in its steps.
-    pub logged_keys: BTreeMap<TopicPartition, KeySet>,
+    pub(super) logged_keys: BTreeMap<TopicPartition, KeySet>,
     /// Responses that wait for the begin marker or for the step in flight.
-    pub acks: Vec<(Token, Response)>,
+    pub(super) acks: Vec<(Token, Response)>,
     /// Present if the stage is logged or being promoted.
-    pub steps: Option<Steps>,
+    pub(super) steps: Option<Steps>,
 }
 
 impl Stage {
@@ -161,6 +162,11 @@ impl Stage {
     /// Returns whether the log has everything that was acknowledged to the client.
     pub fn is_logged(&self) -> bool {
         self.steps.as_ref().is_some_and(|steps| !steps.promoting)
+    }
+
+    /// Returns the deduplication keys of the records in its steps, or `None` if it is kept in memory.
+    pub fn keys_in_steps(&self) -> Option<&BTreeMap<TopicPartition, KeySet>> {
+        self.steps.as_ref().map(|_| &self.logged_keys)
     }
 
     /// Returns its memory usage.

@@ -194,7 +194,7 @@ impl Leader {
         let Some(stage) = self.transactions.entry(id).stage.as_mut() else { unreachable!("opened above") };
         // librdkafka treats an ack as covering all earlier batches, and would commit without any that were refused.
         if stage.begins_in_the_unknown(cx.machine, at, batch)
-            && !self.admission.may_begin_staged(cx.now.mono_ms, at, batch)
+            && !self.produces.admission.may_begin_staged(cx.now.mono_ms, at, batch)
         {
             return Err(Refusal::Overloaded);
         }

@@ -30,7 +30,7 @@ impl Sequencer {
         if uses_reserve(request) {
             return !segments.has_reserve();
         }
-        if !takes_space(request) {
+        if !request.takes_space() {
             return false;
         }
         let requested = match request {
@@ -71,37 +71,5 @@ fn uses_reserve(request: &Request) -> bool {
         Request::OffsetCommit(_) | Request::JoinGroup(_) | Request::SyncGroup(_) => true,
         Request::ConsumerGroupHeartbeat(heartbeat) => heartbeat.member_epoch == 0,
         _ => false,
-    }
-}
-
-/// Returns whether a request is refused on a full disk. Deletions and config changes are not, because they can free
-/// space, and neither are the requests that keep group members alive.
-fn takes_space(request: &Request) -> bool {
-    match request {
-        Request::Produce(_)
-        | Request::InitProducerId(_)
-        | Request::AddPartitionsToTxn(_)
-        | Request::AddOffsetsToTxn(_)
-        | Request::TxnOffsetCommit(_)
-        | Request::EndTxn(_)
-        | Request::OffsetCommit(_)
-        | Request::CreateTopics(_)
-        | Request::CreatePartitions(_) => true,
-        Request::JoinGroup(_)
-        | Request::SyncGroup(_)
-        | Request::Heartbeat(_)
-        | Request::LeaveGroup(_)
-        | Request::ConsumerGroupHeartbeat(_)
-        | Request::OffsetFetch(_)
-        | Request::ListGroups
-        | Request::DescribeGroups(_)
-        | Request::DescribeConsumerGroups(_)
-        | Request::DeleteGroups(_)
-        | Request::DeleteOffsets(_)
-        | Request::DeleteTopics(_)
-        | Request::DeleteRecords(_)
-        | Request::AlterConfigs(_)
-        | Request::ListTransactions
-        | Request::DescribeTransactions(_) => false,
     }
 }

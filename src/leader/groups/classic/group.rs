@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::leader::groups::ClientKey;
-use crate::leader::request::{Caller, MemberRef, Token};
+use crate::leader::request::{Caller, Client, MemberRef, Token};
 use crate::types::{ConnectionId, Refusal};
 
 /// The state of a group. Kafka's fifth state, Dead, corresponds to a group that is not in the table.
@@ -62,9 +62,7 @@ pub(in crate::leader) enum JoinWait {
 pub(in crate::leader) struct Member {
     pub(in crate::leader) id: Arc<str>,
     pub(in crate::leader) instance_id: Option<Arc<str>>,
-    pub(in crate::leader) client_id: Arc<str>,
-    pub(in crate::leader) principal: Arc<str>,
-    pub(in crate::leader) host: Arc<str>,
+    pub(in crate::leader) client: Client,
     pub(in crate::leader) session_timeout_ms: u64,
     pub(in crate::leader) rebalance_timeout_ms: u64,
     /// (name, metadata), in order of preference; each name once.
@@ -83,18 +81,11 @@ pub(in crate::leader) struct Member {
 
 impl Member {
     /// Creates a member whose first join is about to be parked.
-    pub(in crate::leader) fn new(
-        id: Arc<str>,
-        instance_id: Option<Arc<str>>,
-        (principal, client_id): ClientKey,
-        host: Arc<str>,
-    ) -> Self {
+    pub(in crate::leader) fn new(id: Arc<str>, instance_id: Option<Arc<str>>, client: Client) -> Self {
         Self {
             id,
             instance_id,
-            client_id,
-            principal,
-            host,
+            client,
             session_timeout_ms: 0,
             rebalance_timeout_ms: 0,
             protocols: Vec::new(),
@@ -108,7 +99,7 @@ impl Member {
 
     /// Returns its principal and client id.
     pub(in crate::leader) fn client(&self) -> ClientKey {
-        (Arc::clone(&self.principal), Arc::clone(&self.client_id))
+        (Arc::clone(&self.client.principal), Arc::clone(&self.client.client_id))
     }
 
     /// Returns whether its JoinGroup is parked.
@@ -122,7 +113,7 @@ impl Member {
     }
 
     fn bytes(&self) -> usize {
-        let names = self.id.len() + self.instance_id.as_ref().map_or(0, |id| id.len()) + self.client_id.len();
+        let names = self.id.len() + self.instance_id.as_ref().map_or(0, |id| id.len()) + self.client.client_id.len();
         protocols_bytes(&self.protocols) + self.assignment.len() + names + MEMBER_BYTES
     }
 }
@@ -352,10 +343,8 @@ impl Group {
     /// Updates the member's client id, principal and host, which may change when it restarts.
     pub(in crate::leader) fn update_client(&mut self, member_id: &str, caller: &Caller) {
         let Some(member) = self.members.get_mut(member_id) else { return };
-        self.bytes = self.bytes - member.client_id.len() + caller.client_id.len();
-        member.client_id = Arc::clone(&caller.client_id);
-        member.principal = Arc::clone(&caller.principal);
-        member.host = Arc::clone(&caller.host);
+        self.bytes = self.bytes - member.client.client_id.len() + caller.client_id.len();
+        member.client = Client::of(caller);
     }
 
     /// Replaces a member's protocols.

@@ -13,7 +13,7 @@ use crate::config::limits;
 use crate::leader::groups::Context;
 use crate::leader::groups::classic::rebalance;
 use crate::leader::groups::timers::Timer;
-use crate::leader::request::{Caller, JoinGroup, Response, SyncGroup, Token};
+use crate::leader::request::{Caller, Client, JoinGroup, Response, SyncGroup, Token};
 use crate::types::Refusal;
 
 /// Handles a JoinGroup to an existing group.
@@ -105,9 +105,9 @@ fn hand_out_id(group: &mut Group, token: Token, request: &JoinGroup, cx: &mut Co
 
 /// Adds a member, parks its join, and starts or continues a rebalance.
 fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: JoinGroup, cx: &mut Context<'_>) {
-    let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
+    let client = Client::of(caller);
     let instance_id = request.member.instance_id.clone();
-    let mut member = Member::new(Arc::clone(&id), instance_id, client, Arc::clone(&caller.host));
+    let mut member = Member::new(Arc::clone(&id), instance_id, client);
     set_timeouts(&mut member, &request);
     member.protocols = copy_protocols(&request.protocols);
     if group.state == State::PreparingRebalance && group.generation == 0 {

@@ -8,79 +8,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::ConsumerGroup;
-use super::assignor::Assignor;
 use super::member::{AWAY, Member, MemberState};
-use super::subscriptions::TopicPattern;
 use crate::config::limits;
 use crate::leader::Action;
 use crate::leader::groups::timers::Timer;
 use crate::leader::groups::{Context, Groups};
-use crate::leader::request::Caller;
+pub use crate::leader::request::consumer_group::{ConsumerGroupHeartbeat, ConsumerGroupStatus};
+use crate::leader::request::consumer_group::{JOINS, LEAVES};
+use crate::leader::request::{Caller, Client};
 use crate::state::Machine;
 use crate::types::{Now, Refusal, TopicPartition};
 
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
-
-/// Epoch of a member that joins.
-const JOINS: i32 = 0;
-/// Epoch of a member that leaves.
-const LEAVES: i32 = -1;
-
-/// ConsumerGroupHeartbeat. A field that is `None` is unchanged since the last heartbeat.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ConsumerGroupHeartbeat {
-    /// The group.
-    pub group: Arc<str>,
-    /// Chosen by the client, or (v0) by `api`.
-    pub member_id: Arc<str>,
-    /// The member epoch. 0 joins, −1 leaves, and −2 is a static member's temporary leave.
-    pub member_epoch: i32,
-    /// `group.instance.id` of a static member.
-    pub instance_id: Option<Arc<str>>,
-    /// `client.rack`.
-    pub rack_id: Option<Arc<str>>,
-    /// How long the member may take to revoke partitions.
-    pub rebalance_timeout_ms: Option<i32>,
-    /// The topics that it subscribes to by name.
-    pub topics: Option<BTreeSet<Arc<str>>>,
-    /// The pattern that it subscribes to. An empty text removes the pattern.
-    pub pattern: Option<TopicPattern>,
-    /// The assignor that it asks for.
-    pub assignor: Option<Assignor>,
-    /// The partitions that it owns.
-    pub owned: Option<BTreeSet<TopicPartition>>,
-}
-
-impl ConsumerGroupHeartbeat {
-    /// Returns whether it has all fields. Clients send such a heartbeat after an error or a lost response.
-    fn is_full(&self) -> bool {
-        let subscribes = self.topics.is_some() || self.pattern.is_some();
-        self.rebalance_timeout_ms.is_some() && subscribes && self.owned.is_some()
-    }
-
-    /// Returns the bytes that the group would store for it. Ids count only when the member joins.
-    fn bytes(&self) -> usize {
-        let ids = [self.instance_id.as_ref(), self.rack_id.as_ref(), Some(&self.member_id), Some(&self.group)];
-        let ids = ids.iter().flatten().map(|id| id.len()).sum::<usize>() * usize::from(self.member_epoch == JOINS);
-        let names: usize = self.topics.iter().flatten().map(|name| name.len()).sum();
-        ids + names + self.pattern.as_ref().map_or(0, |pattern| pattern.bytes)
-    }
-}
-
-/// A successful ConsumerGroupHeartbeat response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConsumerGroupStatus {
-    /// Its id.
-    pub member_id: Arc<str>,
-    /// Its epoch from now on.
-    pub member_epoch: i32,
-    /// The time until its next heartbeat.
-    pub heartbeat_interval_ms: i32,
-    /// Its assignment; `None` if unchanged.
-    pub assignment: Option<Vec<TopicPartition>>,
-}
 
 impl Groups {
     /// Handles ConsumerGroupHeartbeat. The caller must hold the response back until the group's changes are applied.
@@ -240,10 +181,9 @@ fn admit(
         }
         None if joins && size >= cx.settings.group_consumer_max_size => Err(Refusal::GroupMaxSizeReached),
         None if joins => {
-            let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
-            cx.shared.clients.add_member(&group.id, client.clone(), member_id);
-            let host = Arc::clone(&caller.host);
-            group.insert(machine, Member::new(Arc::clone(member_id), instance_id.cloned(), client, host));
+            let client = Client::of(caller);
+            cx.shared.clients.add_member(&group.id, (client.principal.clone(), client.client_id.clone()), member_id);
+            group.insert(machine, Member::new(Arc::clone(member_id), instance_id.cloned(), client));
             Ok(())
         }
         _ => Err(Refusal::UnknownMemberId),
@@ -281,14 +221,14 @@ pub(super) fn replace_static(
 
 /// Updates the member's client id, principal and host, which may change when it restarts.
 pub(super) fn update_client(member: &mut Member, caller: &Caller, group: &Arc<str>, cx: &mut Context<'_>) {
-    if member.client_id != caller.client_id || member.principal != caller.principal {
+    if member.client.client_id != caller.client_id || member.client.principal != caller.principal {
         cx.shared.clients.remove_member(group, &member.client(), &member.id);
-        member.client_id = Arc::clone(&caller.client_id);
-        member.principal = Arc::clone(&caller.principal);
+        member.client.client_id = Arc::clone(&caller.client_id);
+        member.client.principal = Arc::clone(&caller.principal);
         cx.shared.clients.add_member(group, member.client(), &member.id);
     }
-    if member.host != caller.host {
-        member.host = Arc::clone(&caller.host);
+    if member.client.host != caller.host {
+        member.client.host = Arc::clone(&caller.host);
     }
 }
 

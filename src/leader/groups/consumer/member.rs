@@ -19,8 +19,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::assignor::Assignor;
-use super::subscriptions::TopicPattern;
 use crate::leader::groups::ClientKey;
+use crate::leader::request::{Client, TopicPattern};
 pub(in crate::leader) use crate::state::groups::MemberState;
 use crate::types::{ConnectionId, TopicPartition};
 
@@ -49,9 +49,7 @@ pub(in crate::leader) struct Member {
     pub(in crate::leader) id: Arc<str>,
     pub(in crate::leader) instance_id: Option<Arc<str>>,
     pub(in crate::leader) rack_id: Option<Arc<str>>,
-    pub(in crate::leader) client_id: Arc<str>,
-    pub(in crate::leader) principal: Arc<str>,
-    pub(in crate::leader) host: Arc<str>,
+    pub(in crate::leader) client: Client,
     /// How long it may take to revoke partitions.
     pub(in crate::leader) rebalance_timeout_ms: u64,
     /// The topics that it subscribes to by name.
@@ -99,19 +97,12 @@ impl Step {
 
 impl Member {
     /// Creates a member without a subscription or an assignment.
-    pub(in crate::leader) fn new(
-        id: Arc<str>,
-        instance_id: Option<Arc<str>>,
-        (principal, client_id): ClientKey,
-        host: Arc<str>,
-    ) -> Self {
+    pub(in crate::leader) fn new(id: Arc<str>, instance_id: Option<Arc<str>>, client: Client) -> Self {
         Self {
             id,
             instance_id,
             rack_id: None,
-            client_id,
-            principal,
-            host,
+            client,
             rebalance_timeout_ms: 1,
             topics: BTreeSet::new(),
             pattern: None,
@@ -129,7 +120,7 @@ impl Member {
 
     /// Returns its principal and client id.
     pub(in crate::leader) fn client(&self) -> ClientKey {
-        (Arc::clone(&self.principal), Arc::clone(&self.client_id))
+        (Arc::clone(&self.client.principal), Arc::clone(&self.client.client_id))
     }
 
     /// Returns whether it has reached its target for this epoch.
@@ -144,7 +135,7 @@ impl Member {
 
     /// Returns its estimated memory usage.
     pub(super) fn bytes(&self) -> usize {
-        let ids = [self.instance_id.as_ref(), self.rack_id.as_ref(), Some(&self.id), Some(&self.client_id)];
+        let ids = [self.instance_id.as_ref(), self.rack_id.as_ref(), Some(&self.id), Some(&self.client.client_id)];
         let ids: usize = ids.iter().flatten().map(|id| id.len()).sum();
         let names: usize = self.topics.iter().map(|name| name.len() + MEMBER_BYTES / 16).sum();
         let metadata = self.classic.iter().flat_map(|classic| &classic.protocols);

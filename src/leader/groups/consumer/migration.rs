@@ -30,7 +30,7 @@ use crate::leader::groups::classic::rebalance;
 use crate::leader::groups::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use crate::leader::groups::timers::Timer;
 use crate::leader::groups::{Context, Groups};
-use crate::leader::request::{Caller, JoinGroup, Joined, MemberRef, Response, SyncGroup, Synced, Token};
+use crate::leader::request::{Caller, Client, JoinGroup, Joined, MemberRef, Response, SyncGroup, Synced, Token};
 use crate::state::Machine;
 use crate::types::{Now, Refusal, TopicPartition};
 
@@ -88,10 +88,10 @@ impl Groups {
         let protocol_type = PROTOCOL_TYPE.into();
         for member in consumers.members.into_values() {
             self.shared.timers.cancel(Timer::Rebalance(Arc::clone(&consumers.id), Arc::clone(&member.id)));
-            let (client, held) = (member.client(), member.assigned.keys().chain(member.revoking.keys()));
+            let held = member.assigned.keys().chain(member.revoking.keys());
             let assignment = encoded(machine, 0, held);
             let Some(classic) = member.classic else { continue };
-            let mut as_classic = group::Member::new(member.id, member.instance_id, client, member.host);
+            let mut as_classic = group::Member::new(member.id, member.instance_id, member.client);
             as_classic.session_timeout_ms = classic.session_timeout_ms;
             as_classic.rebalance_timeout_ms = member.rebalance_timeout_ms;
             as_classic.protocols = classic.protocols;
@@ -158,8 +158,7 @@ fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<Consume
         // A client-side assignor may have given a partition to two members.
         let assigned = partitions(machine, &named).into_iter().filter(|of| !upgraded.owners.contains_key(of));
         let assigned: BTreeMap<TopicPartition, i32> = assigned.map(|of| (of, epoch)).collect();
-        let (instance_id, host) = (member.instance_id.clone(), Arc::clone(&member.host));
-        let as_consumer = Member::new(Arc::clone(&member.id), instance_id, member.client(), host);
+        let as_consumer = Member::new(Arc::clone(&member.id), member.instance_id.clone(), member.client.clone());
         let session_timeout_ms = member.session_timeout_ms;
         upgraded.insert(
             machine,
@@ -290,9 +289,9 @@ fn admit(
         // The id from a MEMBER_ID_REQUIRED response. Consumer groups do not track those.
         _ => member_id,
     };
-    let client = (Arc::clone(&caller.principal), Arc::clone(&caller.client_id));
-    cx.shared.clients.add_member(&group.id, client.clone(), id);
-    group.insert(machine, Member::new(Arc::clone(id), instance_id.clone(), client, Arc::clone(&caller.host)));
+    let client = Client::of(caller);
+    cx.shared.clients.add_member(&group.id, (client.principal.clone(), client.client_id.clone()), id);
+    group.insert(machine, Member::new(Arc::clone(id), instance_id.clone(), client));
     Ok(Arc::clone(id))
 }
 

@@ -12,7 +12,7 @@ use super::heartbeat::session;
 use super::member::{AWAY, Classic, Member};
 use super::subscriptions::TopicPattern;
 use crate::leader::groups::Groups;
-use crate::leader::groups::stored::{loaded_protocols, stored_protocols};
+use crate::leader::groups::stored_member::{loaded_protocols, stored_client, stored_protocols};
 use crate::leader::groups::timers::Timer;
 use crate::state::Machine;
 use crate::state::groups::{ClassicMember, ConsumerMember, GroupHeader, GroupMember, Opaque, StoredGroup};
@@ -101,9 +101,9 @@ impl Member {
         };
         GroupMember {
             instance_id: self.instance_id.clone(),
-            client_id: Arc::clone(&self.client_id),
-            principal: Arc::clone(&self.principal),
-            host: Arc::clone(&self.host),
+            client_id: Arc::clone(&self.client.client_id),
+            principal: Arc::clone(&self.client.principal),
+            host: Arc::clone(&self.client.host),
             rebalance_timeout_ms: self.rebalance_timeout_ms,
             classic,
             consumer: Some(consumer),
@@ -127,9 +127,7 @@ impl Member {
             id: Arc::clone(id),
             instance_id: stored.instance_id.clone(),
             rack_id: consumer.rack_id.clone(),
-            client_id: Arc::clone(&stored.client_id),
-            principal: Arc::clone(&stored.principal),
-            host: Arc::clone(&stored.host),
+            client: stored_client(stored),
             rebalance_timeout_ms: stored.rebalance_timeout_ms,
             topics: consumer.topics.iter().cloned().collect(),
             pattern,

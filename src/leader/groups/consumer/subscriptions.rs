@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
-
 use super::member::Member;
 use crate::leader::groups::Groups;
+pub use crate::leader::request::consumer_group::TopicPattern;
 use crate::state::Machine;
 use crate::types::TopicId;
 
@@ -21,32 +20,6 @@ impl Groups {
         for group in self.consumers.values_mut() {
             made.clone().for_each(|name| group.subscriptions.made(name));
         }
-    }
-}
-
-/// A compiled pattern for whole topic names.
-#[derive(Clone, Debug)]
-pub struct TopicPattern {
-    /// As the client wrote it; empty for none.
-    pub text: Arc<str>,
-    /// The compiled pattern.
-    pub regex: Regex,
-    /// The upper bound of its memory usage.
-    pub bytes: usize,
-}
-
-impl TopicPattern {
-    /// Compiles a replicated pattern again, within the size limit that `api` accepted it with.
-    pub(super) fn compile(text: &Arc<str>, bytes: usize) -> Option<Self> {
-        let regex =
-            RegexBuilder::new(&format!(r"\A(?:{text})\z")).size_limit(bytes).dfa_size_limit(bytes).build().ok()?;
-        Some(Self { text: Arc::clone(text), regex, bytes })
-    }
-}
-
-impl PartialEq for TopicPattern {
-    fn eq(&self, other: &Self) -> bool {
-        self.text == other.text
     }
 }
 

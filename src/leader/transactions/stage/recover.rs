@@ -3,7 +3,7 @@
 use super::{Stage, StagedOffset, StagedPartition};
 use crate::leader::request::MemberRef;
 use crate::leader::transactions::aborts::AbortCause;
-use crate::leader::transactions::replicated::Steps;
+use crate::leader::transactions::stage::steps::Steps;
 use crate::state::Machine;
 use crate::state::stages::ReplicatedStage;
 

@@ -1,0 +1,101 @@
+//! Classifies requests. Every match is exhaustive, so a new request does not compile until it is classified.
+
+use std::sync::Arc;
+
+use super::Request;
+
+impl Request {
+    /// Returns whether the request adds proposals of its own. Group membership has a separate bound.
+    pub(crate) fn may_propose(&self) -> bool {
+        match self {
+            Self::JoinGroup(_)
+            | Self::SyncGroup(_)
+            | Self::Heartbeat(_)
+            | Self::LeaveGroup(_)
+            | Self::ConsumerGroupHeartbeat(_)
+            | Self::OffsetFetch(_)
+            | Self::ListGroups
+            | Self::DescribeGroups(_)
+            | Self::DescribeConsumerGroups(_)
+            | Self::ListTransactions
+            | Self::DescribeTransactions(_) => false,
+            Self::Produce(_)
+            | Self::InitProducerId(_)
+            | Self::AddPartitionsToTxn(_)
+            | Self::AddOffsetsToTxn(_)
+            | Self::TxnOffsetCommit(_)
+            | Self::EndTxn(_)
+            | Self::OffsetCommit(_)
+            | Self::DeleteGroups(_)
+            | Self::DeleteOffsets(_)
+            | Self::CreateTopics(_)
+            | Self::DeleteTopics(_)
+            | Self::DeleteRecords(_)
+            | Self::CreatePartitions(_)
+            | Self::AlterConfigs(_) => true,
+        }
+    }
+
+    /// Returns whether the request is refused on a full disk. Deletions and config changes are not, because they can free
+    /// space, and neither are the requests that keep group members alive.
+    pub(crate) fn takes_space(&self) -> bool {
+        match self {
+            Self::Produce(_)
+            | Self::InitProducerId(_)
+            | Self::AddPartitionsToTxn(_)
+            | Self::AddOffsetsToTxn(_)
+            | Self::TxnOffsetCommit(_)
+            | Self::EndTxn(_)
+            | Self::OffsetCommit(_)
+            | Self::CreateTopics(_)
+            | Self::CreatePartitions(_) => true,
+            Self::JoinGroup(_)
+            | Self::SyncGroup(_)
+            | Self::Heartbeat(_)
+            | Self::LeaveGroup(_)
+            | Self::ConsumerGroupHeartbeat(_)
+            | Self::OffsetFetch(_)
+            | Self::ListGroups
+            | Self::DescribeGroups(_)
+            | Self::DescribeConsumerGroups(_)
+            | Self::DeleteGroups(_)
+            | Self::DeleteOffsets(_)
+            | Self::DeleteTopics(_)
+            | Self::DeleteRecords(_)
+            | Self::AlterConfigs(_)
+            | Self::ListTransactions
+            | Self::DescribeTransactions(_) => false,
+        }
+    }
+
+    /// Returns the transactional id, if the request belongs to a transaction.
+    pub(crate) fn transactional_id(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Produce(produce) => produce.transactional_id.as_ref(),
+            Self::InitProducerId(init) => init.transactional_id.as_ref(),
+            Self::AddPartitionsToTxn(add) => Some(&add.transactional_id),
+            Self::AddOffsetsToTxn(add) => Some(&add.transactional_id),
+            Self::TxnOffsetCommit(commit) => Some(&commit.transactional_id),
+            Self::EndTxn(end) => Some(&end.transactional_id),
+            Self::JoinGroup(_)
+            | Self::SyncGroup(_)
+            | Self::Heartbeat(_)
+            | Self::LeaveGroup(_)
+            | Self::ConsumerGroupHeartbeat(_)
+            | Self::OffsetCommit(_)
+            | Self::OffsetFetch(_)
+            | Self::ListGroups
+            | Self::DescribeGroups(_)
+            | Self::DescribeConsumerGroups(_)
+            | Self::DeleteGroups(_)
+            | Self::DeleteOffsets(_)
+            | Self::CreateTopics(_)
+            | Self::DeleteTopics(_)
+            | Self::DeleteRecords(_)
+            | Self::CreatePartitions(_)
+            | Self::AlterConfigs(_)
+            | Self::ListTransactions
+            | Self::DescribeTransactions(_) => None,
+        }
+    }
+}

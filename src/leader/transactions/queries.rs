@@ -1,0 +1,73 @@
+//! What the other parts of the leader may ask about the transactions of this term.
+
+use super::stage::{Stage, Usage};
+use super::{PendingEndKind, Transaction, Transactions};
+use crate::leader::Ticket;
+use crate::leader::request::OffsetFetch;
+use crate::types::TopicPartition;
+
+impl Transactions {
+    /// Returns the number of live stages.
+    pub fn open(&self) -> usize {
+        self.by_number.len()
+    }
+
+    /// Returns the memory usage of all stages.
+    pub fn usage(&self) -> Usage {
+        self.usage
+    }
+
+    /// Returns when the oldest live stage was opened (monotonic ms).
+    pub fn oldest_opened_ms(&self) -> Option<u64> {
+        let oldest = self.by_id.get(self.by_number.values().next()?)?;
+        oldest.stage.as_ref().map(|stage| stage.opened_ms)
+    }
+
+    /// Returns when the next transaction times out (monotonic ms).
+    pub fn next_timeout_ms(&self) -> Option<u64> {
+        self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
+    }
+
+    /// Returns whether the id has a live stage, or an EndTxn or InitProducerId in flight.
+    pub fn is_in_use(&self, id: &str) -> bool {
+        self.by_id.get(id).is_some_and(|transaction| transaction.live().is_some() || transaction.pending_end.is_some())
+    }
+
+    /// Returns whether a proposal of the id timed out and its result is still unknown.
+    pub fn is_blocked(&self, id: &str) -> bool {
+        self.by_id.get(id).is_some_and(Transaction::is_blocked)
+    }
+
+    /// Returns whether a transaction has staged offsets of the group, and has neither ended nor logged its abort.
+    pub fn has_offsets_of(&self, group: &str) -> bool {
+        self.by_group.contains_key(group)
+    }
+
+    /// Returns whether a live stage holds an offset of the group for this partition.
+    pub fn stages_offset(&self, group: &str, partition: TopicPartition) -> bool {
+        let holds = |stage: &Stage| stage.offsets.get(group).is_some_and(|offsets| offsets.contains_key(&partition));
+        self.stages_of(group).any(|(_, stage)| holds(stage))
+    }
+
+    /// Returns whether a commit up to the ticket `last` may still change the requested offsets, and whether such a
+    /// commit has timed out.
+    pub fn commit_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {
+        let is_requested = |stage: &Stage| {
+            let Some(staged) = stage.offsets.get(&request.group) else { return false };
+            let requested = request.partitions.as_ref();
+            requested.is_none_or(|requested| requested.iter().any(|partition| staged.contains_key(partition)))
+        };
+        let commits = self.stages_of(&request.group).filter_map(|(transaction, stage)| {
+            let end = transaction.pending_end.as_ref()?;
+            let commits = matches!(end.kind, PendingEndKind::End { commit: true, .. });
+            (commits && end.ticket <= last && is_requested(stage)).then_some(end)
+        });
+        commits.fold((false, false), |(_, unknown), end| (true, unknown || end.unknown))
+    }
+
+    /// Returns the live stages with offsets of this group.
+    fn stages_of<'a>(&'a self, group: &str) -> impl Iterator<Item = (&'a Transaction, &'a Stage)> {
+        let transactions = self.by_group.get(group).into_iter().flatten().filter_map(|id| self.by_id.get(id));
+        transactions.filter_map(|transaction| transaction.live().map(|stage| (transaction, stage)))
+    }
+}
