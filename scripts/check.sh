@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The one gate: format, lints, unit and golden tests, mutants that apply, documentation, tidy. Never writes to the tree.
-# usage: scripts/check.sh
+# usage: scripts/check.sh [--no-tests]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 stage() { printf '== %s (%ss)\n' "$1" "$SECONDS"; }
 stage fmt;    cargo fmt --check
 stage clippy; cargo clippy --locked --all-targets -- -D warnings
 stage clippy-simulation; cargo clippy --locked --features simulation --test sim -- -D warnings
-stage test;   cargo test --locked --lib
+[ "${1:-}" = --no-tests ] || { stage test; cargo test --locked --lib; }
 # A mutant that does not apply proves nothing about the fault checker.
 stage mutants; for patch in scripts/mutants/*.patch scripts/sim/mutants.patch; do git apply --check "$patch"; done
 stage doc;    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --document-private-items

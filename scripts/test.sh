@@ -59,12 +59,13 @@ end() {
 }
 
 stage "linters (lint.sh)"    scripts/lint.sh
-stage "gate (check.sh)"      scripts/check.sh
+stage "gate (check.sh)"      scripts/check.sh --no-tests
+# The test command of the README.
+stage "unit and wire tests"  cargo test --locked --lib --test wire
 stage "simulation, 200 seeds" scripts/sim.sh
 stage "release build"        cargo build --locked --release
 export KATOMIC_BIN=$PWD/target/release/katomic
 [ -z "${CARGO_TARGET_DIR:-}" ] || KATOMIC_BIN=$CARGO_TARGET_DIR/release/katomic
-stage "wire tests"           cargo test --locked --test wire
 stage "crash proof, 60 s"    scripts/crash.sh --seconds 60 --seed "${CRASH_SEED:-1}"
 stage "real faults, 90 s"    scripts/faults.sh --seconds 90 --seed "${CRASH_SEED:-1}" --patience 120
 # The first time it builds librdkafka.

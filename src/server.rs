@@ -143,6 +143,7 @@ fn fit_open_files(settings: &mut Settings, limit: u64) {
 
 async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result<(), ServerError> {
     let exporter = Exporter::install(data_dir.clone(), &config)?;
+    describe_metrics();
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let rooms = Arc::new(OnceLock::new());
@@ -210,6 +211,15 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     }
     admin.abort();
     outcome
+}
+
+/// Registers the help texts of the modules' metrics.
+fn describe_metrics() {
+    crate::api::metrics::describe_metrics();
+    crate::log::describe_metrics();
+    crate::read::sessions::describe_metrics();
+    crate::segments::describe_metrics();
+    crate::traces::describe_metrics();
 }
 
 /// Stops the modules in dependency order: the listeners, the log, then the segments with their checkpoint.

@@ -6,6 +6,7 @@
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 
+use super::table::{Role, role};
 use super::{metrics, spans};
 use crate::leader::request::Caller;
 use crate::types::Refusal;
@@ -29,37 +30,6 @@ pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
     spans::note_error(error.code());
     error.code()
-}
-
-/// The Kafka role that serves an API. It decides which code reports a wrong node or a transient failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    /// A partition's leader.
-    Leader,
-    /// A group's or a transaction's coordinator.
-    Coordinator,
-    /// The controller.
-    Controller,
-}
-
-fn role(api: ApiKey) -> Role {
-    match api {
-        ApiKey::Produce
-        | ApiKey::Fetch
-        | ApiKey::ListOffsets
-        | ApiKey::OffsetForLeaderEpoch
-        | ApiKey::DeleteRecords
-        | ApiKey::DescribeQuorum
-        | ApiKey::DescribeProducers => Role::Leader,
-        ApiKey::CreateTopics
-        | ApiKey::DeleteTopics
-        | ApiKey::CreatePartitions
-        | ApiKey::AlterConfigs
-        | ApiKey::IncrementalAlterConfigs
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::ElectLeaders => Role::Controller,
-        _ => Role::Coordinator,
-    }
 }
 
 /// Chooses the error for a refusal. Three choices follow from how clients behave:

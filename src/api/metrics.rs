@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
-use metrics::{Counter, Histogram, counter, histogram};
+use metrics::{Counter, Histogram, Unit, counter, describe_counter, describe_histogram, histogram};
 use parking_lot::RwLock;
 
 use super::APIS;
@@ -173,6 +173,18 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
         }
     }
     page
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("redpanda_rpc_request_errors_total", "Requests answered with an error, or not at all");
+    describe_histogram!("redpanda_kafka_handler_latency_seconds", Unit::Seconds, "Time in a handler, by Kafka API");
+    describe_histogram!(
+        "redpanda_kafka_request_latency_seconds",
+        Unit::Seconds,
+        "Produce: request to response; consume: without the wait of a long poll"
+    );
+    describe_counter!("katomic_api_errors_total", "Errors answered, by API and Kafka error");
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ pub mod metrics;
 pub mod produce;
 pub mod schema;
 pub mod spans;
+mod table;
 pub mod topics;
 pub mod transactions;
 
@@ -40,11 +41,11 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::decode_request_header_from_buffer;
 use parking_lot::RwLock;
+pub use table::{APIS, ApiRow, Handler};
 
 #[cfg(test)]
 pub use context::whole;
 pub use context::{Call, Encoded, FileRange, Malformed, ReadPiece, Reply, TopicRef, encode};
-use schema::Schema;
 
 pub use crate::leader::request::Caller;
 use crate::log::Log;
@@ -105,241 +106,6 @@ pub struct ApiSettings {
     /// `message.max.bytes`, for topics that do not set `max.message.bytes`.
     pub message_max_bytes: u32,
 }
-
-/// The synchronous half of a handler. Anything that waits goes into [`Reply::Later`].
-pub type Handler = fn(Call<'_>) -> Result<Reply, Malformed>;
-
-/// One row of [`APIS`].
-pub struct ApiRow {
-    /// Kafka's API key.
-    pub key: ApiKey,
-    /// Kafka's name for it.
-    pub name: &'static str,
-    /// Lowest version advertised.
-    pub min: i16,
-    /// Highest version advertised and served.
-    pub max: i16,
-    /// Lowest version served; differs from `min` only for Produce (KAFKA-18659).
-    pub served_from: i16,
-    /// The request's schema, which is checked before decoding.
-    pub shape: &'static Schema,
-    /// Whether the request may append to the log, and so must wait until the sequencer admits more writes.
-    pub admission: bool,
-    /// The function that serves it.
-    pub handler: Handler,
-}
-
-const fn row(
-    key: ApiKey,
-    name: &'static str,
-    (min, max): (i16, i16),
-    shape: &'static Schema,
-    handler: Handler,
-) -> ApiRow {
-    ApiRow { key, name, min, max, served_from: min, shape, admission: false, handler }
-}
-
-impl ApiRow {
-    /// Returns whether the response may wait as long as the client allows, for records or for a group's members.
-    pub fn waits_on_purpose(&self) -> bool {
-        matches!(self.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
-    }
-
-    const fn served_from(mut self, version: i16) -> Self {
-        self.served_from = version;
-        self
-    }
-
-    /// Marks the API as one that may append to the log.
-    const fn writes(mut self) -> Self {
-        self.admission = true;
-        self
-    }
-}
-
-/// The APIs that are served, ordered by key.
-///
-/// Do not derive the versions from `ApiKey::valid_versions()`. It includes OffsetCommit 10, OffsetFetch 10 and
-/// InitProducerId 6, which the `kafka-protocol` crate cannot decode.
-pub static APIS: &[ApiRow] = &[
-    row(ApiKey::Produce, "Produce", (0, 13), &schema::requests::PRODUCE, produce::handle).served_from(3).writes(),
-    row(ApiKey::Fetch, "Fetch", (4, 18), &schema::requests::FETCH, fetch::handle),
-    row(ApiKey::ListOffsets, "ListOffsets", (1, 10), &schema::requests::LIST_OFFSETS, topics::list_offsets::handle),
-    row(ApiKey::Metadata, "Metadata", (0, 13), &schema::requests::METADATA, cluster::metadata::handle),
-    row(ApiKey::OffsetCommit, "OffsetCommit", (2, 9), &schema::requests::OFFSET_COMMIT, groups::offsets::commit)
-        .writes(),
-    row(ApiKey::OffsetFetch, "OffsetFetch", (1, 9), &schema::requests::OFFSET_FETCH, groups::offsets::fetch),
-    row(
-        ApiKey::FindCoordinator,
-        "FindCoordinator",
-        (0, 6),
-        &schema::requests::FIND_COORDINATOR,
-        cluster::find_coordinator,
-    ),
-    row(ApiKey::JoinGroup, "JoinGroup", (0, 9), &schema::requests::JOIN_GROUP, groups::classic::join),
-    row(ApiKey::Heartbeat, "Heartbeat", (0, 4), &schema::requests::HEARTBEAT, groups::classic::heartbeat),
-    row(ApiKey::LeaveGroup, "LeaveGroup", (0, 5), &schema::requests::LEAVE_GROUP, groups::classic::leave),
-    row(ApiKey::SyncGroup, "SyncGroup", (0, 5), &schema::requests::SYNC_GROUP, groups::classic::sync),
-    row(ApiKey::DescribeGroups, "DescribeGroups", (0, 6), &schema::requests::DESCRIBE_GROUPS, groups::admin::describe),
-    row(ApiKey::ListGroups, "ListGroups", (0, 5), &schema::requests::LIST_GROUPS, groups::admin::list),
-    row(ApiKey::ApiVersions, "ApiVersions", (0, 4), &schema::requests::API_VERSIONS, cluster::api_versions::handle),
-    row(ApiKey::CreateTopics, "CreateTopics", (2, 7), &schema::requests::CREATE_TOPICS, topics::create).writes(),
-    row(ApiKey::DeleteTopics, "DeleteTopics", (1, 6), &schema::requests::DELETE_TOPICS, topics::delete).writes(),
-    row(
-        ApiKey::DeleteRecords,
-        "DeleteRecords",
-        (0, 2),
-        &schema::requests::DELETE_RECORDS,
-        topics::delete_records::handle,
-    )
-    .writes(),
-    row(ApiKey::InitProducerId, "InitProducerId", (0, 5), &schema::requests::INIT_PRODUCER_ID, transactions::init)
-        .writes(),
-    row(
-        ApiKey::OffsetForLeaderEpoch,
-        "OffsetForLeaderEpoch",
-        (2, 4),
-        &schema::requests::OFFSET_FOR_LEADER_EPOCH,
-        topics::list_offsets::handle_leader_epoch,
-    ),
-    row(
-        ApiKey::AddPartitionsToTxn,
-        "AddPartitionsToTxn",
-        (0, 5),
-        &schema::requests::ADD_PARTITIONS_TO_TXN,
-        transactions::add_partitions,
-    )
-    .writes(),
-    row(
-        ApiKey::AddOffsetsToTxn,
-        "AddOffsetsToTxn",
-        (0, 4),
-        &schema::requests::ADD_OFFSETS_TO_TXN,
-        transactions::add_offsets,
-    )
-    .writes(),
-    row(ApiKey::EndTxn, "EndTxn", (0, 5), &schema::requests::END_TXN, transactions::end).writes(),
-    row(
-        ApiKey::TxnOffsetCommit,
-        "TxnOffsetCommit",
-        (0, 5),
-        &schema::requests::TXN_OFFSET_COMMIT,
-        transactions::commit_offsets,
-    )
-    .writes(),
-    row(ApiKey::DescribeAcls, "DescribeAcls", (1, 3), &schema::requests::DESCRIBE_ACLS, acls::describe),
-    row(ApiKey::CreateAcls, "CreateAcls", (1, 3), &schema::requests::CREATE_ACLS, acls::create),
-    row(ApiKey::DeleteAcls, "DeleteAcls", (1, 3), &schema::requests::DELETE_ACLS, acls::delete),
-    row(ApiKey::DescribeConfigs, "DescribeConfigs", (1, 4), &schema::requests::DESCRIBE_CONFIGS, configs::handle),
-    row(ApiKey::AlterConfigs, "AlterConfigs", (0, 2), &schema::requests::ALTER_CONFIGS, configs::alter::replace)
-        .writes(),
-    row(
-        ApiKey::DescribeLogDirs,
-        "DescribeLogDirs",
-        (1, 4),
-        &schema::requests::DESCRIBE_LOG_DIRS,
-        cluster::log_dirs::handle,
-    ),
-    row(
-        ApiKey::CreatePartitions,
-        "CreatePartitions",
-        (0, 3),
-        &schema::requests::CREATE_PARTITIONS,
-        topics::create_partitions::handle,
-    )
-    .writes(),
-    row(ApiKey::DeleteGroups, "DeleteGroups", (0, 2), &schema::requests::DELETE_GROUPS, groups::admin::delete).writes(),
-    row(ApiKey::ElectLeaders, "ElectLeaders", (0, 2), &schema::requests::ELECT_LEADERS, cluster::quorum::elect),
-    row(
-        ApiKey::IncrementalAlterConfigs,
-        "IncrementalAlterConfigs",
-        (0, 1),
-        &schema::requests::INCREMENTAL_ALTER_CONFIGS,
-        configs::alter::change,
-    )
-    .writes(),
-    row(
-        ApiKey::AlterPartitionReassignments,
-        "AlterPartitionReassignments",
-        (0, 1),
-        &schema::requests::ALTER_PARTITION_REASSIGNMENTS,
-        topics::reassignments::alter,
-    ),
-    row(
-        ApiKey::ListPartitionReassignments,
-        "ListPartitionReassignments",
-        (0, 0),
-        &schema::requests::LIST_PARTITION_REASSIGNMENTS,
-        topics::reassignments::list,
-    ),
-    row(ApiKey::OffsetDelete, "OffsetDelete", (0, 0), &schema::requests::OFFSET_DELETE, groups::admin::delete_offsets)
-        .writes(),
-    row(
-        ApiKey::DescribeQuorum,
-        "DescribeQuorum",
-        (0, 2),
-        &schema::requests::DESCRIBE_QUORUM,
-        cluster::quorum::describe,
-    ),
-    row(ApiKey::DescribeCluster, "DescribeCluster", (0, 2), &schema::requests::DESCRIBE_CLUSTER, cluster::describe),
-    row(
-        ApiKey::DescribeProducers,
-        "DescribeProducers",
-        (0, 0),
-        &schema::requests::DESCRIBE_PRODUCERS,
-        transactions::describe::producers,
-    ),
-    row(
-        ApiKey::DescribeTransactions,
-        "DescribeTransactions",
-        (0, 0),
-        &schema::requests::DESCRIBE_TRANSACTIONS,
-        transactions::describe::describe,
-    ),
-    row(
-        ApiKey::ListTransactions,
-        "ListTransactions",
-        (0, 2),
-        &schema::requests::LIST_TRANSACTIONS,
-        transactions::describe::list,
-    ),
-    row(
-        ApiKey::ConsumerGroupHeartbeat,
-        "ConsumerGroupHeartbeat",
-        (0, 1),
-        &schema::requests::CONSUMER_GROUP_HEARTBEAT,
-        groups::consumer::heartbeat,
-    ),
-    row(
-        ApiKey::ConsumerGroupDescribe,
-        "ConsumerGroupDescribe",
-        (0, 1),
-        &schema::requests::CONSUMER_GROUP_DESCRIBE,
-        groups::consumer::describe,
-    ),
-    row(
-        ApiKey::ListConfigResources,
-        "ListConfigResources",
-        (0, 1),
-        &schema::requests::LIST_CONFIG_RESOURCES,
-        configs::list::list,
-    ),
-    row(
-        ApiKey::DescribeTopicPartitions,
-        "DescribeTopicPartitions",
-        (0, 0),
-        &schema::requests::DESCRIBE_TOPIC_PARTITIONS,
-        topics::describe::handle,
-    ),
-    row(ApiKey::AddRaftVoter, "AddRaftVoter", (0, 0), &schema::requests::ADD_RAFT_VOTER, cluster::voters::add),
-    row(
-        ApiKey::RemoveRaftVoter,
-        "RemoveRaftVoter",
-        (0, 0),
-        &schema::requests::REMOVE_RAFT_VOTER,
-        cluster::voters::remove,
-    ),
-];
 
 /// Why a frame cannot be served. The connection is closed.
 #[derive(Debug, thiserror::Error)]

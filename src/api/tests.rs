@@ -7,7 +7,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::schema::{Field, Kind, SchemaError};
+use super::schema::{Field, Kind, Schema, SchemaError};
 use super::*;
 
 /// Builds a request from a schema, with two elements in every array and an unknown tagged field in every struct.

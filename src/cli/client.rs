@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader,
+    ApiKey, ApiVersionsRequest, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    RequestHeader,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer};
 
@@ -205,4 +207,26 @@ pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
 /// Converts a string to the protocol's type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
+}
+
+/// The ListOffsets timestamp for the log start offset.
+pub const EARLIEST: i64 = -2;
+
+/// The ListOffsets timestamp for the log end offset.
+pub const LATEST: i64 = -1;
+
+/// Sends ListOffsets with the timestamp `of`. Returns each partition's offset or error code.
+pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) -> Result<Vec<Result<i64, i16>>, String> {
+    let partition = |index: &i32| ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(of);
+    let topic = ListOffsetsTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(partitions.iter().map(partition).collect());
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let response = client.request(&request, 7)?;
+    let found = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let offset = |index: &i32| {
+        let partition = found.clone().find(|partition| partition.partition_index == *index);
+        partition.map_or(Err(-1), |found| if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) })
+    };
+    Ok(partitions.iter().map(offset).collect())
 }

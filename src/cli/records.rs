@@ -17,9 +17,8 @@ use kafka_protocol::records::{
 };
 use serde_json::{Value, json};
 
-use super::client::{Client, check, topic_name};
+use super::client::{Client, EARLIEST, LATEST, check, offsets, topic_name};
 use super::output::{Output, write_stdout};
-use super::topic::{EARLIEST, LATEST, offsets};
 use crate::config::escape;
 
 /// Lines in one batch. Typed lines are sent at once, and piped lines in large batches.

@@ -7,14 +7,13 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-    ListOffsetsRequest,
 };
 use serde_json::{Value, json};
 
 use super::client::{Client, check, refusal, text, topic_name};
+pub use super::client::{EARLIEST, LATEST, offsets};
 use super::output::{Output, end};
 use super::{Broker, records};
 
@@ -25,10 +24,6 @@ const TOPIC: i8 = 2;
 /// Kafka's `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// The ListOffsets timestamp for the log start offset.
-pub const EARLIEST: i64 = -2;
-/// The ListOffsets timestamp for the log end offset.
-pub const LATEST: i64 = -1;
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -126,22 +121,6 @@ pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]
     let created = response.topics.first().ok_or("the answer names no topic")?;
     check(created.error_code, created.error_message.as_deref())?;
     Ok(Output::Done(format!("topic {name} has {} partitions", created.num_partitions)))
-}
-
-/// Sends ListOffsets with the timestamp `of`. Returns each partition's offset or error code.
-pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) -> Result<Vec<Result<i64, i16>>, String> {
-    let partition = |index: &i32| ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(of);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(partitions.iter().map(partition).collect());
-    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let response = client.request(&request, 7)?;
-    let found = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let offset = |index: &i32| {
-        let partition = found.clone().find(|partition| partition.partition_index == *index);
-        partition.map_or(Err(-1), |found| if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) })
-    };
-    Ok(partitions.iter().map(offset).collect())
 }
 
 fn describe(at: &str, name: &str) -> Result<Output, String> {

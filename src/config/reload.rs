@@ -5,19 +5,16 @@
 //! - Settings that can change at run time are applied ([`Settings::reloaded`]). Other changes are reported at every
 //!   reload until the node restarts.
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
+pub use super::settings::Changes;
 use super::settings::Settings;
 use super::{Config, ConfigError, logging};
 
 /// Reads all sources again.
 pub type Read = Box<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
-
-/// The changed settings with their new values. `None` means that the setting is unset and has no default.
-pub type Changes = BTreeMap<&'static str, Option<String>>;
 
 /// Passes the new settings to the running modules.
 pub type TakeOver = Box<dyn Fn(&Settings, &Changes) + Send + Sync>;

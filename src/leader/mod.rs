@@ -11,15 +11,12 @@
 //!
 //! `dispatch` routes each request:
 //!
-//! - Produce outside transactions: `produce`, with `admission` for sequences and `dedupe` for duplicate records.
-//! - Transactions: `transactions` queues the requests of each transactional id for `staging`, `end_txn` and
-//!   `init_producer_id`. A `stage` holds the data of one open transaction. `placement` decides whether it stays in
-//!   memory (`begin`) or is logged (`steps`). `promotion` moves it to the log, `aborts` aborts it, and `inspect`
-//!   describes it. `handover` prepares a planned stop.
-//! - Groups: `groups`, `rebalance`, `offsets`, `staged_offsets` and `group_admin`.
-//! - Fused outbox, which commits a worker's records together with its offsets: `outbox`.
-//! - Cleanup: `expiry` for unused ids, `retention` and `compaction` for old records, and `deletion_time` to guard them
-//!   against clock jumps. `windows` reports how long retention still keeps a group's uncommitted records.
+//! - `produce`: Produce outside transactions, with the checks of sequences and duplicate records.
+//! - `transactions`: queues the requests of each transactional id, and keeps its open transaction in a `stage`, in
+//!   memory or in the log.
+//! - `groups`: membership under both protocols, committed offsets, and administration.
+//! - `outbox`: the fused outbox, which commits a worker's records together with its offsets.
+//! - `cleanup`: expiry of unused ids, retention and compaction.
 //!
 //! `docs/architecture.md` has the glossary.
 

@@ -78,8 +78,8 @@ pub struct Node {
     pub port: u16,
     /// Its rack.
     pub rack: Option<String>,
-    /// The id of its data directory ([`Identity::directory`](super::cluster::identity::Identity::directory)), or zero if
-    /// unknown. Distinguishes the member from an earlier node with the same node id.
+    /// The id of its data directory ([`Identity::directory`](super::cluster::identity::Identity::directory)), or zero
+    /// if unknown. Distinguishes the member from an earlier node with the same node id.
     #[serde(default)]
     pub directory: [u8; 16],
 }

@@ -3,13 +3,14 @@
 //! The histogram handles are created once. If the recorder is installed after the log is opened, they record nothing.
 
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use metrics::{Histogram, counter, gauge, histogram};
+use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use openraft::EntryPayload;
 
-use super::LogStatus;
 use super::peers::handshake::Capabilities;
 use super::raft::types::RaftEntry;
+use super::{Log, LogStatus, clock};
 use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
 use crate::os::Instant;
@@ -115,6 +116,78 @@ impl LogMetrics {
             let mean = (sum - slowest) as f64 / (count - 1) as f64;
             self.fsync_latency.record_many(mean / 1e9, usize::try_from(count - 1).unwrap_or(usize::MAX));
         }
+    }
+}
+
+/// Registers the help texts of this module's metrics.
+pub(crate) fn describe_metrics() {
+    super::checkpoint::catch_up::describe_metrics();
+    super::cross_check::status::describe_metrics();
+    super::peers::describe_metrics();
+    super::repair::describe_metrics();
+    super::sequencer::aborts::describe_metrics();
+    describe_gauge!("katomic_aggregator_queue_depth", "Proposals in flight");
+    describe_gauge!(
+        "katomic_raft_snapshot_last_success_timestamp_seconds",
+        Unit::Seconds,
+        "When this node made its last checkpoint; before its first, when it was started"
+    );
+    describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State bytes of that checkpoint");
+    describe_histogram!(
+        "katomic_aggregator_batch_requests",
+        "Entries per append to the log: requests that share an fdatasync"
+    );
+    describe_counter!("katomic_txn_total", "Transactions that ended, by result");
+    describe_histogram!(
+        "katomic_txn_commit_latency_seconds",
+        Unit::Seconds,
+        "EndTxn received to its answer, by result"
+    );
+    describe_gauge!("katomic_txn_open", "Open transactions");
+    describe_gauge!("katomic_txn_oldest_open_seconds", Unit::Seconds, "Age of the oldest open transaction");
+    describe_gauge!("katomic_txn_buffered_bytes", Unit::Bytes, "Staged, uncommitted record bytes");
+    describe_counter!("katomic_txn_raft_entries_total", "Begin, step and commit entries applied");
+    describe_histogram!("katomic_aggregator_queue_wait_seconds", Unit::Seconds, "Proposed until appended to the log");
+    describe_counter!("katomic_outbox_fused_commits_total", "Entries with a worker's records and their source offsets");
+    describe_counter!("katomic_outbox_flushes_total", "Records of a worker that were written without their offsets");
+    describe_counter!("katomic_outbox_evictions_total", "Commits of a worker that were answered 25: it begins anew");
+    describe_counter!("katomic_outbox_dropped_batches_total", "Batches of a worker that it was told to produce again");
+    describe_counter!(
+        "katomic_outbox_fallbacks_total",
+        "Produce requests of a worker served as any client's, by reason"
+    );
+    describe_gauge!("katomic_outbox_armed_workers", "Outbox workers whose records and offsets become one entry");
+    describe_gauge!("katomic_outbox_staged_bytes", Unit::Bytes, "Records of workers that wait for their offsets");
+    describe_counter!("katomic_dedupe_duplicates_total", "Records of deduplicated topics that were dropped");
+    describe_gauge!("katomic_raft_log_size_bytes", Unit::Bytes, "Files of the replicated log");
+    describe_gauge!("katomic_raft_term", "Current term");
+    describe_gauge!("katomic_raft_commit_index", "Last committed log index");
+    describe_gauge!("katomic_raft_applied_index", "Last applied log index");
+    describe_histogram!("katomic_raft_append_latency_seconds", Unit::Seconds, "Append queued to durable");
+    describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "One fdatasync of the log");
+    describe_gauge!("katomic_feature_level", "Feature level of the cluster, as this node has applied it");
+    describe_gauge!("katomic_feature_level_supported", "Highest feature level that this node's build reads");
+}
+
+impl Log {
+    /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
+    pub fn publish_metrics(&self) {
+        let now = self.node.store.wal().stats();
+        let mut scraped = self.node.scraped.lock();
+        let stats = self.leader_stats();
+        self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
+        *scraped = now;
+        LogMetrics::publish_feature_levels(self.feature_levels());
+        self.node.sequencer.publish_staging_metrics();
+        LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
+        gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
+        let written = self.node.checkpoints.written();
+        let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
+        gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
+        gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
+        self.node.peers.catch_up().publish_metrics();
+        self.publish_cross_check_metrics();
+        self.publish_damage_metrics();
     }
 }
 

@@ -7,7 +7,7 @@
 //! ```
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -59,12 +59,14 @@ use cluster::listeners::Listeners;
 use cluster::membership::Membership;
 use fatal::Fatal;
 use metrics::LogMetrics;
+pub(crate) use metrics::describe_metrics;
 pub use options::LogOptions;
 use peers::Peers;
 pub use raft::elections::RaftTiming;
 use raft::lease::Lease;
 use raft::log_store::LogStore;
-use raft::state_machine::{Replica, Wake};
+use raft::replica::Replica;
+use raft::state_machine::Wake;
 pub use sequencer::Handling;
 use sequencer::{Raft, Sequencer};
 
@@ -407,26 +409,6 @@ impl Log {
     /// Returns the cluster id as Kafka clients see it.
     pub fn cluster_id(&self) -> String {
         self.node.identity.kafka_cluster_id()
-    }
-
-    /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
-    pub fn publish_metrics(&self) {
-        let now = self.node.store.wal().stats();
-        let mut scraped = self.node.scraped.lock();
-        let stats = self.leader_stats();
-        self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
-        *scraped = now;
-        LogMetrics::publish_feature_levels(self.feature_levels());
-        self.node.sequencer.publish_staging_metrics();
-        LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
-        ::metrics::gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
-        let written = self.node.checkpoints.written();
-        let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
-        ::metrics::gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
-        ::metrics::gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
-        self.node.peers.catch_up().publish_metrics();
-        self.publish_cross_check_metrics();
-        self.publish_damage_metrics();
     }
 
     /// Waits for a fatal error, such as a failure of an fsync, of the segment writer or of Raft.

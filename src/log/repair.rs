@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use metrics::describe_gauge;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -156,4 +157,9 @@ impl Replicas for PeerReplicas {
             other => Err(io::Error::other(format!("{other:?} in answer to a repair request"))),
         }
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_gauge!("katomic_segments_damaged", "Segments with damage that is not repaired yet");
 }

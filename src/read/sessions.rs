@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hashlink::LinkedHashMap;
+use metrics::describe_counter;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -414,6 +415,11 @@ fn next_epoch(epoch: i32) -> i32 {
 fn random_id() -> i32 {
     let [a, b, c, d, ..] = uuid::Uuid::new_v4().into_bytes();
     i32::from_be_bytes([a & 0x7f, b, c, d])
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_fetch_session_evictions_total", "Fetch sessions that ended to make room for another");
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Segments;
-use super::compaction::Pending;
+use super::compaction::jobs::Pending;
 use super::partition::{Partition, TailBatch, TailItem};
 use super::reader::staged::{HIDDEN_ROLL, StagedRun, hidden_name};
 use super::writer::queue::Job;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::compaction::Pending;
+use super::compaction::jobs::Pending;
 use super::files::Files;
 use super::format::offset_index::read_exact;
 use super::format::segment::{Compacted, Roll, Segment};

@@ -474,3 +474,10 @@ impl Segments {
         }
     }
 }
+
+/// Registers the help texts of this module's metrics.
+pub(crate) fn describe_metrics() {
+    compaction::describe_metrics();
+    repair::damage::describe_metrics();
+    repair::scrub::describe_metrics();
+}

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 
-use super::compaction::Pending;
+use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
 use super::reader::staged::{StagedRun, is_hidden};
 use super::{Bounds, ReadBatches};

@@ -6,15 +6,18 @@
 //!
 //! Append new variants and never reorder them: their numbers are part of the log format.
 
+mod batch;
+mod feature_level;
+mod step;
+
 use serde::{Deserialize, Serialize};
 
-pub use super::batch::Batch;
-pub use super::compact::Compact;
-pub use super::feature_level::FeatureLevel;
 pub use super::groups::GroupChange;
 pub use super::stage_storage::StageEffects;
-pub use super::step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
+pub use batch::Batch;
+pub use feature_level::FeatureLevel;
+pub use step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
 
 /// A command with the leader's time. Replicas apply it without any other input.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -446,4 +449,15 @@ pub enum Outcome {
     Trimmed(Vec<Result<Offset, Refusal>>),
     /// FusedArm or Fused: a refusal means that nothing was applied.
     Fused(Result<(), Refusal>),
+}
+
+/// Compacts the segments of a partition that end at or before an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Compact {
+    /// The partition.
+    pub of: TopicPartition,
+    /// The exclusive end of the compacted range. It is a segment boundary.
+    pub upto: Offset,
+    /// `delete.retention.ms`: how long after the entry's time a tombstone stays, if this is its first compaction.
+    pub delete_retention_ms: i64,
 }

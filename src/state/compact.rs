@@ -1,24 +1,12 @@
 //! The replicated part of compaction: which offsets are compacted, and at what time.
 //!
-//! The leader decides when to compact (`leader/cleanup/compaction.rs`). Each replica then rewrites its own segment files, which
-//! are identical. The state does not change: offsets, log starts, producers and deduplication keys stay as they are.
-
-use serde::{Deserialize, Serialize};
+//! The leader decides when to compact (`leader/cleanup/compaction.rs`). Each replica then rewrites its own segment
+//! files, which are identical. The state does not change: offsets, log starts, producers and deduplication keys stay as
+//! they are.
 
 use super::Machine;
+pub use super::command::Compact;
 use super::command::Effects;
-use crate::types::{Offset, TopicPartition};
-
-/// Compacts the segments of a partition that end at or before an offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compact {
-    /// The partition.
-    pub of: TopicPartition,
-    /// The exclusive end of the compacted range. It is a segment boundary.
-    pub upto: Offset,
-    /// `delete.retention.ms`: how long after the entry's time a tombstone stays, if this is its first compaction.
-    pub delete_retention_ms: i64,
-}
 
 impl Machine {
     /// Skips topics that were deleted or are no longer compacted.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Machine;
 use super::command::{ConfigChange, ConfigResource, Effects};
-use super::snapshot::ordered;
+use super::ordered::ordered;
 
 /// The key that names the node in maintenance. It is stored with the broker settings because every build reads and
 /// checkpoints those. Clients can neither see nor change it as a setting.

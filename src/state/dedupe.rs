@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::ordered;
+use super::ordered::ordered;
 use super::topics::Topics;
 use crate::types::keys::{DEDUPE_KEYS_MAX, DEDUPE_KEYS_PER_PARTITION_MAX};
 use crate::types::{BatchKeys, Key, Offset, TopicId, TopicPartition};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::At;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
-use super::snapshot::ordered;
+use super::ordered::ordered;
 use super::topics::Topics;
 use crate::types::{LogIndex, Offset, Refusal, TopicPartition};
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::DeletedOffsets;
-use super::snapshot::ordered;
+use super::ordered::ordered;
 use crate::types::TopicPartition;
 
 /// A change to the membership of one group.

@@ -5,26 +5,11 @@
 //! EndTxn. If the leader lists the open transactions and stages nothing more, every other id stays clean in the next
 //! term. A chain of such terms, as in a rolling restart, passes that on. The first term without a list ends the chain.
 
-use serde::{Deserialize, Serialize};
-
 use super::At;
 use super::command::{FeatureLevel, HandOver};
-use super::snapshot::ordered;
+pub use super::transactions::Handed;
 use super::transactions::{TransactionalId, Transactions};
 use crate::types::Term;
-
-/// The combined lists of the latest chain of planned leader transfers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Handed {
-    /// The term that the last list was made for.
-    to: Term,
-    /// The first term of the chain. An id that was clean in this term or later is clean in `to`, unless it is in
-    /// `open`.
-    clean_since: Term,
-    /// Ids whose transaction was open at the end of the given term. Each is unclean until it ends in a later term.
-    #[serde(deserialize_with = "ordered")]
-    open: imbl::OrdMap<String, Term>,
-}
 
 impl Transactions {
     /// Returns whether the id is clean: no acknowledged data of its transaction can have been lost before `term`.

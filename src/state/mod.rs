@@ -1,7 +1,7 @@
 //! The replicated state machine. Committed entries alone determine it, so it is the same on every replica.
 //!
 //! [`Machine::apply`] takes the next committed entry and returns its [`Effects`] and [`Outcome`]. The contract (compare
-//! toydb's `src/raft/state.rs`):
+//! toydb's Raft state):
 //!
 //! 1. It is deterministic: it uses only the state and the entry, and no clock, randomness, unordered map or I/O.
 //! 2. It cannot fail or wait. A command that must not take effect changes nothing and has a refusal as its outcome.
@@ -13,18 +13,17 @@
 //! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
 //! and after KIP-890. `docs/transactions.md` describes them.
 
-mod batch;
 pub mod command;
 mod compact;
 pub mod configs;
 pub mod dedupe;
 mod end_txn;
 mod expiry;
-mod feature_level;
 mod grants;
 pub mod group_offsets;
 pub mod groups;
 pub mod handover;
+mod ordered;
 pub mod outbox;
 pub mod partitions;
 mod produce;
@@ -32,7 +31,6 @@ pub mod producers;
 pub mod snapshot;
 pub(crate) mod stage_storage;
 pub mod stages;
-mod step;
 pub mod topics;
 pub mod transactions;
 mod trim;

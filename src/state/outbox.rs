@@ -11,9 +11,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Batch, Effects, Fused, FusedArm, FusedForget, WorkerId};
+use super::ordered::ordered;
 use super::produce::by_producer;
 use super::producers::{PartitionProducer, Verdict, WrittenBatch, judge_behind};
-use super::snapshot::ordered;
 use super::{At, Machine};
 use crate::types::{LogIndex, Offset, Refusal, Term, TopicPartition};
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::command::Gap;
-use super::snapshot::ordered;
+use super::ordered::ordered;
 use crate::types::record_batch::sequence_plus;
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicPartition};
 

@@ -17,15 +17,14 @@
 
 mod format2;
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
 use super::Machine;
 use super::command::{Batch, FeatureLevel};
 use super::groups::GroupsTable;
+use super::ordered::ordered;
 use super::stage_storage::keep_headers;
 use super::stages::StagesExtension;
 use crate::types::checksum::crc32c;
@@ -211,37 +210,6 @@ fn read_headers(
         batch.keys = keys.next().ok_or(SnapshotError::Truncated)?;
     }
     Ok(())
-}
-
-/// Deserializes a map entry by entry. The map's own deserializer would allocate for whatever length the input claims.
-///
-/// # Errors
-/// If the bytes are not such a map.
-pub(super) fn ordered<'de, D, K, V>(from: D) -> Result<imbl::OrdMap<K, V>, D::Error>
-where
-    D: Deserializer<'de>,
-    K: Deserialize<'de> + Ord + Clone,
-    V: Deserialize<'de> + Clone,
-{
-    struct Entries<K, V>(PhantomData<(K, V)>);
-
-    impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone> Visitor<'de> for Entries<K, V> {
-        type Value = imbl::OrdMap<K, V>;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("a map")
-        }
-
-        fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-            let mut map = imbl::OrdMap::new();
-            while let Some((key, value)) = entries.next_entry()? {
-                map.insert(key, value);
-            }
-            Ok(map)
-        }
-    }
-
-    from.deserialize_map(Entries(PhantomData))
 }
 
 /// The machine, the keys of all open transactions' batches, and the remaining bytes.

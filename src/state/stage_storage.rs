@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::command::{Appended, Batch};
-use super::snapshot::ordered;
+use super::ordered::ordered;
 use super::stages::ReplicatedStage;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};

@@ -16,12 +16,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::At;
+pub use super::command::TxnStep;
 use super::command::{Batch, Chunks, FeatureLevel, GroupOffsets, OffsetWrite, StagedOffsets};
+use super::command::{StagingMember, StampedStep};
+use super::ordered::ordered;
 use super::producers::{Producers, sequences_between};
-use super::snapshot::ordered;
 use super::stage_storage::{Location, StageStorage};
-pub use super::step::TxnStep;
-use super::step::{StagingMember, StampedStep};
 use super::transactions::{Transactions, chunks_crc};
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term, TopicPartition};
 

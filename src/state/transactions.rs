@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::At;
 use super::command::{Batch, InitProducerId, TxnBegin, TxnChunk};
-use super::handover::Handed;
+use super::ordered::ordered;
 use super::producers::Producers;
-use super::snapshot::ordered;
 use super::stages::Stages;
 use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term};
@@ -385,4 +384,17 @@ impl Transactions {
         let stages: Vec<LogIndex> = of_id.map(|(stage_id, _)| stage_id).collect();
         self.apply_drop_stages(&stages);
     }
+}
+
+/// The combined lists of the latest chain of planned leader transfers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handed {
+    /// The term that the last list was made for.
+    pub(super) to: Term,
+    /// The first term of the chain. An id that was clean in this term or later is clean in `to`, unless it is in
+    /// `open`.
+    pub(super) clean_since: Term,
+    /// Ids whose transaction was open at the end of the given term. Each is unclean until it ends in a later term.
+    #[serde(deserialize_with = "ordered")]
+    pub(super) open: imbl::OrdMap<String, Term>,
 }

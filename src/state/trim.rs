@@ -3,8 +3,8 @@
 //! Retention keeps the keys of deduplicated topics, which have their own window. DeleteRecords removes the keys with
 //! the records, so those records can be written again.
 //!
-//! The leader decides what has expired (`leader/cleanup/retention.rs`), and the entry names only the new start offset. As in
-//! Kafka, producer state outlives the records that it describes.
+//! The leader decides what has expired (`leader/cleanup/retention.rs`), and the entry names only the new start offset.
+//! As in Kafka, producer state outlives the records that it describes.
 
 use super::Machine;
 use super::command::{Effects, Outcome, Trim};

@@ -11,6 +11,10 @@ const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 70;
 /// Characters of a comment line.
 const COMMENT_COLUMNS_MAX: usize = 120;
+/// Production files directly in each of [`LARGE_MODULES`].
+const FOLDER_FILES_MAX: usize = 12;
+/// The modules whose files are grouped by subject.
+const LARGE_MODULES: &[&str] = &["api", "leader", "log", "segments"];
 /// Functions that may be longer, at most 2 % of all: (file, function, why).
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
@@ -160,6 +164,16 @@ fn files_stay_readable() {
 }
 
 #[test]
+fn large_modules_are_grouped_by_subject() {
+    let sources = sources();
+    for module in LARGE_MODULES {
+        let files = sources.iter().filter(|source| source.module == *module && source.path.matches('/').count() == 1);
+        let files: Vec<_> = files.map(|source| &source.path).collect();
+        assert!(files.len() <= FOLDER_FILES_MAX, "more than {FOLDER_FILES_MAX} files: {files:?}");
+    }
+}
+
+#[test]
 fn every_file_says_what_it_owns() {
     let problems: Vec<String> = sources()
         .iter()
@@ -187,8 +201,10 @@ fn functions(source: &Source) -> Vec<(String, usize)> {
         let indent = line.len() - trimmed.len();
         let Some(position) = trimmed.find("fn ") else { continue };
         let before = &trimmed[..position];
-        let words = ["pub", "pub(crate)", "pub(super)", "async", "const", "unsafe", "extern", "\"C\""];
-        if !before.split_whitespace().all(|word| words.contains(&word)) {
+        let keywords =
+            before.strip_prefix("pub(").and_then(|rest| rest.split_once(')')).map_or(before, |(_, rest)| rest);
+        let words = ["pub", "async", "const", "unsafe", "extern", "\"C\""];
+        if !keywords.split_whitespace().all(|word| words.contains(&word)) {
             continue;
         }
         let name = trimmed[position + 3..].split(['(', '<']).next().unwrap_or("").to_owned();
@@ -257,6 +273,15 @@ fn documents_that_the_source_names_exist() {
 }
 
 #[test]
+fn source_files_that_comments_and_documents_name_exist() {
+    let sources = [texts("src", "rs"), texts("compat-tests/rust/wire", "rs")].concat();
+    let file = regex::Regex::new(r"`([a-z0-9_/-]+\.rs)`").unwrap();
+    let exists = |name: &str| sources.iter().any(|(path, _)| path == name || path.ends_with(&format!("/{name}")));
+    let names_missing = |_: &str, line: &str| file.captures_iter(line).any(|name| !exists(&name[1]));
+    assert_none(&lines_where(&[sources.clone(), texts("docs", "md")].concat(), names_missing));
+}
+
+#[test]
 fn only_the_benchmark_tables_have_dates() {
     let date = regex::Regex::new(r"20[0-9]{2}-[01][0-9]-[0-3][0-9]").unwrap();
     let is_dated = |path: &str, line: &str| path != "docs/benchmarks.md" && date.is_match(line);
@@ -265,7 +290,7 @@ fn only_the_benchmark_tables_have_dates() {
 
 #[test]
 fn the_ruler_measures() {
-    let code = "pub async fn a() {\n    b();\n}\nfn c(d: u8) -> u8;\n";
+    let code = "pub(in crate::x) async fn a() {\n    b();\n}\nfn c(d: u8) -> u8;\n";
     let all = [("a".to_owned(), 3), ("c".to_owned(), 1)];
     assert_eq!(functions(&Source::new("x.rs".into(), code)), all);
     // Tests in a file of their own, or a test-only item, do not end what is measured; tests in place do.

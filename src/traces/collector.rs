@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
-use metrics::counter;
+use metrics::{counter, describe_counter};
 use tokio::sync::mpsc;
 
 use super::http::Endpoint;
@@ -70,4 +70,10 @@ pub(super) async fn send(
             }
         }
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_traces_sent_total", "Traced requests that the collector took");
+    describe_counter!("katomic_traces_dropped_total", "Traced requests that it did not get, by reason");
 }

@@ -1,8 +1,8 @@
 //! OpenTelemetry traces of single requests, which show where the time between request and response went.
 //!
-//! Each request has a trace record, a [`RequestTrace`], on which the modules note each [`Moment`] that it reaches. Most of
-//! these times are measured for the metrics anyway. After the response, a sampled or slow request is turned into spans
-//! (`spans`), encoded as OTLP (`otlp`) and sent to the collector (`collector`).
+//! Each request has a trace record, a [`RequestTrace`], on which the modules note each [`Moment`] that it reaches. Most
+//! of these times are measured for the metrics anyway. After the response, a sampled or slow request is turned into
+//! spans (`spans`), encoded as OTLP (`otlp`) and sent to the collector (`collector`).
 //!
 //! Requests never wait for the collector. They go through a bounded queue, and those that do not fit are dropped and
 //! counted. Without a collector there is no [`Tracer`], and nothing is recorded.
@@ -25,6 +25,7 @@ use uuid::Uuid;
 use crate::config::limits::TRACES_QUEUED_MAX;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::os::Instant;
+pub(crate) use collector::describe_metrics;
 
 // The names of earlier releases.
 #[doc(hidden)]

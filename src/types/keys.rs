@@ -19,6 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use siphasher::sip128::SipHasher24;
 
 use super::codec::{packed_like, unpacked_whole};
+pub use super::records::KeysFault;
 use super::records::Walk;
 use super::{RecordBatch, TopicId};
 
@@ -184,17 +185,6 @@ impl BatchKeys {
             None => key.map(|key| (delta, key)),
         })
     }
-}
-
-/// Why the keys of a batch cannot be extracted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeysFault {
-    /// The records do not follow Kafka's format, or their offset deltas do not count up.
-    #[error("the records do not follow Kafka's record format")]
-    Malformed,
-    /// The batch has too many records, or decompresses to too many bytes.
-    #[error("the batch is too large to look for keys")]
-    TooLarge,
 }
 
 /// The keys of a produced batch, with the work that can be done before the leader sees it.

@@ -7,7 +7,6 @@ pub(crate) mod validate;
 
 use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
-use super::keys::KeysFault;
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -170,6 +169,17 @@ pub fn sift(
     // With LogAppendTime the batch's greatest timestamp is that of every record.
     let greatest = if batch.is_log_append_time() { batch.max_timestamp() } else { greatest };
     Ok(Filtered::Part(batch.with_records(count, greatest, &compressed)))
+}
+
+/// Why the keys of a batch cannot be extracted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeysFault {
+    /// The records do not follow Kafka's format, or their offset deltas do not count up.
+    #[error("the records do not follow Kafka's record format")]
+    Malformed,
+    /// The batch has too many records, or decompresses to too many bytes.
+    #[error("the batch is too large to look for keys")]
+    TooLarge,
 }
 
 #[cfg(test)]

@@ -18,7 +18,6 @@ use super::file::LogFile;
 use super::format::{Carried, FILE_HEADER_BYTES, FileHeader, FrameHeader, FrameKind, file_name, file_sequence};
 use super::index::Index;
 use super::reader::{End, Window, scan_rest, walk};
-use super::replacement::Files;
 use super::spares::is_spare;
 use super::{Recovered, WalError, WalOptions};
 use crate::disk::{Disk, File};
@@ -292,3 +291,6 @@ fn cut(file: &LogFile, end: End, whole_to: u64, window: &mut Window) -> io::Resu
     }
     file.file.sync_data()
 }
+
+/// Log files by ascending sequence number.
+pub(super) type Files = Vec<(u64, PathBuf)>;

@@ -9,11 +9,8 @@ use std::path::{Path, PathBuf};
 
 use super::WalError;
 use super::format::file_sequence;
-use super::recovery::read_header;
+use super::recovery::{Files, read_header};
 use crate::disk::Disk;
-
-/// Log files by ascending sequence number.
-pub(super) type Files = Vec<(u64, PathBuf)>;
 
 /// Returns the directory in which a replacement of the log in `dir` is written.
 pub(crate) fn replacement_dir(dir: &Path) -> PathBuf {

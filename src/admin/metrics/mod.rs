@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
-use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
+use metrics::{Unit, describe_gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 use super::AdminState;
@@ -139,7 +139,7 @@ fn gathered(record: impl FnOnce()) -> String {
     recorder.handle().render()
 }
 
-/// Registers the help texts and units of all metrics that modules record.
+/// Registers the help texts of the metrics that a scrape computes. Other modules register their own.
 fn describe() {
     cluster::describe();
     process::describe();
@@ -150,96 +150,6 @@ fn describe() {
     describe_gauge!("katomic_fsync_disabled", "1 if this node acknowledges from the page cache");
 
     describe_gauge!("redpanda_rpc_active_connections", "Open connections");
-    describe_counter!("redpanda_rpc_received_bytes", Unit::Bytes, "Bytes of requests received");
-    describe_counter!("redpanda_rpc_sent_bytes", Unit::Bytes, "Bytes of responses sent");
-    describe_counter!("redpanda_rpc_request_errors_total", "Requests answered with an error, or not at all");
-    describe_histogram!("redpanda_rpc_request_latency_seconds", Unit::Seconds, "Time from request to response");
-    describe_histogram!("redpanda_kafka_handler_latency_seconds", Unit::Seconds, "Time in a handler, by Kafka API");
-    describe_histogram!(
-        "redpanda_kafka_request_latency_seconds",
-        Unit::Seconds,
-        "Produce: request to response; consume: without the wait of a long poll"
-    );
-    describe_counter!("katomic_api_errors_total", "Errors answered, by API and Kafka error");
 
-    describe_counter!("katomic_txn_total", "Transactions that ended, by result");
-    describe_histogram!(
-        "katomic_txn_commit_latency_seconds",
-        Unit::Seconds,
-        "EndTxn received to its answer, by result"
-    );
-    describe_gauge!("katomic_txn_open", "Open transactions");
-    describe_gauge!("katomic_txn_oldest_open_seconds", Unit::Seconds, "Age of the oldest open transaction");
-    describe_gauge!("katomic_txn_buffered_bytes", Unit::Bytes, "Staged, uncommitted record bytes");
-    describe_counter!("katomic_txn_raft_entries_total", "Begin, step and commit entries applied");
-    describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "The part of the staged bytes that is in the log");
-    describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were logged");
-    describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
-    describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");
-    describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicates that logged transactions stored");
-    describe_histogram!(
-        "katomic_aggregator_batch_requests",
-        "Entries per append to the log: requests that share an fdatasync"
-    );
-    describe_gauge!("katomic_aggregator_queue_depth", "Proposals in flight");
-    describe_histogram!("katomic_aggregator_queue_wait_seconds", Unit::Seconds, "Proposed until appended to the log");
-    describe_counter!("katomic_outbox_fused_commits_total", "Entries with a worker's records and their source offsets");
-    describe_counter!("katomic_outbox_flushes_total", "Records of a worker that were written without their offsets");
-    describe_counter!("katomic_outbox_evictions_total", "Commits of a worker that were answered 25: it begins anew");
-    describe_counter!("katomic_outbox_dropped_batches_total", "Batches of a worker that it was told to produce again");
-    describe_counter!(
-        "katomic_outbox_fallbacks_total",
-        "Produce requests of a worker served as any client's, by reason"
-    );
-    describe_gauge!("katomic_outbox_armed_workers", "Outbox workers whose records and offsets become one entry");
-    describe_gauge!("katomic_outbox_staged_bytes", Unit::Bytes, "Records of workers that wait for their offsets");
-    describe_counter!("katomic_dedupe_duplicates_total", "Records of deduplicated topics that were dropped");
-    describe_gauge!("katomic_raft_log_size_bytes", Unit::Bytes, "Files of the replicated log");
-    describe_gauge!("katomic_raft_term", "Current term");
     describe_gauge!("katomic_raft_is_leader", "1 if this node leads and serves");
-    describe_gauge!("katomic_raft_commit_index", "Last committed log index");
-    describe_gauge!("katomic_raft_applied_index", "Last applied log index");
-    describe_histogram!("katomic_raft_append_latency_seconds", Unit::Seconds, "Append queued to durable");
-    describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "One fdatasync of the log");
-    describe_checkpoints();
-    describe_catch_up();
-    describe_features();
-    describe_traces();
-}
-
-fn describe_checkpoints() {
-    describe_gauge!(
-        "katomic_raft_snapshot_last_success_timestamp_seconds",
-        Unit::Seconds,
-        "When this node made its last checkpoint; before its first, when it was started"
-    );
-    describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State bytes of that checkpoint");
-}
-
-fn describe_features() {
-    describe_gauge!("katomic_feature_level", "Feature level of the cluster, as this node has applied it");
-    describe_gauge!("katomic_feature_level_supported", "Highest feature level that this node's build reads");
-}
-
-fn describe_traces() {
-    describe_counter!("katomic_traces_sent_total", "Traced requests that the collector took");
-    describe_counter!("katomic_traces_dropped_total", "Traced requests that it did not get, by reason");
-}
-
-fn describe_catch_up() {
-    describe_counter!("katomic_raft_log_losses_total", "Times this node found that it had lost acknowledged entries");
-    describe_gauge!("katomic_raft_replicas_recovering", "Members that lost entries and do not have them back yet");
-    describe_gauge!("katomic_raft_replicas_different", "Peers whose committed log differs from this node's");
-    describe_gauge!("katomic_raft_replicas_verified", "Peers whose log hash equalled this node's in the last round");
-    describe_gauge!("katomic_clock_skew_seconds", Unit::Seconds, "How far a system clock that is not used is ahead");
-    describe_gauge!("katomic_raft_catch_up_active", "1 while this node pulls what it lacks from a peer");
-    describe_gauge!("katomic_raft_catch_up_wanted_bytes", Unit::Bytes, "Bytes that the catch-up has to pull");
-    describe_gauge!("katomic_raft_catch_up_done_bytes", Unit::Bytes, "Bytes of them that are here");
-    describe_gauge!(
-        "katomic_raft_catch_up_rate_bytes",
-        Unit::Bytes,
-        "Bytes a second that others are given at most now"
-    );
-    describe_counter!("katomic_raft_catch_up_bytes_total", Unit::Bytes, "Bytes pulled from peers to catch up");
-    describe_counter!("katomic_raft_catch_up_given_bytes_total", Unit::Bytes, "Bytes given to peers that catch up");
 }

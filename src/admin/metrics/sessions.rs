@@ -7,7 +7,6 @@ use crate::read::Reader;
 pub(super) fn describe() {
     describe_gauge!("katomic_fetch_sessions", "Fetch sessions of this node");
     describe_gauge!("katomic_fetch_session_partitions", "Partitions in all fetch sessions");
-    describe_counter!("katomic_fetch_session_evictions_total", "Fetch sessions that ended to make room for another");
     describe_counter!("katomic_fetch_holds_total", "Fetches that waited for their client's commit, by result");
     for result in ["released", "timed_out"] {
         counter!("katomic_fetch_holds_total", "result" => result).increment(0);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use metrics::{Unit, describe_counter, describe_gauge, gauge};
+use metrics::{Unit, describe_gauge, gauge};
 
 use crate::read::Reader;
 use crate::state::Machine;
@@ -29,16 +29,6 @@ pub(super) fn describe() {
     describe_gauge!("redpanda_storage_disk_total_bytes", Unit::Bytes, "Size of the data directory's file system");
     describe_gauge!("redpanda_storage_disk_free_bytes", Unit::Bytes, "Free on the data directory's file system");
     describe_gauge!("redpanda_storage_disk_free_space_alert", "0 enough, 1 low, 2 degraded");
-    describe_counter!("katomic_compactions_total", "Compactions of partitions that ended, by result");
-    describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes that compaction went over");
-    describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes that compaction left out");
-    describe_gauge!("katomic_segments_damaged", "Segments with damage that is not repaired yet");
-    describe_counter!("katomic_segments_damage_found_total", "Segments that were found damaged");
-    describe_counter!("katomic_segments_repaired_total", "Damaged segments that are intact again");
-    describe_counter!("katomic_scrub_read_bytes_total", Unit::Bytes, "Segment bytes that the scrub verified");
-    describe_counter!("katomic_scrub_passes_total", "Completed passes of the scrub over all segments");
-    describe_gauge!("katomic_scrub_pass_bytes", Unit::Bytes, "Segment bytes in the scrub's current pass");
-    describe_gauge!("katomic_scrub_pass_done_bytes", Unit::Bytes, "Segment bytes that the current pass has covered");
 }
 
 pub(super) fn describe_sizes() {

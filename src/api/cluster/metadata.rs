@@ -25,7 +25,8 @@ use uuid::Uuid;
 
 use super::view::{View, id};
 use crate::api::errors::told;
-use crate::api::topics::{check_name, fresh_topic_id};
+use crate::api::topics::faults::check_name;
+use crate::api::topics::fresh_topic_id;
 use crate::api::{ApiSettings, Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Caller, Request, Response};

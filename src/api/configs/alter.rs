@@ -17,7 +17,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::topics::{Fault, NOT_CONTROLLER, check_name, fault};
+use crate::api::topics::NOT_CONTROLLER;
+use crate::api::topics::faults::{Fault, check_name, fault};
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::leader::request::{Request, Response};

@@ -22,8 +22,8 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topics::{Fault, check_name, fault};
 use super::{ApiSettings, Call, Malformed, Reply};
+use crate::api::topics::faults::{Fault, check_name, fault};
 use crate::log::LogStatus;
 use crate::state::configs::Configs;
 use crate::state::topics::Topics;

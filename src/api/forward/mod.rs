@@ -11,17 +11,16 @@
 
 pub mod proxy;
 pub mod upstream;
+pub(super) mod when;
 
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, InitProducerIdRequest, MetadataRequest};
-use kafka_protocol::protocol::Decodable;
+use kafka_protocol::messages::ApiKey;
 
 use super::cluster::metadata;
-use super::configs::BROKER;
 use super::{Api, ApiRow, Call, Caller, Encoded, Frame, Reply};
 use crate::log::Member;
 use crate::types::Refusal;
@@ -33,50 +32,11 @@ const DESCRIBED_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } 
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// Returns how long the request may wait for a leader, or None if this node should answer it itself.
-fn leader_wait(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> Option<Duration> {
-    if needs_leader(api, key, version, body) {
+fn leader_wait(api: &Api, row: &ApiRow, version: i16, body: &Bytes) -> Option<Duration> {
+    if row.needs_leader.holds(api, version, body) {
         return Some(LEADER_WITHIN);
     }
-    (describes_topics(key, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
-}
-
-/// Returns whether the request describes topics. A node that has not caught up would return an outdated list.
-fn describes_topics(key: ApiKey, version: i16, body: &Bytes) -> bool {
-    match key {
-        // A request for no topics only asks for the brokers.
-        ApiKey::Metadata => MetadataRequest::decode(&mut body.clone(), version)
-            .is_ok_and(|request| version == 0 || request.topics.is_none_or(|topics| !topics.is_empty())),
-        ApiKey::DescribeTopicPartitions => true,
-        ApiKey::DescribeConfigs => DescribeConfigsRequest::decode(&mut body.clone(), version)
-            .is_ok_and(|request| request.resources.iter().all(|resource| resource.resource_type != BROKER)),
-        _ => false,
-    }
-}
-
-/// Returns whether clients send this request to any node although only the leader can answer it.
-fn needs_leader(api: &Api, key: ApiKey, version: i16, body: &Bytes) -> bool {
-    let mut body = body.clone();
-    match key {
-        ApiKey::CreateTopics
-        | ApiKey::DeleteTopics
-        | ApiKey::CreatePartitions
-        | ApiKey::AlterConfigs
-        | ApiKey::IncrementalAlterConfigs
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::ElectLeaders
-        | ApiKey::DescribeQuorum => true,
-        ApiKey::InitProducerId => {
-            InitProducerIdRequest::decode(&mut body, version).is_ok_and(|init| init.transactional_id.is_none())
-        }
-        // Only if it would create a topic. Other Metadata requests are answered from the local state.
-        ApiKey::Metadata => MetadataRequest::decode(&mut body, version).is_ok_and(|metadata| {
-            let named = metadata.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
-            let may_create = api.settings.auto_create_topics && (version < 4 || metadata.allow_auto_topic_creation);
-            let known = |name: &str| api.log.read(|machine| machine.topics().named(name).is_some());
-            may_create && named.into_iter().any(|name| !known(name.as_str()))
-        }),
-        _ => false,
-    }
+    (row.needs_current_state.holds(api, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
 }
 
 /// Forwards the request if it needs the leader and this node is not the serving leader. Returns None if it is to be
@@ -88,7 +48,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
         Ok(_) => false,
         Err(refusal) => !api.link.is_relayed() || refusal == Refusal::Loading,
     };
-    let leader_wait = if waits { leader_wait(api, row.key, version, body)? } else { return None };
+    let leader_wait = if waits { leader_wait(api, row, version, body)? } else { return None };
     let (api, mut caller, frame, body) = (api.clone(), caller.clone(), frame.clone(), body.clone());
     Some(Reply::later(async move {
         let until = Instant::now() + leader_wait;
@@ -102,7 +62,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
                     }
                     return match row.key {
                         // A proxy gets here if the leader was elected while the request waited.
-                        _ if api.settings.proxy && proxy::names_nodes(row.key) => {
+                        _ if api.settings.proxy && row.names_nodes => {
                             proxy::named_alone(answer, row.key, version, &api.cluster.view())
                         }
                         ApiKey::Metadata => metadata::addressed(answer, version, &api.cluster.view()),

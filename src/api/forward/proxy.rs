@@ -10,15 +10,13 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::{
-    ApiKey, BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsResponse, MetadataResponse,
-};
+use kafka_protocol::messages::{ApiKey, BrokerId, DescribeTopicPartitionsResponse, MetadataResponse};
 use kafka_protocol::protocol::Decodable;
 use parking_lot::Mutex;
 
 use super::upstream::Upstream;
 use crate::api::cluster::view::{View, id};
-use crate::api::configs::BROKER;
+use crate::api::table::row_of;
 use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
 use crate::leader::request::Caller;
 use crate::log::{LogStatus, Member};
@@ -133,16 +131,7 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
 }
 
 fn is_answered_here(frame: &Frame) -> bool {
-    match APIS[frame.row].key {
-        ApiKey::ApiVersions | ApiKey::FindCoordinator | ApiKey::DescribeCluster | ApiKey::ListConfigResources => true,
-        // Each node knows its own settings, and clients know only this node.
-        ApiKey::DescribeConfigs => {
-            let request =
-                frame.body().and_then(|mut body| DescribeConfigsRequest::decode(&mut body, frame.version).ok());
-            request.is_some_and(|request| request.resources.iter().any(|resource| resource.resource_type == BROKER))
-        }
-        _ => false,
-    }
+    (APIS[frame.row].answered_by_proxy)(frame)
 }
 
 /// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.
@@ -180,7 +169,7 @@ fn varint(bytes: &mut Bytes) -> Option<usize> {
 
 /// Returns whether responses of this API name nodes and so must be rewritten.
 pub fn names_nodes(key: ApiKey) -> bool {
-    matches!(key, ApiKey::Metadata | ApiKey::DescribeTopicPartitions)
+    row_of(key).is_some_and(|row| row.names_nodes)
 }
 
 /// Rewrites the leader's Metadata or DescribeTopicPartitions response body to name only this node. Returns None if the

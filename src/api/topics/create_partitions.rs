@@ -15,8 +15,9 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::faults::{Fault, fault};
 use super::folders::Folders;
-use super::{Fault, NOT_CONTROLLER, TOO_MANY_PARTITIONS, check_replicas, fault, per_topic};
+use super::{NOT_CONTROLLER, TOO_MANY_PARTITIONS, check_replicas, per_topic};
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::Request;

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{ApiKey, DescribeTopicPartitionsRequest, DescribeT
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::check_name;
+use super::faults::check_name;
 use crate::api::cluster::metadata::TOPIC_OPERATIONS;
 use crate::api::cluster::view::View;
 use crate::api::errors::told;

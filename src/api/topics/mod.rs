@@ -12,6 +12,7 @@
 pub mod create_partitions;
 pub mod delete_records;
 pub mod describe;
+pub(super) mod faults;
 pub(crate) mod folders;
 pub mod list_offsets;
 pub mod reassignments;
@@ -19,6 +20,8 @@ pub mod reassignments;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use faults::check_name;
+use faults::{Fault, fault};
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -30,9 +33,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::configs::{of_brokers, topic_values};
-use super::errors::told;
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
-use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX, TOPIC_NAME_BYTES_MAX};
+use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
 use crate::state::command::NewTopic;
@@ -43,45 +45,6 @@ use folders::NewFolders;
 
 /// Kafka's message for NOT_CONTROLLER.
 pub(super) const NOT_CONTROLLER: &str = "This is not the correct controller for this cluster.";
-
-/// An error code with its message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
-    pub code: i16,
-    pub message: String,
-}
-
-/// The longest error message, in bytes.
-const MESSAGE_BYTES_MAX: usize = 1_024;
-
-pub(super) fn fault(api: ApiKey, error: E, message: impl Into<String>) -> Fault {
-    let mut message: String = message.into();
-    // A message may quote a name of 32 KiB, and would then exceed the protocol's limit for strings.
-    message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-    // Every element of a request may have a message, and all stay in memory until the response is sent.
-    message.shrink_to_fit();
-    Fault { code: told(error, api), message }
-}
-
-/// Checks a topic name like Kafka's `Topic.validate`.
-///
-/// # Errors
-/// Kafka's message for the violated rule.
-pub fn check_name(name: &str) -> Result<(), String> {
-    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let wrong = match name {
-        "" => "the empty string is not allowed".to_owned(),
-        "." | ".." => format!("'{name}' is not allowed"),
-        _ if name.len() > TOPIC_NAME_BYTES_MAX => {
-            format!("the length of '{name}' is longer than the max allowed length {TOPIC_NAME_BYTES_MAX}")
-        }
-        _ if !name.chars().all(legal) => {
-            format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
-        }
-        _ => return Ok(()),
-    };
-    Err(format!("Topic name is invalid: {wrong}"))
-}
 
 /// Returns a random topic id. As with Kafka's `Uuid.randomUuid`, its text form never starts with `-`, which command
 /// lines would take for an option.
@@ -500,6 +463,8 @@ fn deleted(deletions: Vec<Deletion>, version: i16) -> DeleteTopicsResponse {
 
 #[cfg(test)]
 mod tests {
+    use super::faults::MESSAGE_BYTES_MAX;
+    use crate::config::limits::TOPIC_NAME_BYTES_MAX;
     use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
     use kafka_protocol::protocol::Decodable;

@@ -19,7 +19,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Fault, NOT_CONTROLLER, check_replicas, fault};
+use super::faults::{Fault, fault};
+use super::{NOT_CONTROLLER, check_replicas};
 use crate::api::{Call, Malformed, Reply, errors};
 use crate::state::Machine;
 

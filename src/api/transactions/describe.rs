@@ -33,7 +33,7 @@ use crate::api::cluster::view::PartitionRole;
 use crate::api::context::wall_clock_ms;
 use crate::api::errors::{self, told};
 use crate::api::forward::proxy;
-use crate::api::topics::check_name;
+use crate::api::topics::faults::check_name;
 use crate::api::{Api, Call, Malformed, Reply, encode};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{Request, Response};

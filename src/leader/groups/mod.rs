@@ -5,9 +5,9 @@
 //! a term begins. Committed offsets are in `state/group_offsets.rs`.
 //!
 //! This file holds the group tables and what all groups share, such as timers and limits. `group` is one group's data,
-//! `join` handles its requests, `leader/groups/classic/rebalance.rs` moves it between generations, `checks` validates commits, and
-//! `view` describes it. An empty group keeps its generation for `offsets.retention.minutes`, or until its space is
-//! needed.
+//! `classic::join` handles its requests, `classic::rebalance` moves it between generations, `validate` validates
+//! commits, and `view` describes it. An empty group keeps its generation for `offsets.retention.minutes`, or until its
+//! space is needed.
 //!
 //! Differences from Kafka:
 //!

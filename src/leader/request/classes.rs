@@ -36,8 +36,8 @@ impl Request {
         }
     }
 
-    /// Returns whether the request is refused on a full disk. Deletions and config changes are not, because they can free
-    /// space, and neither are the requests that keep group members alive.
+    /// Returns whether the request is refused on a full disk. Deletions and config changes are not, because they can
+    /// free space, and neither are the requests that keep group members alive.
     pub(crate) fn takes_space(&self) -> bool {
         match self {
             Self::Produce(_)

@@ -37,7 +37,8 @@ const LOGGED_ID_PREFIXES: [&str; 2] = ["jet.job-", "connect-cluster-"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StagingSettings {
-    /// `katomic.txn.staging=auto`. [`replicated_staging`](crate::leader::LeaderSettings::replicated_staging) takes precedence.
+    /// `katomic.txn.staging=auto`. [`replicated_staging`](crate::leader::LeaderSettings::replicated_staging) takes
+    /// precedence.
     pub auto: bool,
     /// `katomic.txn.logged.id.prefixes`: transactional ids whose transactions are always logged.
     pub logged_id_prefixes: Vec<String>,

@@ -16,16 +16,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use metrics::{Unit, describe_counter, describe_gauge};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{Snapshot, SnapshotMeta};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use super::throttle::Throttle;
 use super::{Cut, recovery};
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
+pub use crate::log::peers::payloads::Offered;
 use crate::log::peers::{ANSWER_WITHIN, Peers};
 use crate::log::raft::types::{LogId, Vote, log_id};
 use crate::log::repair::PeerReplicas;
@@ -48,17 +49,6 @@ const MOVING_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How often progress is logged.
 const LOG_EVERY: Duration = Duration::from_secs(5);
-
-/// A follower's response to the offer of a checkpoint.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Offered {
-    /// The transfer is running: bytes done, and total bytes (0 while unknown).
-    Pulling(u64, u64),
-    /// The checkpoint is installed or not needed. Carries the follower's encoded vote.
-    Installed(Vec<u8>),
-    /// The transfer failed. The leader should offer again.
-    Failed(String),
-}
 
 /// The transfer of one checkpoint to this node.
 struct Transfer {
@@ -424,6 +414,20 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
             other => return Err(io::Error::other(format!("{other:?} to an offer of a checkpoint"))),
         }
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_gauge!("katomic_raft_catch_up_active", "1 while this node pulls what it lacks from a peer");
+    describe_gauge!("katomic_raft_catch_up_wanted_bytes", Unit::Bytes, "Bytes that the catch-up has to pull");
+    describe_gauge!("katomic_raft_catch_up_done_bytes", Unit::Bytes, "Bytes of them that are here");
+    describe_gauge!(
+        "katomic_raft_catch_up_rate_bytes",
+        Unit::Bytes,
+        "Bytes a second that others are given at most now"
+    );
+    describe_counter!("katomic_raft_catch_up_bytes_total", Unit::Bytes, "Bytes pulled from peers to catch up");
+    describe_counter!("katomic_raft_catch_up_given_bytes_total", Unit::Bytes, "Bytes given to peers that catch up");
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::raft::log_hash::LogHash;
-use super::raft::state_machine::Replica;
 use super::raft::types::{LogId, StoredMembership, TypeConfig, encode_membership, log_id};
+use crate::log::raft::replica::Replica;
 use crate::os::{Instant, thread};
 use crate::segments::{Checkpoint, SegmentError, Staged};
 use crate::state::Machine;

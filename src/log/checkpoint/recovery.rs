@@ -16,7 +16,7 @@ use crate::log::LogError;
 use crate::log::raft::entry_cache::next;
 use crate::log::raft::log_hash::LogHash;
 use crate::log::raft::log_store::LogStore;
-use crate::log::raft::state_machine::Replica;
+use crate::log::raft::replica::Replica;
 use crate::log::raft::types::{self, StoredMembership};
 use crate::os::{Instant, thread};
 use crate::segments::{Checkpoint, Segments};

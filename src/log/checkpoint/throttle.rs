@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::log::raft::log_store::LogStore;
 use crate::log::sequencer::Sequencer;
+pub use crate::log::sequencer::in_flight::WriteLatency;
 use crate::os::Instant;
 
 // The names of earlier releases.
@@ -41,15 +42,6 @@ const UP: f64 = 1.25;
 const NEWEST: f64 = 1.0 / 16.0;
 /// The longest delay of a piece, when many nodes pull at a low rate. It is below the requester's timeout.
 const DELAY_MAX: Duration = Duration::from_secs(4);
-
-/// The count and total latency of finished writes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WriteLatency {
-    /// The number of writes.
-    pub writes: u64,
-    /// The sum of their latencies.
-    pub micros: u64,
-}
 
 /// The measurements of one 250 ms window.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,7 +2,7 @@
 //! without a MaxTimestamp.
 
 use crate::leader::RetentionLimits;
-use crate::log::raft::state_machine::Replica;
+use crate::log::raft::replica::Replica;
 use crate::log::sequencer::Sequencer;
 use crate::os::spawn_blocking;
 use crate::state::Machine;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::retention::partitions_where;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
-use crate::log::raft::state_machine::Replica;
+use crate::log::raft::replica::Replica;
 use crate::log::sequencer::Sequencer;
 
 /// Runs a scan at the interval `every` until the node stops.

@@ -10,7 +10,7 @@ use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::leader::cleanup::retention_window::{self, Found, Only};
 use crate::log::Log;
 use crate::log::cluster::probe::DiskStatus;
-use crate::log::raft::state_machine::Replica;
+use crate::log::raft::replica::Replica;
 use crate::log::sequencer::Sequencer;
 use crate::os::Instant;
 use crate::state::Machine;

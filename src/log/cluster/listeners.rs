@@ -1,7 +1,7 @@
 //! Encodes a node's additional listeners in its membership record, so that every node can advertise them to clients.
 //!
-//! A [`Node`](crate::log::entry::Node) holds one host and one port, those of the first listener. The other listeners are
-//! appended to the host, in the syntax of the command line:
+//! A [`Node`](crate::log::entry::Node) holds one host and one port, those of the first listener. The other listeners
+//! are appended to the host, in the syntax of the command line:
 //!
 //! ```text
 //! host "broker-1,external://localhost:19092"   port 9092

@@ -8,7 +8,8 @@
 //!
 //! The leader makes each change, and other nodes forward requests to it. Changes run one at a time and are idempotent.
 //! Every leader promotes learners that have caught up and finishes a change that its predecessor left incomplete
-//! ([`Membership::tend`]), so an operator needs only one request. For address changes, see [`moving`](super::address_change).
+//! ([`Membership::tend`]), so an operator needs only one request. For address changes, see
+//! [`address_change`](super::address_change).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::leader_transfer::Transfer;
@@ -24,6 +24,7 @@ use crate::log::Log;
 use crate::log::entry::Node;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, PeerRequest};
+pub use crate::log::peers::payloads::{Change, Changed};
 use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::log::sequencer::Raft;
@@ -32,7 +33,7 @@ pub use error::MembershipError;
 pub(in crate::log) use error::ended;
 
 mod discovery;
-mod error;
+pub(in crate::log) mod error;
 
 /// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
@@ -51,53 +52,6 @@ const ASK_EVERY: Duration = Duration::from_secs(5);
 const LOG_AFTER: Duration = Duration::from_secs(2);
 /// How often that line is repeated.
 const LOG_EVERY: Duration = Duration::from_secs(30);
-
-/// A requested change of the membership or the leadership.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
-    /// Add the node at a peer address.
-    Add {
-        /// The id that it must have, if given.
-        id: Option<u64>,
-        /// Its peer address.
-        address: String,
-    },
-    /// Remove a node.
-    Remove(u64),
-    /// Transfer leadership to this node, or to any other if None.
-    Transfer(Option<u64>),
-    /// Update a member's addresses. The member sends this itself.
-    Move {
-        /// The member's id.
-        id: u64,
-        /// Its new addresses.
-        node: Node,
-    },
-    /// Start or end a node's [`maintenance`](super::maintenance).
-    Maintain {
-        /// The node's id.
-        id: u64,
-        /// True to start maintenance, false to end it.
-        begins: bool,
-    },
-}
-
-/// The result of a [`Change`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Changed {
-    /// The node is a learner, and becomes a voter once it has caught up.
-    Learns(u64),
-    /// The node is a voter.
-    Votes(u64),
-    /// The node is not a member.
-    Gone,
-    /// The node is the leader.
-    Leads(u64),
-    /// The node is in maintenance.
-    InMaintenance(u64),
-    /// The node is not in maintenance.
-    Available(u64),
-}
 
 /// Runs membership changes on the leader, and forwards them on other nodes.
 pub struct Membership {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use openraft::async_runtime::WatchReceiver;
-use serde::{Deserialize, Serialize};
 
 use super::listeners;
 use super::membership::Membership;
@@ -11,55 +10,10 @@ use crate::log::entry::Node;
 use crate::log::peers::addresses::AddressOverrides;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
+pub use crate::log::peers::payloads::{MemberView, Overview};
 use crate::log::peers::{ANSWER_WITHIN, Progress, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::log::{Log, Member};
-
-/// The cluster, as one node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Overview {
-    /// The node whose view this is: the leader, unless there is none or it is unreachable.
-    pub seen_by: u64,
-    /// The cluster's id, as clients see it.
-    pub cluster_id: String,
-    /// The leader's id.
-    pub leader: Option<u64>,
-    /// Its term.
-    pub term: u64,
-    /// Last index of the log.
-    pub last: Option<u64>,
-    /// Last committed index.
-    pub committed: Option<u64>,
-    /// Last index of the newest checkpoint.
-    pub checkpoint: Option<u64>,
-    /// Joint consensus is in effect: there are two voter sets.
-    pub changing: bool,
-    /// The members, by ascending id.
-    pub members: Vec<MemberView>,
-}
-
-/// A member, as the leader sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberView {
-    /// Its id.
-    pub node_id: u64,
-    /// Its peer address.
-    pub rpc: String,
-    /// Its advertised Kafka address.
-    pub kafka: String,
-    /// Its rack.
-    pub rack: Option<String>,
-    /// True for a voter, false for a learner.
-    pub voter: bool,
-    /// It is an in-sync replica. The leader always is.
-    pub in_sync: bool,
-    /// The last index known to be durable on it.
-    pub matched: Option<u64>,
-    /// The number of entries that it lags behind, if known.
-    pub lag: Option<u64>,
-    /// The progress of its checkpoint transfer: bytes done, and total bytes (0 while unknown).
-    pub pulling: Option<(u64, u64)>,
-}
 
 impl Membership {
     /// Returns this node's own view.

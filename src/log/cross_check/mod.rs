@@ -11,8 +11,8 @@
 //! After a start, a node neither votes nor accepts entries until it has tried every member once. Peers that only speak
 //! protocol version 2 are skipped. What a node knows of its peers is kept in memory only.
 
-mod report;
-mod status;
+pub(super) mod report;
+pub(super) mod status;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -29,8 +29,8 @@ use super::peers::link::Link;
 use super::peers::message::{self, Answer, Class, Id, PeerRequest, id_of};
 use super::peers::{CONNECT_WITHIN, Peers};
 use super::raft::log_store::LogStore;
-use super::raft::state_machine::Replica;
 use super::sequencer::{Raft, Sequencer};
+use crate::log::raft::replica::Replica;
 use crate::os::Instant;
 use crate::types::Now;
 pub use report::Report;

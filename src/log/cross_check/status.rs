@@ -1,5 +1,7 @@
 //! Exposes the results of the replica checks in the health endpoint and in metrics.
 
+use metrics::{Unit, describe_counter, describe_gauge};
+
 use crate::log::Log;
 use crate::log::cluster_clock::{SKEW_MAX_MS, offset};
 use crate::types::Now;
@@ -54,4 +56,13 @@ impl Log {
             wrong_clocks: usize::from(own_clock_is_wrong) + wrong_clocks,
         }
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_raft_log_losses_total", "Times this node found that it had lost acknowledged entries");
+    describe_gauge!("katomic_raft_replicas_recovering", "Members that lost entries and do not have them back yet");
+    describe_gauge!("katomic_raft_replicas_different", "Peers whose committed log differs from this node's");
+    describe_gauge!("katomic_raft_replicas_verified", "Peers whose log hash equalled this node's in the last round");
+    describe_gauge!("katomic_clock_skew_seconds", Unit::Seconds, "How far a system clock that is not used is ahead");
 }

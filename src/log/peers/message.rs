@@ -2,7 +2,8 @@
 //!
 //! - `HELLO` opens a connection and names the caller, the callee and the [`Class`]. `WELCOME` or `REFUSED` follows.
 //! - `APPEND` carries the leader's entries, on append and heartbeat connections. `APPENDED` responds, in order.
-//! - `ASK` and `ANSWER` carry everything else: a small message ([`PeerRequest`], [`Answer`]) and optional attached bytes.
+//! - `ASK` and `ANSWER` carry everything else: a small message ([`PeerRequest`], [`Answer`]) and optional attached
+//!   bytes.
 //!
 //! Small messages are encoded with postcard. Entries are sent in their stored form, so the sender neither copies nor
 //! re-encodes them.
@@ -13,11 +14,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::super::cross_check::Report;
 use super::super::entry::{EntryError, Node};
-use crate::log::checkpoint::catch_up::Offered;
-use crate::log::cluster::membership::{Change, Changed, MembershipError};
-use crate::log::cluster::overview::Overview;
+use super::payloads::{Change, Changed, Offered, Overview};
+use crate::log::cluster::membership::error::MembershipError;
+use crate::log::cross_check::report::Report;
 use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term, log_id};
 use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};

@@ -21,6 +21,7 @@ pub(crate) mod handshake;
 mod heartbeat;
 pub mod link;
 pub mod message;
+pub mod payloads;
 pub mod server;
 
 // The paths of earlier releases.
@@ -32,7 +33,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use metrics::{Counter, Histogram};
+use metrics::{Counter, Histogram, Unit, describe_counter, describe_histogram};
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use parking_lot::Mutex;
 
@@ -420,6 +421,13 @@ impl Drop for Counted {
     fn drop(&mut self) {
         self.0.meters.connections.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("redpanda_rpc_received_bytes", Unit::Bytes, "Bytes of requests received");
+    describe_counter!("redpanda_rpc_sent_bytes", Unit::Bytes, "Bytes of responses sent");
+    describe_histogram!("redpanda_rpc_request_latency_seconds", Unit::Seconds, "Time from request to response");
 }
 
 #[cfg(test)]

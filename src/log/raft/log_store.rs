@@ -1,4 +1,5 @@
-//! openraft's log storage on top of [`Wal`]. The WAL stores the bytes, and [`EntryCache`] caches the newest entries and ids.
+//! openraft's log storage on top of [`Wal`]. The WAL stores the bytes, and [`EntryCache`] caches the newest entries and
+//! ids.
 //!
 //! - `append` makes entries readable, queues them and returns. The WAL's writer thread completes them, with one
 //!   fdatasync per group.

@@ -6,5 +6,6 @@ pub(super) mod executor;
 pub mod lease;
 pub(super) mod log_hash;
 pub mod log_store;
+pub mod replica;
 pub mod state_machine;
 pub mod types;

@@ -1,6 +1,6 @@
 //! Logs the transactions that the leader aborts, at a bounded rate, and publishes where transactions are kept.
 
-use metrics::{counter, gauge};
+use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 use super::Sequencer;
 use crate::leader::AbortCause;
@@ -69,6 +69,15 @@ impl Sequencer {
             counter!("katomic_txn_broker_aborts_total", "cause" => cause.name()).absolute(count);
         }
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "The part of the staged bytes that is in the log");
+    describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were logged");
+    describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
+    describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");
+    describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicates that logged transactions stored");
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The sequencer's steps in a planned [`transfer`](crate::log::cluster::leader_transfer) of leadership: drain, hand over, step down.
+//! The sequencer's steps in a planned [transfer](crate::log::cluster::leader_transfer) of leadership: drain, hand over,
+//! step down.
 //!
 //! From the handover on, new requests are parked. They are refused with `NotLeader` once another node is the leader.
 //! Clients that were refused at once would retry too early, and some give up after a few attempts.

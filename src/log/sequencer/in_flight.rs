@@ -11,7 +11,6 @@ use tokio::sync::Notify;
 
 use crate::config::limits::{PROPOSALS_ADMITTED_MAX, PROPOSALS_MAX, PROPOSED_BYTES_MAX};
 use crate::leader::Ticket;
-use crate::log::checkpoint::throttle::WriteLatency;
 use crate::log::raft::types::WriteResult;
 use crate::os::Instant;
 use crate::state::command::Outcome;
@@ -182,6 +181,15 @@ impl Completions {
     pub fn take(&self) -> Vec<Completion> {
         std::mem::take(&mut *self.queue.lock())
     }
+}
+
+/// The count and total latency of finished writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteLatency {
+    /// The number of writes.
+    pub writes: u64,
+    /// The sum of their latencies.
+    pub micros: u64,
 }
 
 #[cfg(test)]

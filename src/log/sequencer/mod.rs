@@ -19,12 +19,11 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use super::checkpoint::throttle::WriteLatency;
 use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
-use super::raft::state_machine::{Replica, StateMachine};
+use super::raft::state_machine::StateMachine;
 use super::raft::types::{Completer, Proposal, TypeConfig};
 use crate::config::limits::{
     ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
@@ -36,9 +35,9 @@ use crate::state::Machine;
 use crate::state::command::Entry;
 use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
-use in_flight::{Completion, Completions, InFlight, ProposalResult};
+use in_flight::{Completion, Completions, InFlight, ProposalResult, WriteLatency};
 
-mod aborts;
+pub(super) mod aborts;
 mod deadlines;
 mod disk_space;
 mod events;
@@ -48,6 +47,7 @@ pub mod in_flight;
 mod queries;
 mod replies;
 
+use crate::log::raft::replica::Replica;
 use deadlines::Deadlines;
 use replies::{Held, Waiting};
 

@@ -11,36 +11,24 @@
 //! - At a damaged segment the compaction stays pending until the segment is repaired (`repair.rs`). On a full disk it
 //!   waits. Any other write error stops the node.
 
+pub(super) mod jobs;
 mod pass;
 mod rewrite;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use jobs::{Pending, Step};
+use metrics::{Unit, describe_counter};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 use super::Shared;
 use super::format::segment::{Segment, SegmentName};
 use super::partition::Partition;
 use super::writer::queue::Job;
 use crate::os::{Condvar, Instant};
-use crate::types::LogIndex;
 use pass::{Ended, Passes};
 pub(super) use rewrite::{Draft, Rewriting};
-
-/// A compaction that an entry requested and that this node has not finished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pending {
-    /// The entry's index.
-    pub index: LogIndex,
-    /// Segments that end at or before this offset are compacted.
-    pub upto: i64,
-    /// The entry's time.
-    pub now_ms: i64,
-    /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
-    pub delete_retention_ms: i64,
-}
 
 /// The result of compacting one segment.
 #[derive(Debug)]
@@ -51,21 +39,6 @@ pub(super) struct Replaced {
     pub new: Option<Segment>,
     /// The new files, if the segment was rewritten.
     pub draft: Option<Draft>,
-}
-
-/// A progress report from the compaction thread to the segment writer.
-#[derive(Debug)]
-pub(super) enum Step {
-    /// A segment is ready.
-    Ready(Box<Replaced>),
-    /// All segments are done.
-    Done,
-    /// A segment is damaged: the compaction must wait for its repair.
-    Damaged,
-    /// A file cannot be read. The remaining segments stay unchanged.
-    Unreadable,
-    /// A file cannot be written, and the node must stop.
-    Failed(String),
 }
 
 /// A compaction for the thread to run.
@@ -195,4 +168,11 @@ pub(super) fn run(shared: &Shared) {
         };
         shared.queue.push(vec![Job::Compacted(number, step)]);
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_compactions_total", "Compactions of partitions that ended, by result");
+    describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes that compaction went over");
+    describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes that compaction left out");
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use metrics::describe_counter;
 use parking_lot::Mutex;
 
 use crate::disk::File;
@@ -252,4 +253,10 @@ impl Segments {
         metrics::counter!("katomic_segments_repaired_total").absolute(repaired);
         self.shared.scrub.publish_metrics();
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_segments_damage_found_total", "Segments that were found damaged");
+    describe_counter!("katomic_segments_repaired_total", "Damaged segments that are intact again");
 }

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use metrics::{Unit, describe_counter, describe_gauge};
 use parking_lot::Mutex;
 
 use super::damage::{Key, is_damage};
@@ -183,4 +184,12 @@ impl Pass<'_> {
         }
         is_open
     }
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_scrub_read_bytes_total", Unit::Bytes, "Segment bytes that the scrub verified");
+    describe_counter!("katomic_scrub_passes_total", "Completed passes of the scrub over all segments");
+    describe_gauge!("katomic_scrub_pass_bytes", Unit::Bytes, "Segment bytes in the scrub's current pass");
+    describe_gauge!("katomic_scrub_pass_done_bytes", Unit::Bytes, "Segment bytes that the current pass has covered");
 }

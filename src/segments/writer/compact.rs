@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
-use crate::segments::compaction::{Pending, Replaced, Step};
+use crate::segments::compaction::Replaced;
+use crate::segments::compaction::jobs::{Pending, Step};
 use crate::segments::format::segment::{Kind, Segment};
 use crate::segments::partition::{Partition, SegmentList};
 use crate::segments::repair::ReplaceJob;

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
 use crate::os::{Condvar, Instant};
-use crate::segments::compaction::{Pending, Step};
+use crate::segments::compaction::jobs::{Pending, Step};
 use crate::segments::format::segment::Roll;
 use crate::segments::partition::{Partition, TailBatch};
 use crate::segments::reader::staged::StagedRun;

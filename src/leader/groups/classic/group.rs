@@ -1,6 +1,6 @@
 //! The data of a classic group and its members (Kafka's `ClassicGroup` and `ClassicGroupMember`).
 //!
-//! Responses and timers are handled in `join` and `leader/groups/classic/rebalance.rs`. A *parked* request is one that waits for a
+//! Responses and timers are handled in `join` and `rebalance`. A *parked* request is one that waits for a
 //! rebalance. Members are ordered by id, so every choice among them is deterministic.
 //!
 //! Invariants: `awaiting_join` counts the members with a parked join. `supported` counts, per protocol, the members

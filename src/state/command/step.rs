@@ -1,8 +1,8 @@
-//! The entries that carry a logged transaction to the log, step by step. [`super::stages`] applies them.
+//! The entries that carry a logged transaction to the log, step by step. [`crate::state::stages`] applies them.
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Batch, GroupOffsets, StagedOffsets};
+use super::{Batch, GroupOffsets, StagedOffsets};
 use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
 /// The data that was added to a stage since the previous step.

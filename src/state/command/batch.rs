@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, StampedStep};
+use super::{Command, StampedStep};
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{BatchKeys, RecordBatch, SentKeys, TopicPartition};
 
@@ -56,7 +56,7 @@ impl Batch {
     }
 
     /// Returns whether deduplication dropped every record. Such a batch takes no offsets and is not stored.
-    pub(super) fn is_all_duplicates(&self) -> bool {
+    pub(in crate::state) fn is_all_duplicates(&self) -> bool {
         self.keys.is_some() && self.records_len as usize == HEADER_BYTES
     }
 
