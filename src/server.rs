@@ -29,7 +29,7 @@ use crate::config::address::Address;
 use crate::config::listeners::Listener;
 use crate::config::logging::FATAL;
 use crate::config::reload::{Read, Reload};
-use crate::config::settings::{Settings, bytes};
+use crate::config::settings::Settings;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
 use crate::log::{Log, LogError, LogOptions, Member};
@@ -159,10 +159,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
         stopped(stopping.clone()),
     ));
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
-    let mut sockets = Vec::with_capacity(config.listeners.len());
-    for listener in &config.listeners {
-        sockets.push(listen("kafka", &listener.address).await?);
-    }
+    let sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
 
@@ -256,6 +253,14 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
     Ok(DataDir { path, _lock: lock })
 }
 
+async fn listen_for_clients(config: &Config) -> Result<Vec<TcpListener>, ServerError> {
+    let mut sockets = Vec::with_capacity(config.listeners.len());
+    for listener in &config.listeners {
+        sockets.push(listen("kafka", &listener.address).await?);
+    }
+    Ok(sockets)
+}
+
 async fn listen(what: &'static str, address: &Address) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { what, address: address.to_string(), source };
     let listener = TcpListener::bind((address.host.as_str(), address.port)).await.map_err(failed)?;
@@ -304,28 +309,7 @@ fn open_storage(
         rpc: config.advertise_rpc_addr.to_string(),
         ..Member::default()
     };
-    let options = LogOptions {
-        listener,
-        seeds: config.seeds.iter().map(ToString::to_string).collect(),
-        tail_cache_bytes_max: bytes(settings.log_cache_bytes),
-        log_file_bytes_max: settings.wal_file_bytes.unsigned_abs(),
-        log_retained_bytes: settings.log_retained_bytes.unsigned_abs(),
-        catch_up_bytes_per_second: settings.recovery_bytes_per_second.unsigned_abs(),
-        checkpoint_log_bytes: settings.checkpoint_bytes.unsigned_abs(),
-        retention_check_every: Duration::from_millis(settings.log_retention_check_interval_ms.unsigned_abs()),
-        compaction_check_every: Duration::from_millis(settings.log_cleaner_backoff_ms.unsigned_abs()),
-        proposal_timeout: Duration::from_millis(settings.proposal_timeout_ms.unsigned_abs()),
-        transfer_drain: Duration::from_millis(settings.transfer_drain_ms.unsigned_abs()),
-        checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
-        runs_first: settings.threads_realtime,
-        feature_level_max: settings.feature_level_max().into(),
-        staging: settings.into(),
-        raft_timing: crate::log::RaftTiming {
-            heartbeat_interval: Duration::from_millis(settings.raft_heartbeat_interval_ms.unsigned_abs()),
-            election_timeout: Duration::from_millis(settings.raft_election_timeout_ms.unsigned_abs()),
-        },
-        ..LogOptions::new(data_dir, me, settings.into())
-    };
+    let options = LogOptions { listener, ..options::log_options(config, data_dir, me) };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
     log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());

@@ -10,7 +10,7 @@ use super::CLOSE_WITHIN;
 use crate::api::{Api, ApiSettings};
 use crate::config::Config;
 use crate::config::settings::{Settings, bytes};
-use crate::log::Log;
+use crate::log::{Log, LogOptions, Member};
 use crate::net::NetSettings;
 use crate::read::Reader;
 use crate::segments::{SegmentOptions, Segments};
@@ -22,6 +22,31 @@ pub(super) fn segment_options(settings: &Settings, dir: PathBuf) -> SegmentOptio
         tail_bytes_max: bytes(settings.segment_tail_bytes),
         open_files_max: bytes(settings.segment_open_files_max),
         free_bytes_min: settings.disk_free_bytes_min.unsigned_abs(),
+    }
+}
+
+pub(super) fn log_options(config: &Config, data_dir: PathBuf, me: Member) -> LogOptions {
+    let settings = &config.settings;
+    LogOptions {
+        seeds: config.seeds.iter().map(ToString::to_string).collect(),
+        tail_cache_bytes_max: bytes(settings.log_cache_bytes),
+        log_file_bytes_max: settings.wal_file_bytes.unsigned_abs(),
+        log_retained_bytes: settings.log_retained_bytes.unsigned_abs(),
+        catch_up_bytes_per_second: settings.recovery_bytes_per_second.unsigned_abs(),
+        checkpoint_log_bytes: settings.checkpoint_bytes.unsigned_abs(),
+        retention_check_every: Duration::from_millis(settings.log_retention_check_interval_ms.unsigned_abs()),
+        compaction_check_every: Duration::from_millis(settings.log_cleaner_backoff_ms.unsigned_abs()),
+        proposal_timeout: Duration::from_millis(settings.proposal_timeout_ms.unsigned_abs()),
+        transfer_drain: Duration::from_millis(settings.transfer_drain_ms.unsigned_abs()),
+        checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
+        runs_first: settings.threads_realtime,
+        feature_level_max: settings.feature_level_max().into(),
+        staging: settings.into(),
+        raft_timing: crate::log::RaftTiming {
+            heartbeat_interval: Duration::from_millis(settings.raft_heartbeat_interval_ms.unsigned_abs()),
+            election_timeout: Duration::from_millis(settings.raft_election_timeout_ms.unsigned_abs()),
+        },
+        ..LogOptions::new(data_dir, me, settings.into())
     }
 }
 
