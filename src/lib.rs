@@ -24,6 +24,13 @@ pub mod wal;
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod traces;
 
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+mod tls;
+
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(not(feature = "simulation"))]
+mod sasl;
+
 pub mod state;
 
 pub mod leader;

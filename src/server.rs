@@ -10,10 +10,11 @@
 //! Raft has its own.
 
 mod options;
+mod security;
+mod signals;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -32,17 +33,22 @@ use crate::config::reload::{Read, Reload};
 use crate::config::settings::Settings;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
+use crate::log::options::Transport;
 use crate::log::{Log, LogError, LogOptions, Member};
-use crate::net::NetSettings;
+use crate::net::{Admission, NetSettings, Sources};
 use crate::read::Reader;
 use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
 use options::{net_settings, segment_options};
+use signals::Signals;
 
 /// How long pending responses may take during a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a whole stop may take. An interrupted checkpoint loses nothing, and only makes the next start slower.
 const STOP_WITHIN: Duration = Duration::from_millis(4_500);
+
+/// How long the first clients wait for the first user, so that their logins do not fail.
+const FIRST_USER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The name of the threads that serve connections.
 const KAFKA_THREAD: &str = "kafka";
@@ -93,7 +99,7 @@ pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
     end_on_panic();
     config.warn_of_strangers();
     config.warn_of_traps();
-    let reload = Arc::new(Reload::new(config.clone(), read));
+    let as_given = config.clone();
     fit_open_files(&mut config.settings, raise_open_files()?);
     let threads = config.network_threads(std::thread::available_parallelism().map_or(1, usize::from));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -102,7 +108,7 @@ pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
     let path = data_dir.path.clone();
     // Hold the lock until the process exits: a thread that still opens or closes files may outlive this function.
     std::mem::forget(data_dir);
-    let result = runtime.block_on(serve(config, path, reload));
+    let result = runtime.block_on(serve(config, path, (as_given, read)));
     runtime.shutdown_background();
     result
 }
@@ -141,13 +147,14 @@ fn fit_open_files(settings: &mut Settings, limit: u64) {
     }
 }
 
-async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result<(), ServerError> {
+async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Read)) -> Result<(), ServerError> {
     let exporter = Exporter::install(data_dir.clone(), &config)?;
     describe_metrics();
+    let (security, reload) = secure(as_given, read, &data_dir)?;
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let rooms = Arc::new(OnceLock::new());
-    let admin = tokio::spawn(crate::admin::serve(
+    let admin = tokio::spawn(crate::admin::serve_secured(
         listen("admin", &config.admin_addr).await?,
         AdminState {
             rooms: rooms.clone(),
@@ -156,6 +163,7 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
             connections: crate::net::connections,
             topics_page: crate::api::metrics::topics_page,
         },
+        security.admin.clone(),
         stopped(stopping.clone()),
     ));
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
@@ -164,8 +172,8 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
 
     let opening = {
-        let (config, path) = (config.clone(), data_dir.clone());
-        tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, peers))
+        let (config, path, transport) = (config.clone(), data_dir.clone(), Transport(security.peers.clone()));
+        tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport)))
     };
     let opened = tokio::select! {
         opened = crate::net::hold(&sockets, opening) => opened.map_err(|panic| ServerError::Failed(panic.to_string()))??,
@@ -175,18 +183,9 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
     }
-    let api = options::api(&config, &log, reader, &segments);
+    let api = options::api(&config, &log, reader, &segments).with_guard(security.guard.clone());
     enable_reload(&reload, &config.settings, &log, &api);
-    let served: Vec<_> = config.listeners.iter().map(|listener| api.on_listener(&listener.name)).collect();
-    let settings = NetSettings { tracer: tracer(config.node_id), ..net_settings(&config.settings) };
-    let introduced = log.clone();
-    let mut kafka = tokio::spawn(async move {
-        let ready = async {
-            tokio::select! { () = introduced.introduced() => {}, () = stopped(stopping.clone()) => {} }
-        };
-        crate::net::hold(&sockets, ready).await;
-        crate::net::serve(sockets.into_iter().zip(served).collect(), settings, stopping).await;
-    });
+    let mut kafka = tokio::spawn(serve_clients(config.clone(), sockets, api, security, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
     tracing::info!(kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
 
@@ -210,10 +209,60 @@ async fn serve(config: Config, data_dir: PathBuf, reload: Arc<Reload>) -> Result
     outcome
 }
 
+/// Opens the files of the security settings. Every reload reads the certificates again, even without `--config`.
+fn secure(config: Config, read: Read, data_dir: &Path) -> Result<(Arc<security::Opened>, Arc<Reload>), ServerError> {
+    let security = Arc::new(security::Opened::open(&config).map_err(std::io::Error::other)?);
+    security.restrict(data_dir);
+    tokio::spawn(security.clone().keep_refreshing());
+    let refreshed = security.clone();
+    let read = move || {
+        refreshed.refresh();
+        read()
+    };
+    Ok((security, Arc::new(Reload::new(config, Box::new(read)))))
+}
+
+/// Serves the Kafka listeners from when the node knows its cluster until it stops.
+async fn serve_clients(
+    config: Config,
+    sockets: Vec<TcpListener>,
+    api: Api,
+    security: Arc<security::Opened>,
+    stopping: watch::Receiver<bool>,
+) {
+    let settings = NetSettings { tracer: tracer(config.node_id), ..net_settings(&config.settings) };
+    let first_user = tokio::spawn(security.clone().create_first_user(api.log.clone()));
+    let introduced = async {
+        api.log.introduced().await;
+        let _ = tokio::time::timeout(FIRST_USER_WITHIN, first_user).await;
+    };
+    let ready = async {
+        tokio::select! { () = introduced => {}, () = stopped(stopping.clone()) => {} }
+    };
+    crate::net::hold(&sockets, ready).await;
+    let served = config
+        .listeners
+        .iter()
+        .zip(&security.listeners)
+        .map(|(listener, (tls, sasl))| (api.on_listener(&listener.name).with_login(sasl.clone()), tls.clone()));
+    let sources = Sources {
+        listeners: sockets.into_iter().zip(served).collect(),
+        relayed: Some((api.log.relayed_connections(), api.for_peers())),
+        admission: Admission::new(
+            security.settings.connections_per_ip_max,
+            security.settings.connections_per_second_max,
+        ),
+    };
+    crate::net::serve_secured(sources, settings, stopping).await;
+}
+
 /// Registers the help texts of the modules' metrics.
 fn describe_metrics() {
     crate::api::metrics::describe_metrics();
+    crate::api::security::describe_metrics();
     crate::log::describe_metrics();
+    crate::sasl::describe_metrics();
+    crate::tls::describe_metrics();
     crate::read::sessions::describe_metrics();
     crate::segments::describe_metrics();
     crate::traces::describe_metrics();
@@ -290,7 +339,7 @@ fn open_storage(
     config: &Config,
     data_dir: PathBuf,
     advertised: Vec<(String, Address)>,
-    listener: Option<std::net::TcpListener>,
+    (listener, transport): (Option<std::net::TcpListener>, Transport),
 ) -> Result<Opened, ServerError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk { bypass_fsync: config.unsafe_bypass_fsync, ..RealDisk::default() });
     let settings = &config.settings;
@@ -309,7 +358,7 @@ fn open_storage(
         rpc: config.advertise_rpc_addr.to_string(),
         ..Member::default()
     };
-    let options = LogOptions { listener, ..options::log_options(config, data_dir, me) };
+    let options = LogOptions { listener, transport, ..options::log_options(config, data_dir, me) };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
     log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());
@@ -354,47 +403,6 @@ fn tracer(node_id: u64) -> Option<&'static Tracer> {
 async fn stopped(mut stop: watch::Receiver<bool>) {
     // An error means that the sender is gone, which is a stop too.
     drop(stop.wait_for(|stop| *stop).await);
-}
-
-/// SIGTERM, SIGINT and SIGHUP.
-struct Signals {
-    reload: Arc<Reload>,
-    /// Whether standard error was a terminal when the node started.
-    in_terminal: bool,
-    hangup: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn new(reload: Arc<Reload>) -> std::io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        Ok(Self {
-            reload,
-            in_terminal: std::io::stderr().is_terminal(),
-            hangup: signal(SignalKind::hangup())?,
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    /// Waits for a signal to stop. Reloads the configuration on SIGHUP meanwhile.
-    async fn stop(&mut self) {
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return,
-                _ = self.interrupt.recv() => return,
-                _ = self.hangup.recv() => {}
-            }
-            // A SIGHUP because the terminal was closed means stop.
-            if self.in_terminal && !std::io::stderr().is_terminal() {
-                return;
-            }
-            let reload = self.reload.clone();
-            // The reload logs its own result.
-            let _ = tokio::task::spawn_blocking(move || reload.reload()).await;
-        }
-    }
 }
 
 #[cfg(test)]

@@ -12,9 +12,11 @@
 //! | `/v1/overview` | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
+//! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
 
+mod auth;
 pub mod cluster;
 pub mod groups;
 pub mod health;
@@ -22,8 +24,10 @@ pub mod loggers;
 pub mod metrics;
 pub mod page;
 pub mod reload;
+mod users;
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -34,11 +38,13 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
+use axum::serve::ListenerExt;
 
 use crate::config::reload::Reload;
 use crate::log::Log;
 use crate::read::Reader;
 use crate::state::Machine;
+pub(crate) use auth::AdminSecurity;
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -76,6 +82,16 @@ pub async fn serve(
     state: AdminState,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
+    serve_secured(listener, state, AdminSecurity::default(), stop).await
+}
+
+/// Does what [`serve`] does, with TLS and logins as `security` says.
+pub(crate) async fn serve_secured(
+    listener: tokio::net::TcpListener,
+    state: AdminState,
+    security: AdminSecurity,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> std::io::Result<()> {
     let router = Router::new()
         .route("/", get(page::html))
         .route("/v1/overview", get(page::overview))
@@ -97,9 +113,21 @@ pub async fn serve(
         .route("/v1/cluster/transfer_leadership", post(cluster::transfer))
         .route("/v1/brokers/{id}/decommission", post(cluster::remove).put(cluster::remove))
         .route("/v1/brokers/{id}/maintenance", put(cluster::begin_maintenance).delete(cluster::end_maintenance))
+        .route("/v1/security/users", get(users::list).post(users::create))
+        .route("/v1/security/users/{name}", put(users::update).delete(users::delete))
+        .route("/v1/node_config", get(users::node_config))
+        .route("/v1/partitions/redpanda/controller/0", get(users::controller))
+        .layer(axum::middleware::from_fn_with_state((state.clone(), security.clone()), auth::require_login))
         .layer(axum::middleware::from_fn(programs_only))
-        .with_state(state);
-    axum::serve(listener, router).with_graceful_shutdown(stop).await
+        .with_state(state)
+        .into_make_service_with_connect_info::<SocketAddr>();
+    match security.tls {
+        // axum provides the client's address for any listener that is wrapped by `tap_io`.
+        Some(tls) => {
+            axum::serve(auth::TlsListener::new(listener, tls).tap_io(|_| {}), router).with_graceful_shutdown(stop).await
+        }
+        None => axum::serve(listener, router).with_graceful_shutdown(stop).await,
+    }
 }
 
 /// Refuses state-changing requests from browsers, because any site that an operator visits could send them to this

@@ -1,6 +1,6 @@
 //! DescribeAcls (key 29), CreateAcls (30) and DeleteAcls (31), versions 1–3.
 //!
-//! There is no authorizer, so these APIs return SECURITY_DISABLED, as Kafka does without one. Tools expect that code
+//! With an authorizer, `security::acls` serves them. Otherwise they return SECURITY_DISABLED, as in Kafka. Tools expect that code
 //! and carry on without ACLs, but fail if the API is missing. Examples are MirrorMaker 2, which asks every ten minutes,
 //! and tools that manage a cluster from configuration files.
 
@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::errors::told;
+use super::security::acls;
 use super::{Call, Malformed, Reply};
 
 const MESSAGE: StrBytes = StrBytes::from_static_str("No Authorizer is configured.");
@@ -23,7 +24,10 @@ const MESSAGE: StrBytes = StrBytes::from_static_str("No Authorizer is configured
 /// # Errors
 /// If the request cannot be decoded.
 pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
-    let _: DescribeAclsRequest = call.decode("DescribeAcls")?;
+    let request: DescribeAclsRequest = call.decode("DescribeAcls")?;
+    if call.api.guard.policy.is_some() {
+        return Ok(acls::describe(&call, request));
+    }
     let response = DescribeAclsResponse::default()
         .with_error_code(told(E::SecurityDisabled, ApiKey::DescribeAcls))
         .with_error_message(Some(MESSAGE));
@@ -36,6 +40,9 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: CreateAclsRequest = call.decode("CreateAcls")?;
+    if call.api.guard.policy.is_some() {
+        return Ok(acls::create(&call, &request));
+    }
     let refused = |_| {
         AclCreationResult::default()
             .with_error_code(told(E::SecurityDisabled, ApiKey::CreateAcls))
@@ -51,6 +58,9 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteAclsRequest = call.decode("DeleteAcls")?;
+    if call.api.guard.policy.is_some() {
+        return Ok(acls::delete(&call, &request));
+    }
     let refused = |_| {
         DeleteAclsFilterResult::default()
             .with_error_code(told(E::SecurityDisabled, ApiKey::DeleteAcls))

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::oneshot;
 
+use super::security::access::Access;
 use super::{Api, spans};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Handling;
@@ -16,6 +18,7 @@ pub use crate::read::{FileRange, ReadPiece};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::traces::RequestTrace;
+use crate::types::acl::{Operation, ResourceType};
 use crate::types::{Refusal, TopicId};
 
 /// One request of one connection.
@@ -177,6 +180,23 @@ impl TopicRef<'_> {
             TopicRef::Name(name) => machine.topics().named(name),
             TopicRef::Id(id) => machine.topics().get(*id),
         }
+    }
+
+    /// Returns the topic if it exists, unless the operation is denied. A name is checked whether it exists or not.
+    pub(super) fn resolve_for<'m>(
+        &self,
+        machine: &'m Machine,
+        access: Option<&Access>,
+        operation: Operation,
+    ) -> Result<Option<&'m Arc<Topic>>, ResponseError> {
+        let topic = self.resolve(machine);
+        let name = match self {
+            TopicRef::Name(name) => Some(*name),
+            TopicRef::Id(_) => topic.map(|topic| topic.name.as_str()),
+        };
+        let allowed =
+            access.zip(name).is_none_or(|(access, name)| access.allows(operation, (ResourceType::Topic, name)));
+        if allowed { Ok(topic) } else { Err(ResponseError::TopicAuthorizationFailed) }
     }
 }
 

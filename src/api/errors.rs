@@ -6,7 +6,8 @@
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 
-use super::table::{Role, role};
+use super::row::Role;
+use super::table::role;
 use super::{metrics, spans};
 use crate::leader::request::Caller;
 use crate::types::Refusal;

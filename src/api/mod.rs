@@ -17,7 +17,9 @@ pub mod forward;
 pub mod groups;
 pub mod metrics;
 pub mod produce;
+mod row;
 pub mod schema;
+pub(crate) mod security;
 pub mod spans;
 mod table;
 pub mod topics;
@@ -41,7 +43,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::decode_request_header_from_buffer;
 use parking_lot::RwLock;
-pub use table::{APIS, ApiRow, Handler};
+pub use table::APIS;
 
 #[cfg(test)]
 pub use context::whole;
@@ -50,6 +52,7 @@ pub use context::{Call, Encoded, FileRange, Malformed, ReadPiece, Reply, TopicRe
 pub use crate::leader::request::Caller;
 use crate::log::Log;
 use crate::read::Reader;
+use crate::state::security::Security;
 use crate::traces::RequestTrace;
 use cluster::view::Cluster;
 use fetch::backlog::Backlog;
@@ -57,6 +60,10 @@ use fetch::lockstep::Lockstep;
 use forward::proxy::Link;
 use forward::upstream::RELAYED_TAG;
 use produce::gaps::Gaps;
+pub use row::{ApiRow, Handler};
+use security::Guard;
+use security::login::{Authenticator, Login};
+use security::throttle::Throttle;
 use topics::folders::Folders;
 
 /// Everything a handler may use.
@@ -82,6 +89,12 @@ pub struct Api {
     folders: Folders,
     /// False with `katomic.produce.validation=uncompressed`.
     validates_compressed: bool,
+    guard: Arc<Guard>,
+    /// This connection's login, on a SASL listener.
+    login: Option<Login>,
+    throttle: Throttle,
+    /// The connection comes from the peer port. The other node has authenticated and throttled its client.
+    is_from_peer: bool,
 }
 
 /// The settings of the `api` module.
@@ -137,6 +150,9 @@ pub enum Fault {
     /// The body cannot be decoded.
     #[error(transparent)]
     Body(#[from] Malformed),
+    /// The client has not logged in, or its login is over.
+    #[error("{0}")]
+    Login(&'static str),
 }
 
 /// A request frame whose API and version are served.
@@ -207,6 +223,15 @@ impl Frame {
         Some(body)
     }
 
+    /// Returns the header's client id, or the empty string if it is null or malformed.
+    fn client_id(&self) -> &str {
+        let read = || {
+            let (length, rest) = self.bytes.get(8..)?.split_first_chunk()?;
+            std::str::from_utf8(rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?).ok()
+        };
+        read().unwrap_or_default()
+    }
+
     /// Returns Kafka's name for the API.
     pub fn api(&self) -> &'static str {
         APIS[self.row].name
@@ -228,6 +253,10 @@ impl Api {
             lockstep: Lockstep::default(),
             folders: Folders::default(),
             validates_compressed: true,
+            guard: Arc::default(),
+            login: None,
+            throttle: Throttle::default(),
+            is_from_peer: false,
         }
     }
 
@@ -239,6 +268,30 @@ impl Api {
     /// Sets whether Produce validates the records of every compressed batch.
     pub(crate) fn validating_compressed(self, validates_compressed: bool) -> Self {
         Self { validates_compressed, ..self }
+    }
+
+    pub(crate) fn with_guard(self, guard: Guard) -> Self {
+        Self { guard: Arc::new(guard), ..self }
+    }
+
+    /// Requires clients to log in, if there is an authenticator.
+    pub(crate) fn with_login(self, authenticator: Option<Arc<Authenticator>>) -> Self {
+        Self { login: authenticator.map(Login::new), ..self }
+    }
+
+    /// Returns a copy for the clients that other nodes relay over the peer port.
+    pub(crate) fn for_peers(&self) -> Self {
+        Self { is_from_peer: true, ..self.clone() }
+    }
+
+    /// Returns the users, ACLs and quotas as this node has applied them.
+    fn security(&self) -> Arc<Security> {
+        self.log.read(|machine| machine.security().clone())
+    }
+
+    /// Returns until when a quota forbids reading this connection.
+    pub(crate) fn muted_until(&self) -> Option<std::time::Instant> {
+        self.throttle.muted_until()
     }
 
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
@@ -254,14 +307,34 @@ impl Api {
     /// Returns a copy with fresh state for a new connection.
     pub fn for_connection(&self) -> Self {
         let lockstep = self.lockstep.for_connection();
-        Self { link: Link::default(), gaps: Gaps::default(), backlog: Backlog::default(), lockstep, ..self.clone() }
+        let (link, login) = (Link::default(), self.login.as_ref().map(|login| Login::new(login.authenticator.clone())));
+        if self.is_from_peer {
+            link.set_relayed();
+        }
+        let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
+        Self { link, gaps, backlog, lockstep, login, throttle, ..self.clone() }
     }
 
     /// Runs the synchronous half of the request: decodes it and submits it to the leader.
     ///
     /// # Errors
-    /// If the request cannot be decoded. The connection must then be closed.
+    /// If the request cannot be decoded, or needs a login. The connection must then be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        let security = self.security();
+        if let Some(login) = &self.login
+            && let Some(principal) = login.admit(APIS[frame.row].key, &security).map_err(Fault::Login)?
+            && principal != caller.principal
+        {
+            Arc::make_mut(caller).principal = principal;
+        }
+        if security.quotas.entities.is_empty() || self.is_from_peer {
+            return self.route(caller, frame);
+        }
+        security::throttle::call(self, &security.quotas, caller, frame)
+    }
+
+    /// Passes an admitted request to the leader, or to its handler on this node.
+    fn route(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
         self.lockstep.another_request();
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
             return Ok(called);
@@ -292,7 +365,7 @@ impl Api {
         let forwarded = forward::to_leader(self, caller, row, &frame, &body);
         let reply = match forwarded {
             Some(reply) => reply,
-            None => (row.handler)(Call { api: self, caller, version, body, trail: frame.trail })?,
+            None => row.serve(Call { api: self, caller, version, body, trail: frame.trail })?,
         };
         answer(row.key.response_header_version(version), reply)
     }

@@ -116,6 +116,12 @@ fn round_trip_of(key: ApiKey, bytes: &Bytes, version: i16) -> Option<(Bytes, usi
         ApiKey::DescribeTopicPartitions => round_trip::<m::DescribeTopicPartitionsRequest>(bytes, version),
         ApiKey::ConsumerGroupHeartbeat => round_trip::<m::ConsumerGroupHeartbeatRequest>(bytes, version),
         ApiKey::ConsumerGroupDescribe => round_trip::<m::ConsumerGroupDescribeRequest>(bytes, version),
+        ApiKey::SaslHandshake => round_trip::<m::SaslHandshakeRequest>(bytes, version),
+        ApiKey::SaslAuthenticate => round_trip::<m::SaslAuthenticateRequest>(bytes, version),
+        ApiKey::DescribeClientQuotas => round_trip::<m::DescribeClientQuotasRequest>(bytes, version),
+        ApiKey::AlterClientQuotas => round_trip::<m::AlterClientQuotasRequest>(bytes, version),
+        ApiKey::DescribeUserScramCredentials => round_trip::<m::DescribeUserScramCredentialsRequest>(bytes, version),
+        ApiKey::AlterUserScramCredentials => round_trip::<m::AlterUserScramCredentialsRequest>(bytes, version),
         other => panic!("{other:?} needs a line here"),
     }
 }

@@ -1,5 +1,7 @@
 //! A small Kafka client for the CLI, with one connection and one request at a time.
 
+mod secure;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -31,7 +33,9 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// A connection to one broker.
 #[derive(Debug)]
 pub struct Client {
-    stream: TcpStream,
+    stream: Box<dyn secure::Stream>,
+    /// When to log in again, before the login ends.
+    renew_at: Option<Instant>,
     address: String,
     /// Lowest and highest version of each API that the broker serves.
     served: BTreeMap<i16, (i16, i16)>,
@@ -77,14 +81,10 @@ impl Client {
         let (began, mut reported) = (Instant::now(), false);
         loop {
             let found = Self::connect(bootstrap).and_then(|mut client| {
-                // Any group id works, because one node coordinates them all. The controller that Metadata names may not
-                // be the leader.
-                let leader = client.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
-                check(leader.error_code, Some("nobody leads"))?;
-                let address = format!("{}:{}", leader.host.as_str(), leader.port);
+                let address = client.leader_address()?;
                 if address == client.address { Ok(client) } else { Self::connect(&address) }
             });
-            if found.is_ok() || began.elapsed() > LEADER_WITHIN {
+            if found.as_ref().err().is_none_or(|error| is_final(error)) || began.elapsed() > LEADER_WITHIN {
                 return found;
             }
             if let Err(error) = &found
@@ -95,6 +95,22 @@ impl Client {
             }
             std::thread::sleep(RETRY_AFTER);
         }
+    }
+
+    fn leader_address(&mut self) -> Result<String, String> {
+        // Any group id works, because one node coordinates them all. The controller that Metadata names may not be the
+        // leader.
+        let leader = self.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
+        if leader.error_code != ResponseError::GroupAuthorizationFailed.code() {
+            check(leader.error_code, Some("the cluster has no leader"))?;
+            return Ok(format!("{}:{}", leader.host.as_str(), leader.port));
+        }
+        // The ACLs hide that group. A partition's leader is the Raft leader too, and the controller usually is.
+        let metadata = self.metadata(None)?;
+        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+        let id = partitions.next().map_or(metadata.controller_id, |partition| partition.leader_id);
+        let leader = metadata.brokers.iter().find(|broker| broker.node_id == id).ok_or("the cluster has no leader")?;
+        Ok(format!("{}:{}", leader.host.as_str(), leader.port))
     }
 
     fn open(address: &str) -> Result<Self, String> {
@@ -115,14 +131,23 @@ impl Client {
             .and_then(|()| stream.set_read_timeout(Some(RESPONSE_WITHIN)))
             .map_err(|e| e.to_string())?;
         let version = [(ApiKey::ApiVersions as i16, (0, 3))];
-        let mut client = Self { stream, address: address.to_owned(), served: version.into(), next: 0 };
+        let stream = secure::wrap(stream, address)?;
+        let mut client = Self { stream, renew_at: None, address: address.to_owned(), served: version.into(), next: 0 };
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("katomic-cli"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let response = client.request(&request, 3)?;
         check(response.error_code, None)?;
         client.served = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+        client.renew_login()?;
         Ok(client)
+    }
+
+    fn renew_login(&mut self) -> Result<(), String> {
+        self.renew_at = None;
+        let lasts_ms = u64::try_from(self.log_in()?).ok().filter(|ms| *ms > 0);
+        self.renew_at = lasts_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms / 2)));
+        Ok(())
     }
 
     /// Fetches the metadata of all topics for `None`, or else of the listed ones.
@@ -142,6 +167,10 @@ impl Client {
     /// # Errors
     /// If the broker does not support the API, closes the connection, or sends a malformed response.
     pub fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
+        if self.renew_at.is_some_and(|at| Instant::now() >= at) {
+            // The broker closes an idle connection when its login ends, so the old one may be gone.
+            *self = Self::open(&self.address)?;
+        }
         let name = ApiKey::try_from(R::KEY).map_or_else(|()| R::KEY.to_string(), |key| format!("{key:?}"));
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
@@ -167,9 +196,18 @@ impl Client {
         frame.extend_from_slice(body);
         let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.stream.write_all(&frame)?;
+        self.stream.write_all(&frame).and_then(|()| self.stream.flush())?;
         let mut size = [0; 4];
-        self.stream.read_exact(&mut size)?;
+        self.stream.read_exact(&mut size).map_err(|error| match error.kind() {
+            // A listener with TLS or SASL closes the connection at one of the first two requests.
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if self.next <= 2 => {
+                io::Error::other("the connection was closed; if the listener is secured, give --tls or --user")
+            }
+            _ => error,
+        })?;
+        if size[..2] == [0x15, 0x03] {
+            return Err(io::Error::other(format!("plaintext {}: this listener needs --tls", secure::REFUSED)));
+        }
         let size = u32::from_be_bytes(size) as usize;
         if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer of {size} bytes")));
@@ -229,4 +267,10 @@ pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) ->
         partition.map_or(Err(-1), |found| if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) })
     };
     Ok(partitions.iter().map(offset).collect())
+}
+
+/// Returns whether the broker has refused this client's TLS or login, which no retry changes.
+fn is_final(error: &str) -> bool {
+    ["TLS", "login", "plaintext"].iter().any(|what| error.contains(&format!("{what} {}:", secure::REFUSED)))
+        || error.contains("received fatal alert")
 }

@@ -3,10 +3,12 @@
 use std::io;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value;
 use ureq::Agent;
 use ureq::http::Request;
-use ureq::http::header::CONTENT_TYPE;
+use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
 
 use crate::config::address::Address;
 
@@ -68,7 +70,10 @@ fn text_within(
         .http_status_as_error(false)
         .timeout_connect(Some(CONNECT_WITHIN))
         .timeout_global(Some(within));
-    let agent: Agent = config.build().into();
+    let login = super::login::get();
+    let tls = login.tls().map(|files| files.for_http()).transpose().map_err(io::Error::other)?;
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let agent: Agent = config.tls_config(tls.unwrap_or_default()).build().into();
     let failed = |error| match error {
         ureq::Error::Timeout(ureq::Timeout::Connect) => io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
         ureq::Error::Timeout(_) => {
@@ -77,7 +82,10 @@ fn text_within(
         ureq::Error::Protocol(error) => bad(&format!("is not HTTP: {error}")),
         error => error.into_io(),
     };
-    let request = Request::builder().method(method).uri(format!("http://{at}{path}"));
+    let mut request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}"));
+    if let Some((user, password)) = login.user.as_ref().zip(login.password.as_ref()) {
+        request = request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(format!("{user}:{password}"))));
+    }
     let response = match body {
         Some(body) => {
             request.header(CONTENT_TYPE, "application/json").body(body.to_string()).map(|request| agent.run(request))

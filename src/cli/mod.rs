@@ -8,17 +8,19 @@ pub mod cluster;
 pub mod group;
 pub mod health;
 pub mod http;
+mod login;
 pub mod offline;
 mod output;
 mod records;
 mod recover;
 pub mod redpanda;
+mod security;
 pub mod serve;
 pub mod top;
 pub mod topic;
 pub mod txn;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// A Kafka-wire-compatible broker: every write of a cluster is an entry of one Raft log.
 #[derive(Debug, Parser)]
@@ -71,6 +73,8 @@ enum CommandLine {
     Public(Command),
     #[command(flatten)]
     Recover(recover::RecoverCommand),
+    #[command(flatten)]
+    Security(security::SecurityCommand),
 }
 
 /// Which brokers to ask, and how to answer.
@@ -84,14 +88,25 @@ struct Broker {
     json: bool,
 }
 
+fn command_line() -> clap::Command {
+    login::add_flags(CommandLine::command())
+}
+
 /// Runs the command line of this process, and returns the exit code.
 pub fn run() -> std::process::ExitCode {
     let line = redpanda::understood(std::env::args_os().collect());
-    let command = match CommandLine::parse_from(line.words) {
+    let is_start = line.words.get(1).is_some_and(|word| word == "start");
+    let matches = command_line().get_matches_from(line.words);
+    if let Err(error) = login::install(&matches) {
+        return output::end(Err(error), false);
+    }
+    let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
+        CommandLine::Security(command) => return security::run(&command),
         CommandLine::Public(command) => command,
         CommandLine::Recover(command) => return recover::run(&command),
     };
     match command {
+        Command::Serve(args) if is_start => serve::run(&args.in_redpanda_image(), &line.ignored),
         Command::Serve(args) => serve::run(&args, &line.ignored),
         Command::Cluster(args) => cluster::run(&args),
         Command::Health(args) => health::run(&args),
@@ -104,13 +119,12 @@ pub fn run() -> std::process::ExitCode {
         Command::Dump(args) => offline::dump(&args),
         Command::Completions { shell } => {
             let mut out = Vec::new();
-            clap_complete::generate(shell, &mut CommandLine::command(), "katomic", &mut out);
+            clap_complete::generate(shell, &mut command_line(), "katomic", &mut out);
             output::end(Ok(output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
         Command::Man => {
             let mut out = Vec::new();
-            let page =
-                clap_mangen::Man::new(CommandLine::command()).render(&mut out).map_err(|error| error.to_string());
+            let page = clap_mangen::Man::new(command_line()).render(&mut out).map_err(|error| error.to_string());
             output::end(page.map(|()| output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
     }

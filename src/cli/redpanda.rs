@@ -6,9 +6,12 @@
 //! | several words in one argument, such as `"--smp 1"` | split, as that image's entry point does |
 //! | `--set redpanda.NAME=VALUE` | renamed to the equivalent Katomic setting, if there is one |
 //! | unknown flags, and settings that have no meaning here | ignored, with a warning |
-//! | settings for authentication, listeners or the data directory | refused, because ignoring them would be unsafe |
+//! | settings for security and listeners, also in Redpanda's files | translated, or else refused (`properties`) |
+//! | `--set` for seeds or the data directory | refused, because ignoring them would be unsafe |
 //!
 //! Only `start` is translated. `serve` accepts only its own flags.
+
+pub(super) mod properties;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
@@ -37,19 +40,30 @@ const SETTINGS: &[(&str, &str)] = &[
     ("storage_min_free_bytes", "katomic.disk.free.bytes.min"),
 ];
 
-/// Prefixes of the settings that must not be ignored: authentication, listeners, seeds and the data directory.
-const NEVER_IGNORED: &[&str] = &[
-    "admin",
-    "advertised_",
-    "data_directory",
-    "enable_sasl",
-    "kafka_api",
-    "kafka_enable_authorization",
-    "kafka_mtls",
-    "rpc_server",
-    "sasl_",
-    "seed_servers",
-];
+/// Prefixes of the properties about listeners, seeds and the data directory, which `--set` must not ignore.
+const NEVER_IGNORED: &[&str] = &["admin", "advertised_", "data_directory", "rpc_server", "seed_servers"];
+
+/// Returns whether a property is about authentication, encryption, rights or limits on clients.
+fn is_about_security(name: &str) -> bool {
+    let starts = [
+        "admin_api_r",
+        "admin_api_tls",
+        "audit_enabled",
+        "enable_sasl",
+        "http_auth",
+        "kafka_api",
+        "kafka_connection",
+        "kafka_enable_authorization",
+        "kafka_mtls",
+        "kafka_sasl",
+        "oidc_",
+        "rpc_server_tls",
+        "sasl_",
+        "superusers",
+        "tls_",
+    ];
+    starts.iter().any(|start| name.starts_with(start))
+}
 
 /// Values that turn such a setting off, so that it can be ignored.
 const OFF_VALUES: &[&str] = &["", "false", "[]", "null"];
@@ -125,8 +139,11 @@ fn translate_setting(setting: &str) -> Option<String> {
     if let Some((_, here)) = SETTINGS.iter().find(|(there, _)| *there == name) {
         return Some(format!("{here}={value}"));
     }
-    let matters = key.starts_with("redpanda.") && NEVER_IGNORED.iter().any(|begin| name.starts_with(begin));
-    (matters && !OFF_VALUES.contains(&value)).then(|| setting.to_owned())
+    let matters = key.starts_with("redpanda.")
+        && (is_about_security(name) || NEVER_IGNORED.iter().any(|begin| name.starts_with(begin)));
+    // Unset, this property follows `enable_sasl`, so turning it off has an effect.
+    let is_off = OFF_VALUES.contains(&value) && name != "kafka_enable_authorization";
+    (matters && !is_off).then(|| setting.to_owned())
 }
 
 #[cfg(test)]

@@ -1,11 +1,16 @@
 //! `katomic serve`: runs a node. Flags and their environment variables override the TOML file, which overrides the
 //! defaults. `katomic start` also accepts Redpanda's command lines ([`redpanda`](super::redpanda)).
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::redpanda::properties::Properties;
+use crate::config::security::Given;
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use clap::Args;
+
+/// Where Redpanda's image keeps its configuration.
+const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
 
 /// The flags of `katomic serve`.
 #[derive(Args, Clone, Debug, Default)]
@@ -59,6 +64,35 @@ pub struct ServeArgs {
     /// What is logged, e.g. info,katomic::log=debug [default: info,openraft=error]
     #[arg(long, env = "KATOMIC_LOG", value_name = "FILTER")]
     log: Option<String>,
+    /// The command is `start`, so Redpanda's files are read.
+    #[arg(skip)]
+    is_start: bool,
+}
+
+/// Rejoins the values of `KATOMIC_SET` that contain commas. A piece starts a new setting only if it begins with a
+/// name that has a dot, followed by `=`. A subject's `OU=apps` therefore continues the value.
+fn rejoined(pieces: &[String]) -> Vec<String> {
+    let is_name = |name: &str| {
+        name.contains('.')
+            && name.starts_with(|first: char| first.is_ascii_alphabetic())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-[]".contains(letter))
+    };
+    let mut pairs: Vec<String> = Vec::new();
+    for piece in pieces.iter().filter(|piece| !piece.trim().is_empty()) {
+        let is_list = |pair: &&mut String| pair.split_once('=').is_some_and(|(key, _)| takes_commas(key.trim()));
+        match pairs.last_mut().filter(is_list) {
+            Some(pair) if !piece.split_once('=').is_some_and(|(name, _)| is_name(name.trim())) => {
+                *pair += &format!(",{piece}")
+            }
+            _ => pairs.push(piece.clone()),
+        }
+    }
+    pairs
+}
+
+/// Returns whether a setting's value may contain commas.
+fn takes_commas(key: &str) -> bool {
+    key == "katomic.txn.logged.id.prefixes" || key.starts_with("redpanda.") || Given::default().set(key, "")
 }
 
 /// Parses `--unsafe-bypass-fsync` or its variable. An empty value keeps fsync on.
@@ -71,7 +105,7 @@ impl ServeArgs {
     /// Converts the flags to a configuration source.
     fn choices(&self) -> Result<Choices, ConfigError> {
         let mut set = std::collections::BTreeMap::new();
-        for pair in self.env_set.iter().chain(&self.set).filter(|pair| !pair.trim().is_empty()) {
+        for pair in rejoined(&self.env_set).iter().chain(&self.set).filter(|pair| !pair.trim().is_empty()) {
             let (key, value) = pair.split_once('=').ok_or_else(|| ConfigError::bad("--set", pair, "KEY=VALUE"))?;
             set.insert(key.trim().to_owned(), SettingValue::Text(value.trim().to_owned()));
         }
@@ -94,12 +128,39 @@ impl ServeArgs {
 
     /// Resolves the configuration from the flags, the file and the defaults.
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
-        let mut sources = Vec::new();
-        if let Some(path) = &self.config {
-            sources.push(Choices::from_file(path)?);
+        self.resolve().map(|(config, _)| config)
+    }
+
+    /// Resolves the configuration. Also returns the names in Redpanda's files that have no effect.
+    fn resolve(&self) -> Result<(Config, Vec<String>), ConfigError> {
+        let is_yaml = |path: &&PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml");
+        let (yaml, mut properties) = (self.config.as_ref().filter(is_yaml), Properties::default());
+        if let Some(path) = yaml {
+            std::fs::metadata(path)
+                .map_err(|error| ConfigError::File { path: path.clone(), reason: error.to_string() })?;
         }
-        sources.push(self.choices()?);
-        Config::resolve(&sources)
+        if let Some(path) = yaml.map(PathBuf::as_path).or(self.is_start.then_some(Path::new(REDPANDA_YAML))) {
+            properties.read(path)?;
+            properties.read(&path.with_file_name(".bootstrap.yaml"))?;
+        }
+        let mut flags = self.choices()?;
+        let is_translated = |key: &str| {
+            key.starts_with("redpanda.") && !key.starts_with("redpanda.seed_") && key != "redpanda.data_directory"
+        };
+        for (key, value) in flags.set.extract_if(.., |key, _| is_translated(key)) {
+            if let SettingValue::Text(value) = value {
+                properties.set(&key["redpanda.".len()..], &value)?;
+            }
+        }
+        let (translated, ignored) = properties.translate()?;
+        let toml = self.config.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
+        let sources: Vec<_> = [Some(translated), toml, Some(flags)].into_iter().flatten().collect();
+        Ok((Config::resolve(&sources)?, ignored))
+    }
+
+    /// Returns the flags of `start`, which also reads the files of Redpanda's image.
+    pub(super) fn in_redpanda_image(&self) -> Self {
+        Self { is_start: true, ..self.clone() }
     }
 
     /// Resolves the configuration again for a reload.
@@ -110,7 +171,9 @@ impl ServeArgs {
 
 /// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
-    let config = args.config();
+    let (config, in_files) =
+        args.resolve().map_or_else(|error| (Err(error), Vec::new()), |(config, names)| (Ok(config), names));
+    let ignored = [ignored, &in_files].concat();
     let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
     logging::install(config.as_ref().ok().and_then(|config| config.log.as_deref()), format == "json");
     if !matches!(format.as_str(), "" | "text" | "json") {
@@ -139,6 +202,17 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lists_in_the_variable_keep_their_commas() {
+        let pairs = [
+            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+            "super.users=User:CN=a,OU=b;User:c",
+            "num.partitions=2",
+            "typo",
+        ];
+        assert_eq!(rejoined(&pairs.join(",").split(',').map(str::to_owned).collect::<Vec<_>>()), pairs);
+    }
     use clap::Parser;
 
     fn parse(line: &str) -> ServeArgs {

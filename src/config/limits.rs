@@ -355,6 +355,9 @@ pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 /// waiting for the memory that it holds.
 pub const BUDGET_WAIT_MS_MAX: u64 = 10_000;
 
+/// The largest request of a client that has not logged in, and the largest SASL token.
+pub(crate) const LOGIN_REQUEST_BYTES_MAX: usize = 512 << 10;
+
 /// Traced requests queued for the collector, about 500 bytes each. Further ones are dropped and counted.
 pub const TRACES_QUEUED_MAX: usize = 4_096;
 

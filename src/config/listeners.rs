@@ -8,7 +8,7 @@
 //! --advertise-kafka-addr internal://broker:9092,external://localhost:19092
 //! ```
 //!
-//! Nodes use the first listener to forward client requests to each other.
+//! Without security settings, nodes use the first listener to forward client requests to each other.
 
 use super::address::Address;
 use super::{ConfigError, Mode};

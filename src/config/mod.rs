@@ -10,10 +10,12 @@ pub(crate) mod boolean;
 pub(crate) mod escape;
 pub mod limits;
 pub mod listeners;
+pub(crate) mod log_throttle;
 pub mod logging;
 #[cfg(test)]
 mod reference;
 pub mod reload;
+pub(crate) mod security;
 pub mod settings;
 pub mod traces;
 
@@ -229,7 +231,7 @@ impl Config {
             let expected = "an address that other nodes can connect to; 0.0.0.0 is none";
             return Err(ConfigError::bad("advertise_rpc_addr", &advertise_rpc_addr.to_string(), expected));
         }
-        Ok(Self {
+        let config = Self {
             data_dir: last(sources, |s| &s.data_dir).unwrap_or_else(|| PathBuf::from("katomic-data")),
             node_id,
             listeners,
@@ -244,7 +246,9 @@ impl Config {
             log: logging::checked(last(sources, |s| &s.log))?,
             settings,
             overridden: overridden(sources),
-        })
+        };
+        security::Security::of(&config)?;
+        Ok(config)
     }
 
     /// Returns the number of threads that serve clients. A single node leaves one core to the log writer, which every
@@ -274,19 +278,14 @@ impl Config {
         }
     }
 
-    /// Warns if the node listens beyond loopback, because there is no authentication.
+    /// Warns about the ports that need no login and listen beyond loopback.
     pub fn warn_of_strangers(&self) {
-        let listening = self.listeners.iter().map(|listener| &listener.address).chain([&self.admin_addr]);
-        let open: Vec<String> = listening.filter(|address| !address.is_loopback()).map(ToString::to_string).collect();
-        if !open.is_empty() {
-            tracing::warn!(
-                addresses = open.join(","),
-                "there is no authentication: any client that reaches these addresses can read, write and administer"
-            );
+        if let Ok(security) = security::Security::of(self) {
+            security.warn_of_open_ports(self);
         }
     }
 
-    /// Returns the keys in which `other` differs, ignoring the settings and the log filter.
+    /// Returns the keys in which `other` differs, ignoring the log filter and the settings that are not about security.
     fn differing(&self, other: &Self) -> Vec<&'static str> {
         // Destructure every field, so that a new one cannot be forgotten here.
         let Self {
@@ -302,7 +301,7 @@ impl Config {
             mode,
             unsafe_bypass_fsync,
             log: _,
-            settings: _,
+            settings,
             overridden: _,
         } = self;
         let same = [
@@ -313,6 +312,7 @@ impl Config {
             ("advertise_rpc_addr", *advertise_rpc_addr == other.advertise_rpc_addr),
             ("admin_addr", *admin_addr == other.admin_addr),
             ("seeds", *seeds == other.seeds),
+            ("security settings", settings.security == other.settings.security),
             ("rack", *rack == other.rack),
             ("mode", *mode == other.mode),
             ("unsafe_bypass_fsync", *unsafe_bypass_fsync == other.unsafe_bypass_fsync),

@@ -58,6 +58,9 @@ pub struct Settings {
     /// `katomic.txn.bytes.max`: size limit of one transaction. A Produce beyond it gets POLICY_VIOLATION, and the
     /// transaction is aborted.
     pub txn_bytes_max: i64,
+    /// `katomic.txn.principal.bytes.max`: bytes of all open transactions of one principal. A Produce beyond it gets
+    /// POLICY_VIOLATION, and its transaction is aborted.
+    pub txn_principal_bytes_max: Option<i64>,
     /// `katomic.txn.staging`: where open transactions are kept. `auto`: short ones of busy producers in the leader's
     /// memory, all others in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory
     /// while they fit, so a crash aborts all.
@@ -148,6 +151,8 @@ pub struct Settings {
     /// and starts an election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes
     /// may differ in it.
     pub raft_election_timeout_ms: i64,
+    /// The security settings, which `docs/security-settings.md` describes.
+    pub security: super::security::Given,
 }
 
 /// Values of `replica.selector.class`, by Kafka's names; the first is what Kafka does when none is given.
@@ -189,6 +194,7 @@ impl Settings {
             txn_entry_bytes_max: super::limits::ENTRY_BYTES_MAX as i64,
             txn_staged_bytes_max: 512 * MIB,
             txn_bytes_max: super::limits::TXN_BYTES_DEFAULT as i64,
+            txn_principal_bytes_max: None,
             txn_staging: TXN_STAGINGS[0],
             txn_logged_id_prefixes: String::new(),
             wal_file_bytes: 256 * MIB,
@@ -225,6 +231,7 @@ impl Settings {
             scrub_bytes_per_second: 8 * MIB,
             raft_heartbeat_interval_ms: 80,
             raft_election_timeout_ms: 800,
+            security: Default::default(),
         }
     }
 
@@ -274,6 +281,7 @@ impl Settings {
             group_consumer_heartbeat_interval_ms: new.group_consumer_heartbeat_interval_ms,
             group_consumer_max_size: new.group_consumer_max_size,
             txn_staged_bytes_max: new.txn_staged_bytes_max,
+            txn_principal_bytes_max: new.txn_principal_bytes_max,
             recovery_bytes_per_second: new.recovery_bytes_per_second,
             log_retention_ms: new.log_retention_ms,
             log_retention_minutes: new.log_retention_minutes,
@@ -345,6 +353,7 @@ const TABLE: &[Row] = &[
     ("katomic.txn.entry.bytes.max", |s| Long(&mut s.txn_entry_bytes_max, 1_024..=16 * MIB)),
     ("katomic.txn.staged.bytes.max", |s| Long(&mut s.txn_staged_bytes_max, MIB..=1 << 40)),
     ("katomic.txn.bytes.max", |s| Long(&mut s.txn_bytes_max, MIB..=1 << 50)),
+    ("katomic.txn.principal.bytes.max", |s| Unset(&mut s.txn_principal_bytes_max, 1_024..=1 << 50)),
     ("katomic.txn.staging", |s| OneOf(&mut s.txn_staging, TXN_STAGINGS)),
     ("katomic.txn.logged.id.prefixes", |s| Text(&mut s.txn_logged_id_prefixes, 0..=32_768)),
     ("katomic.wal.file.bytes", |s| Long(&mut s.wal_file_bytes, 4 * MIB..=16_384 * MIB)),

@@ -4,7 +4,7 @@ use super::proposals::Purpose;
 use super::request::{Caller, JoinGroup, MemberRef, Request, Response, Token};
 use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
-use crate::state::command::{Command, Outcome};
+use crate::state::command::{Command, FeatureLevel, Outcome};
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
@@ -26,6 +26,7 @@ impl Leader {
             | Request::AddPartitionsToTxn(_)
             | Request::AddOffsetsToTxn(_)
             | Request::TxnOffsetCommit(_)
+            | Request::AbortDenied(..)
             | Request::EndTxn(_) => self.transactional(cx, caller, token, request),
             Request::JoinGroup(join) => self.join_group(cx, caller, token, join),
             Request::SyncGroup(sync) => self.groups.sync(cx.machine, cx.now, token, sync, &mut cx.out),
@@ -62,6 +63,12 @@ impl Leader {
             }
             Request::AlterConfigs(changes) => {
                 self.proposals.propose(cx, Command::AlterConfigs(changes), Purpose::Configs(token));
+            }
+            Request::Security(_) if cx.machine.feature_level() < FeatureLevel::RESTARTS => {
+                cx.reply(token, Response::Refused(Refusal::PolicyViolation));
+            }
+            Request::Security(change) => {
+                self.proposals.propose(cx, Command::Security(change), Purpose::Configs(token));
             }
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),

@@ -133,6 +133,10 @@ pub enum Request {
     ListTransactions,
     /// DescribeTransactions, of these transactional ids.
     DescribeTransactions(Vec<Arc<str>>),
+    /// Changes users, ACLs or quotas. Refused with `PolicyViolation` at feature level 0.
+    Security(crate::state::security::SecurityChange),
+    /// Aborts the open transaction of this transactional id and producer, because the ACLs denied one of its batches.
+    AbortDenied(Arc<str>, ProducerIdAndEpoch),
 }
 
 /// Produce.

@@ -1,9 +1,12 @@
 //! The leader's settings, and how they follow from the broker's.
 
+use std::sync::Arc;
+
 use super::StagingSettings;
 use super::outbox::OutboxSettings;
 use crate::config::Mode;
 use crate::config::settings::{Settings, bytes};
+use crate::types::acl::Policy;
 
 /// The broker settings that the leader uses.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +49,10 @@ pub struct LeaderSettings {
     pub message_max_bytes: u32,
     /// Settings of the fused outbox.
     pub outbox: OutboxSettings,
+    /// `katomic.txn.principal.bytes.max`.
+    pub principal_bytes_max: Option<usize>,
+    /// Present if ACLs are checked. A pattern then matches only the topics that its member may describe.
+    pub policy: Option<Arc<Policy>>,
 }
 
 impl From<&Settings> for LeaderSettings {
@@ -69,6 +76,8 @@ impl From<&Settings> for LeaderSettings {
             log_retention_ms: settings.retention_ms(),
             log_retention_bytes: settings.log_retention_bytes,
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
+            principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
+            policy: settings.security.policy(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
                 prefix: settings.outbox_fused_prefix.as_str().into(),

@@ -57,11 +57,13 @@ use checkpoint::catch_up::CatchUp;
 use cluster::identity::{Identity, IdentityError};
 use cluster::listeners::Listeners;
 use cluster::membership::Membership;
+pub(crate) use cluster::users::SECURITY_NEEDS_UPGRADE;
 use fatal::Fatal;
 use metrics::LogMetrics;
 pub(crate) use metrics::describe_metrics;
 pub use options::LogOptions;
 use peers::Peers;
+pub(crate) use peers::relay::Relayed;
 pub use raft::elections::RaftTiming;
 use raft::lease::Lease;
 use raft::log_store::LogStore;
@@ -291,6 +293,7 @@ impl Log {
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity.clone(), entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
+        peers.secure(options.transport.0);
         peers.elections().set_timing(options.raft_timing);
         let parts = start::Parts {
             store: store.clone(),

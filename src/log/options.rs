@@ -60,7 +60,13 @@ pub struct LogOptions {
     pub raft_timing: RaftTiming,
     /// The progress of the replay, which can be read while [`Log::open`](super::Log::open) is still running.
     pub progress: Arc<ReplayProgress>,
+    /// How the connections between nodes are secured.
+    pub transport: Transport,
 }
+
+/// How the connections between nodes are secured. The default uses no TLS.
+#[derive(Clone, Debug, Default)]
+pub struct Transport(pub(crate) crate::tls::PeerTransport);
 
 impl LogOptions {
     /// Returns the defaults for a node in `data_dir`.
@@ -88,6 +94,7 @@ impl LogOptions {
             feature_level_max: FeatureLevel::LATEST,
             raft_timing: RaftTiming::default(),
             progress: Arc::default(),
+            transport: Transport::default(),
         }
     }
 

@@ -146,9 +146,10 @@ pub fn identity(
         Some(listener) if !options.seeds.is_empty() => {
             let me = Node { directory: identity::draw(), ..me.clone() };
             let (seeds, cluster_id, disk) = (options.seeds.clone(), options.cluster_id, disk.clone());
+            let transport = options.transport.0.clone();
             on(runtime, async move {
                 let seeker = Seeker { node_id, me, seeds, cluster_id, data_dir: &data_dir, disk };
-                let identity = seeker.seek(&listener).await?;
+                let identity = seeker.seek_over(&transport, &listener).await?;
                 Ok((identity, Some(listener)))
             })
         }

@@ -21,46 +21,23 @@ use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Sleep;
 
-use super::frame::{Event, FrameFault, FrameReader};
-use super::log_throttle::LogThrottle;
+use super::end::End;
+use super::frame::{Event, FrameReader};
+use super::stream::Stream;
 use super::write_queue::WriteQueue;
 use super::{METRICS, NetSettings, Service};
-use crate::api::{Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
+use crate::api::{Called, Caller, Encoded, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
 use crate::config::limits::{BUDGET_WAIT_MS_MAX, OUTBOX_BYTES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
+use crate::config::log_throttle::LogThrottle;
 use crate::traces::{Moment, RequestTrace};
 
-type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// How soon the connection of an expired login or a deleted user is closed, if it sends nothing.
+const LOGIN_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Why a connection ends.
-#[derive(Debug, thiserror::Error)]
-enum End {
-    #[error("the client closed it")]
-    ByClient,
-    #[error("the node is stopping")]
-    Stopping,
-    #[error(transparent)]
-    Socket(#[from] io::Error),
-    #[error(transparent)]
-    Frame(#[from] FrameFault),
-    #[error(transparent)]
-    Request(#[from] Fault),
-    #[error("the {api} request cannot be answered")]
-    Unanswerable { api: &'static str },
-    #[error("a handler panicked: {0}")]
-    Panic(String),
-    #[error("no request for {} s", .0.as_secs())]
-    Idle(Duration),
-    #[error("an incomplete frame made no progress for {} s", .0.as_secs())]
-    Stalled(Duration),
-    #[error("the client read no response bytes for {} s", .0.as_secs())]
-    NotReading(Duration),
-    #[error("no memory for an incomplete frame: queued.max.request.bytes is reached")]
-    Overloaded,
-}
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A request that was called and is not answered yet.
 struct Waiting {
@@ -95,7 +72,7 @@ pub struct Shared {
 
 /// One client's connection; the future ends with it.
 pub struct Connection<S> {
-    stream: TcpStream,
+    stream: Stream,
     peer: SocketAddr,
     service: S,
     caller: Arc<Caller>,
@@ -115,11 +92,15 @@ pub struct Connection<S> {
     /// When the client last read response bytes, or the write queue last became non-empty.
     last_taken: Instant,
     timer: Pin<Box<Sleep>>,
+    /// The time between two checks of the timeouts and of the login.
+    tick: Duration,
+    /// Ends when a quota allows reading again.
+    muted: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S: Service> Connection<S> {
     pub fn new(
-        stream: TcpStream,
+        stream: Stream,
         peer: SocketAddr,
         service: S,
         caller: Arc<Caller>,
@@ -127,6 +108,7 @@ impl<S: Service> Connection<S> {
         shared: Shared,
     ) -> Self {
         let Shared { requests, answers, mut stop } = shared;
+        let tick = if service.has_login() { LOGIN_CHECK_EVERY.min(tick(&settings)) } else { tick(&settings) };
         Self {
             stream,
             peer,
@@ -145,7 +127,9 @@ impl<S: Service> Connection<S> {
             ending: None,
             last_active: Instant::now(),
             last_taken: Instant::now(),
-            timer: Box::pin(tokio::time::sleep(tick(&settings))),
+            timer: Box::pin(tokio::time::sleep(tick)),
+            tick,
+            muted: None,
         }
     }
 
@@ -157,7 +141,7 @@ impl<S: Service> Connection<S> {
         loop {
             let mut progress = false;
             progress |= self.poll_answers(cx);
-            while self.write_queue.bytes() > 0 {
+            while !self.write_queue.is_done() {
                 match self.write_queue.poll_write(&mut self.stream, cx) {
                     Poll::Pending => break,
                     Poll::Ready(written) => {
@@ -177,7 +161,7 @@ impl<S: Service> Connection<S> {
                     }
                 }
             }
-            if self.ending.is_some() && self.queue.is_empty() && self.write_queue.bytes() == 0 {
+            if self.ending.is_some() && self.queue.is_empty() && self.write_queue.is_done() {
                 return Poll::Ready(Ok(()));
             }
             if !progress {
@@ -269,7 +253,7 @@ impl<S: Service> Connection<S> {
             }
             progress = true;
         }
-        while self.can_accept() {
+        while self.can_accept() && !self.is_muted(cx) {
             match self.reader.poll_frame(cx) {
                 Poll::Pending => return Ok(progress),
                 Poll::Ready(Err(fault)) => return Err(fault.into()),
@@ -277,7 +261,7 @@ impl<S: Service> Connection<S> {
                     progress = true;
                     self.take(Frame::parse(frame.bytes)?, frame.share, cx)?;
                 }
-                Poll::Ready(Ok(None)) => match self.reader.poll_read(&mut self.stream, cx) {
+                Poll::Ready(Ok(None)) => match self.reader.poll_read(self.stream.io(), cx) {
                     Poll::Pending => return Ok(progress),
                     Poll::Ready(Err(error)) => return Err(error.into()),
                     Poll::Ready(Ok(Event::End)) => return Err(End::ByClient),
@@ -290,6 +274,14 @@ impl<S: Service> Connection<S> {
             }
         }
         Ok(progress)
+    }
+
+    /// Returns whether a quota forbids reading now. The task is woken when that ends.
+    fn is_muted(&mut self, cx: &mut Context<'_>) -> bool {
+        self.muted = self.service.muted_until().map(|until| Box::pin(tokio::time::sleep_until(until.into())));
+        let Some(muted) = &mut self.muted else { return false };
+        self.last_active = muted.deadline().into_std();
+        muted.as_mut().poll(cx).is_pending()
     }
 
     fn can_accept(&self) -> bool {
@@ -337,7 +329,10 @@ impl<S: Service> Connection<S> {
         while self.timer.as_mut().poll(cx).is_ready() {
             let still = self.last_active.elapsed();
             let stalled = self.reader.is_inside_a_frame() && self.queue.is_empty() && self.parked.is_none();
-            let end = if self.reader.waits_for_budget() && still >= Duration::from_millis(BUDGET_WAIT_MS_MAX) {
+            let is_idle = self.queue.is_empty() && self.parked.is_none() && self.write_queue.is_done();
+            let end = if let Some(why) = self.service.login_ended(is_idle) {
+                Some(End::Login(why))
+            } else if self.reader.waits_for_budget() && still >= Duration::from_millis(BUDGET_WAIT_MS_MAX) {
                 Some(End::Overloaded)
             } else if self.write_queue.bytes() > 0 && self.last_taken.elapsed() >= self.unread_timeout() {
                 Some(End::NotReading(self.unread_timeout()))
@@ -352,7 +347,7 @@ impl<S: Service> Connection<S> {
                 self.ending = Some(end);
                 return Poll::Ready(Ok(()));
             }
-            self.timer.as_mut().reset(tokio::time::Instant::now() + tick(&self.settings));
+            self.timer.as_mut().reset(tokio::time::Instant::now() + self.tick);
         }
         Poll::Pending
     }
@@ -364,36 +359,6 @@ impl<S: Service> Connection<S> {
         let holds_others_up = !self.queue.is_empty() || self.parked.is_some() || self.write_queue.is_memory_short();
         if holds_others_up { self.settings.write_stall_timeout } else { self.settings.idle_timeout }
     }
-
-    fn log_end(&self, result: Result<(), io::Error>) {
-        let (peer, client_id) = (self.peer, &*self.caller.client_id);
-        let end = match (result, &self.ending) {
-            (Err(error), _) => return tracing::debug!(%peer, client_id, %error, "connection lost"),
-            (Ok(()), Some(end)) => end,
-            (Ok(()), None) => return,
-        };
-        match end {
-            End::ByClient | End::Stopping | End::Socket(_) | End::Idle(_) => {
-                tracing::debug!(%peer, client_id, reason = %end, "connection closed");
-            }
-            End::Unanswerable { .. } => tracing::info!(%peer, client_id, reason = %end, "connection closed"),
-            End::Frame(_) | End::Request(_) | End::Stalled(_) | End::NotReading(_) | End::Overloaded => {
-                METRICS.errors.increment(1);
-                // A client can cause this as often as it likes, so throttle the warning.
-                static THROTTLE: LogThrottle = LogThrottle::new();
-                match THROTTLE.allow() {
-                    Some(left_out) => {
-                        tracing::warn!(%peer, client_id, reason = %end, left_out, "connection closed");
-                    }
-                    None => tracing::debug!(%peer, client_id, reason = %end, "connection closed"),
-                }
-            }
-            End::Panic(_) => {
-                METRICS.errors.increment(1);
-                tracing::error!(%peer, client_id, reason = %end, "connection closed");
-            }
-        }
-    }
 }
 
 impl<S: Service> Future for Connection<S> {
@@ -401,7 +366,14 @@ impl<S: Service> Future for Connection<S> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let result = ready!(self.poll_all(cx));
-        self.log_end(result);
+        let (peer, client_id) = (self.peer, &*self.caller.client_id);
+        match (result, &self.ending) {
+            (Err(error), _) => tracing::debug!(%peer, client_id, %error, "connection lost"),
+            (Ok(()), Some(end)) => end.log(peer, client_id),
+            (Ok(()), None) => {}
+        }
+        // TLS sends its closing alert if the socket takes it at once.
+        let _ = Pin::new(self.stream.io()).poll_shutdown(cx);
         Poll::Ready(())
     }
 }

@@ -13,9 +13,9 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::stream::Io;
 use crate::config::limits::{FRAME_EAGER_BYTES, FRAME_GROWS_BY, REQUEST_BYTES_MAX, SOCKET_READ_BYTES};
 
 /// Why the bytes on a connection are not a valid frame.
@@ -154,27 +154,32 @@ impl FrameReader {
         let length = i32::from_be_bytes(*head);
         match usize::try_from(length) {
             Ok(length) if length <= REQUEST_BYTES_MAX => Ok(Some(length)),
-            _ => Err(other_protocol(*head).unwrap_or(FrameFault::Length(length))),
+            _ => Err(fault_of(length)),
         }
     }
 
     /// Reads from the socket into the partial frame if there is one, otherwise into the read-ahead buffer.
-    pub fn poll_read(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
+    pub fn poll_read(&mut self, mut stream: &mut dyn Io, cx: &mut Context<'_>) -> Poll<io::Result<Event>> {
         let count = match &mut self.partial {
             Some(partial) => {
                 let free = partial.buffer.capacity().min(partial.length) - partial.buffer.len();
                 let mut buffer = (&mut partial.buffer).limit(free);
-                std::task::ready!(pin!(stream.read_buf(&mut buffer)).poll(cx))?
+                std::task::ready!(pin!((&mut stream).read_buf(&mut buffer)).poll(cx))?
             }
             None => {
                 self.ahead.reserve(SOCKET_READ_BYTES - self.ahead.len());
                 let free = SOCKET_READ_BYTES - self.ahead.len();
                 let mut buffer = (&mut self.ahead).limit(free);
-                std::task::ready!(pin!(stream.read_buf(&mut buffer)).poll(cx))?
+                std::task::ready!(pin!((&mut stream).read_buf(&mut buffer)).poll(cx))?
             }
         };
         Poll::Ready(Ok(if count == 0 { Event::End } else { Event::Bytes(count) }))
     }
+}
+
+/// Returns the fault for a length that is out of range.
+pub fn fault_of(length: i32) -> FrameFault {
+    other_protocol(length.to_be_bytes()).unwrap_or(FrameFault::Length(length))
 }
 
 /// Recognises TLS and HTTP by their first four bytes, which are not a valid frame length.

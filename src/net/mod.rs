@@ -7,30 +7,40 @@
 //! responses, and the bytes of all requests together (`queued.max.request.bytes`). At a limit on requests or responses
 //! the socket is not read, and TCP pushes back.
 
+mod admission;
 mod connection;
+mod end;
 mod frame;
-mod log_throttle;
+mod login;
+mod stream;
 mod write_queue;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use metrics::{Counter, Histogram, counter, histogram};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::api::{Api, Called, Caller, Fault, Frame};
+use crate::api::{Api, Called, Caller, Fault, Frame, Reply};
 use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX};
+use crate::config::log_throttle::LogThrottle;
+use crate::log::Relayed;
+use crate::tls::Tls;
 use crate::traces::Tracer;
 use crate::types::ConnectionId;
+use crate::types::acl::ANONYMOUS;
+pub(crate) use admission::Admission;
+use admission::Slot;
 use connection::{Connection, Shared};
-use log_throttle::LogThrottle;
+use stream::Stream;
 
 /// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
 const HOLD_MAX: Duration = Duration::from_secs(5);
@@ -87,6 +97,31 @@ pub trait Service: Clone + Send + Unpin + 'static {
     /// # Errors
     /// If the request cannot be served. The connection is then closed.
     fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault>;
+
+    /// Returns whether clients of this service log in by SASL.
+    fn has_login(&self) -> bool {
+        false
+    }
+
+    /// Returns whether this connection's client still has to log in.
+    fn needs_login(&self) -> bool {
+        false
+    }
+
+    /// Handles a frame as a bare SASL token, if one is expected.
+    fn raw_token(&self, _caller: &Caller, _frame: &Bytes) -> Option<Reply> {
+        None
+    }
+
+    /// Returns why the connection's login is over. `is_idle` says that no request is pending.
+    fn login_ended(&self, _is_idle: bool) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns until when the connection must not be read.
+    fn muted_until(&self) -> Option<Instant> {
+        None
+    }
 }
 
 impl Service for Api {
@@ -105,6 +140,26 @@ impl Service for Api {
 
     fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
         Api::call(self, caller, frame)
+    }
+
+    fn has_login(&self) -> bool {
+        Api::has_login(self)
+    }
+
+    fn needs_login(&self) -> bool {
+        Api::needs_login(self)
+    }
+
+    fn raw_token(&self, caller: &Caller, frame: &Bytes) -> Option<Reply> {
+        self.expects_raw_token().then(|| Api::raw_token(self, caller, frame.clone()))
+    }
+
+    fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
+        Api::login_ended(self, is_idle)
+    }
+
+    fn muted_until(&self) -> Option<Instant> {
+        Api::muted_until(self)
     }
 }
 
@@ -196,42 +251,53 @@ pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) 
 
 /// Serves each listener with its own service until `stop` turns true. Connections then have the close timeout to send
 /// their pending responses. The limits apply to all listeners together.
-pub async fn serve<S: Service>(
-    listeners: Vec<(TcpListener, S)>,
+pub async fn serve<S: Service>(listeners: Vec<(TcpListener, S)>, settings: NetSettings, stop: watch::Receiver<bool>) {
+    let listeners = listeners.into_iter().map(|(listener, service)| (listener, (service, None))).collect();
+    serve_secured(Sources { listeners, relayed: None, admission: Admission::default() }, settings, stop).await;
+}
+
+/// Where connections come from.
+pub(crate) struct Sources<S> {
+    pub listeners: Vec<(TcpListener, Served<S>)>,
+    /// The connections that other nodes relay, and their service.
+    pub relayed: Option<(mpsc::Receiver<Relayed>, S)>,
+    pub admission: Admission,
+}
+
+/// A listener's service, and its certificates if it uses TLS.
+pub(crate) type Served<S> = (S, Option<Arc<Tls>>);
+
+/// Does what [`serve`] does, with TLS, limits on new connections, and relayed connections.
+pub(crate) async fn serve_secured<S: Service>(
+    sources: Sources<S>,
     settings: NetSettings,
     mut stop: watch::Receiver<bool>,
 ) {
-    let (listeners, services): (Vec<_>, Vec<_>) = listeners.into_iter().unzip();
+    let Sources { listeners, relayed, mut admission } = sources;
+    let ((listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
+        (listeners.into_iter().unzip(), relayed.unzip());
     let mut connections = JoinSet::new();
     let shared = Shared {
         requests: Arc::new(Semaphore::new(settings.requests_bytes_max.min(Semaphore::MAX_PERMITS))),
         answers: Arc::default(),
         stop: stop.clone(),
     };
-    let refused = LogThrottle::new();
     loop {
+        let has_room = connections.len() < settings.connections_max;
         tokio::select! {
             biased;
             () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
             Some(ended) = connections.join_next() => log_panic(ended),
-            (at, accepted) = accept(&listeners) => match accepted {
-                Ok((_, peer)) if connections.len() >= settings.connections_max => {
-                    METRICS.errors.increment(1);
-                    if let Some(left_out) = refused.allow() {
-                        let max = settings.connections_max;
-                        tracing::warn!(%peer, max, left_out, "connection refused: too many are open");
-                    }
-                }
-                Ok((stream, peer)) => {
-                    let (caller, service) = (set_up_socket(&stream, peer), services[at].for_connection());
-                    service.accepted(caller.connection);
-                    let client = Connection::new(stream, peer, service, caller, settings, shared.clone());
-                    let counted = Counted::new();
-                    connections.spawn(async move {
-                        let _counted = counted;
-                        client.await;
-                    });
-                }
+            Some(relayed) = async { relays.as_mut()?.recv().await } => match &relay_service {
+                Some(service) if has_room => drop(connections.spawn(serve_relayed(relayed, service, settings, &shared))),
+                Some(_) | None => log_refusal(&relayed.host, "max.connections"),
+            },
+            (at, accepted) = async { admission.ready().await; accept(&listeners).await } => match accepted {
+                Ok((_, peer)) if !has_room => log_refusal(&peer, "max.connections"),
+                Ok(client) => match admission.admit(client.1.ip()) {
+                    Some(slot) => drop(connections.spawn(serve_client(client, slot, &services[at], settings, &shared))),
+                    None => log_refusal(&client.1, "max.connections.per.ip"),
+                },
                 Err(error) => {
                     // Usually out of file descriptors. No event signals that one is free, so retry after a pause.
                     tracing::error!(%error, "cannot accept connections");
@@ -240,7 +306,7 @@ pub async fn serve<S: Service>(
             },
         }
     }
-    drop(listeners);
+    drop((listeners, relays));
     let finished = async {
         while let Some(ended) = connections.join_next().await {
             log_panic(ended);
@@ -251,24 +317,67 @@ pub async fn serve<S: Service>(
     }
 }
 
-/// The principal of an unauthenticated client (Kafka's `KafkaPrincipal.ANONYMOUS`).
-const ANONYMOUS: &str = "User:ANONYMOUS";
+fn log_refusal(peer: &dyn std::fmt::Display, limit: &str) {
+    static THROTTLE: LogThrottle = LogThrottle::new();
+    METRICS.errors.increment(1);
+    if let Some(left_out) = THROTTLE.allow() {
+        tracing::warn!(%peer, limit, left_out, "connection refused: too many are open");
+    }
+}
 
-/// Sets the options of an accepted socket, and returns the client's initial identity.
-fn set_up_socket(stream: &TcpStream, peer: SocketAddr) -> Arc<Caller> {
+/// Numbers a new connection, and returns its client and its service.
+fn register<S: Service>(service: &S, principal: &str, host: &str) -> (Arc<Caller>, S) {
     let connection = ConnectionId(NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed));
+    let service = service.for_connection();
+    service.accepted(connection);
+    let (principal, host) = (principal.into(), host.into());
+    (Arc::new(Caller { connection, software: "".into(), client_id: "".into(), principal, host }), service)
+}
+
+/// Returns the task of an accepted connection.
+fn serve_client<S: Service>(
+    (socket, peer): (TcpStream, SocketAddr),
+    slot: Slot,
+    (service, tls): &Served<S>,
+    settings: NetSettings,
+    shared: &Shared,
+) -> impl Future<Output = ()> + use<S> {
     // A connection with a pending request is never idle, so only TCP keepalive can detect that its peer has vanished.
-    let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_keepalive(true));
-    if let Err(error) = set {
+    if let Err(error) = socket.set_nodelay(true).and_then(|()| SockRef::from(&socket).set_keepalive(true)) {
         tracing::debug!(%peer, %error, "a socket option cannot be set");
     }
-    Arc::new(Caller {
-        connection,
-        software: Arc::from(""),
-        client_id: Arc::from(""),
-        principal: Arc::from(ANONYMOUS),
-        host: Arc::from(format!("/{}", peer.ip())),
-    })
+    let (mut caller, service) = register(service, ANONYMOUS, &format!("/{}", peer.ip()));
+    let (tls, shared, counted) = (tls.clone(), shared.clone(), Counted::new());
+    async move {
+        let (_held, mut stop) = ((counted, slot), shared.stop.clone());
+        let establishing = Box::pin(login::establish((socket, peer), tls.as_deref(), service.clone(), &mut caller));
+        let stream = tokio::select! {
+            biased;
+            stream = establishing => stream,
+            _ = stop.wait_for(|stop| *stop) => None,
+        };
+        if let Some(stream) = stream {
+            Connection::new(stream, peer, service, caller, settings, shared).await;
+        }
+    }
+}
+
+/// Returns the task of a connection that another node relays.
+fn serve_relayed<S: Service>(
+    relayed: Relayed,
+    service: &S,
+    settings: NetSettings,
+    shared: &Shared,
+) -> impl Future<Output = ()> + use<S> {
+    let (caller, service) = register(service, &relayed.principal, &relayed.host);
+    let address = relayed.host.trim_start_matches('/').parse().unwrap_or(IpAddr::from([0; 4]));
+    let stream = Stream::Buffered(Box::new(tokio::io::join(relayed.halves.0, relayed.halves.1)));
+    let (connection, counted) =
+        (Connection::new(stream, (address, 0).into(), service, caller, settings, shared.clone()), Counted::new());
+    async move {
+        let _counted = counted;
+        connection.await;
+    }
 }
 
 fn log_panic(ended: Result<(), tokio::task::JoinError>) {

@@ -1,4 +1,5 @@
 //! A connection's write queue. Pieces in memory go out in vectored writes, and file ranges directly from their file.
+//! Under TLS a file range is read in parts on the blocking pool instead.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -8,15 +9,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 
+use super::stream::Stream;
 use crate::api::{Encoded, FileRange, ReadPiece};
 use crate::config::limits::{OUTBOX_BYTES_MAX, UNTAKEN_BYTES_MAX};
 
 /// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
+
+/// How much of a file range is in memory at a time under TLS.
+const LOADED_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 pub struct WriteQueue {
@@ -26,19 +32,33 @@ pub struct WriteQueue {
     answers: VecDeque<(usize, usize)>,
     /// The bytes that the responses of all connections hold in memory.
     all_held: Arc<AtomicUsize>,
+    /// The read of the part that comes before all of `pieces`.
+    loading: Option<JoinHandle<io::Result<Bytes>>>,
+    /// What this queue has added to `all_held` for such parts.
+    loaded_bytes: usize,
+    /// The stream may still hold written bytes.
+    needs_flush: bool,
 }
 
 impl Drop for WriteQueue {
     fn drop(&mut self) {
-        let held = self.answers.iter().map(|(_, held)| held).sum();
-        self.all_held.fetch_sub(held, Ordering::Relaxed);
+        let held = self.answers.iter().map(|(_, held)| held).sum::<usize>();
+        self.all_held.fetch_sub(held + self.loaded_bytes, Ordering::Relaxed);
     }
 }
 
 impl WriteQueue {
     /// Creates an empty queue that accounts for its memory in `all_held`.
     pub fn new(all_held: Arc<AtomicUsize>) -> Self {
-        Self { pieces: VecDeque::new(), bytes: 0, answers: VecDeque::new(), all_held }
+        Self {
+            pieces: VecDeque::new(),
+            bytes: 0,
+            answers: VecDeque::new(),
+            all_held,
+            loading: None,
+            loaded_bytes: 0,
+            needs_flush: false,
+        }
     }
 
     /// Returns whether the unread responses of all connections together exceed their memory limit.
@@ -54,6 +74,11 @@ impl WriteQueue {
     /// Returns the number of unwritten bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns whether everything has been passed to the socket.
+    pub fn is_done(&self) -> bool {
+        self.bytes == 0 && !self.needs_flush
     }
 
     /// Adds a response: size, header and body.
@@ -75,9 +100,19 @@ impl WriteQueue {
     }
 
     /// Writes as much as the socket accepts, and returns the number of bytes.
-    pub fn poll_write(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if let Some(ReadPiece::File(range)) = self.pieces.front_mut() {
-            let sent = std::task::ready!(poll_send(range, stream, cx))?;
+    pub fn poll_write(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if let Stream::Buffered(stream) = stream {
+            if self.bytes == 0 {
+                std::task::ready!(Pin::new(stream).poll_flush(cx))?;
+                self.all_held.fetch_sub(std::mem::take(&mut self.loaded_bytes), Ordering::Relaxed);
+                self.needs_flush = false;
+                return Poll::Ready(Ok(0));
+            }
+            self.needs_flush = true;
+            std::task::ready!(self.poll_load(cx))?;
+        }
+        if let (Some(ReadPiece::File(range)), Stream::Plain(socket)) = (self.pieces.front_mut(), &*stream) {
+            let sent = std::task::ready!(poll_send(range, socket, cx))?;
             self.account_written(sent);
             self.drop_written();
             return Poll::Ready(Ok(sent));
@@ -87,12 +122,29 @@ impl WriteQueue {
             ReadPiece::File(_) => None,
         });
         let slices: Vec<IoSlice<'_>> = in_memory.take(PIECES_PER_WRITE).collect();
-        let written = std::task::ready!(Pin::new(stream).poll_write_vectored(cx, &slices))?;
+        let written = std::task::ready!(Pin::new(stream.io()).poll_write_vectored(cx, &slices))?;
         if written == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
         self.advance(written);
         Poll::Ready(Ok(written))
+    }
+
+    /// Reads the next part of a file range into memory, if such a range is next.
+    fn poll_load(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let (None, Some(ReadPiece::File(range))) = (&self.loading, self.pieces.front_mut()) {
+            let part = range.split_to(LOADED_BYTES_MAX);
+            self.loading = Some(tokio::task::spawn_blocking(move || part.load()));
+            self.all_held.fetch_add(LOADED_BYTES_MAX - self.loaded_bytes, Ordering::Relaxed);
+            self.loaded_bytes = LOADED_BYTES_MAX;
+            self.drop_written();
+        }
+        let Some(loading) = &mut self.loading else { return Poll::Ready(Ok(())) };
+        let loaded = std::task::ready!(Pin::new(loading).poll(cx));
+        self.loading = None;
+        let part = loaded?.inspect_err(|error| tracing::error!(%error, "cannot read a segment to send it"))?;
+        self.pieces.push_front(part.into());
+        Poll::Ready(Ok(()))
     }
 
     fn advance(&mut self, mut written: usize) {
@@ -148,8 +200,6 @@ fn poll_send(range: &mut FileRange, stream: &TcpStream, cx: &mut Context<'_>) ->
 mod tests {
     use std::path::Path;
 
-    use bytes::Bytes;
-
     use super::*;
     use crate::disk::{Disk, FaultyDisk, File, RealDisk};
 
@@ -161,7 +211,7 @@ mod tests {
         let path = dir.path().join("file");
         std::fs::write(&path, &content).unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut stream = Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (mut client, _) = listener.accept().await.unwrap();
         for disk in [true, false] {
             let file: Arc<dyn File> = if disk {

@@ -141,15 +141,31 @@ impl Sessions {
         requested: SessionRequest,
         now: Instant,
     ) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
+        self.begin_as("", requested, now)
+    }
+
+    /// Does what [`Sessions::begin`] does, for a principal. Another principal's session is not found.
+    pub(crate) fn begin_as(
+        &self,
+        owner: &str,
+        requested: SessionRequest,
+        now: Instant,
+    ) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
         let SessionRequest { id, epoch, by_id, partitions, forgotten } = requested;
         if matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH) {
-            self.end(id);
+            let session = if id == NO_SESSION { None } else { self.cache.lock().find(id) };
+            if session.is_some_and(|session| *session.lock().owner == *owner) {
+                self.end(id);
+            }
             let wanted = epoch == INITIAL_EPOCH;
             let context = if wanted { FetchContext::Full { by_id } } else { FetchContext::Sessionless };
             return Ok((context, partitions));
         }
         let session = self.cache.lock().find(id).ok_or(SessionError::NotFound)?;
         let mut held = session.lock();
+        if *held.owner != *owner {
+            return Err(SessionError::NotFound);
+        }
         held.admits(epoch, by_id)?;
         if !can_be_kept(&partitions) {
             self.end(id);
@@ -185,11 +201,23 @@ impl Sessions {
         summary: impl Fn(&A) -> PartitionSummary,
         now: Instant,
     ) -> Result<i32, SessionError> {
+        self.answer_as(("", context), requested, answers, summary, now)
+    }
+
+    /// Does what [`Sessions::answer`] does. A new session belongs to the principal.
+    pub(crate) fn answer_as<A>(
+        &self,
+        (owner, context): (&str, FetchContext),
+        requested: impl Iterator<Item = (Named, Wanted)>,
+        answers: &mut Vec<A>,
+        summary: impl Fn(&A) -> PartitionSummary,
+        now: Instant,
+    ) -> Result<i32, SessionError> {
         match context {
             FetchContext::Sessionless => Ok(NO_SESSION),
             FetchContext::Full { by_id } => {
                 let summary = answers.iter().map(summary);
-                Ok(self.keep(by_id, requested.collect(), summary, now).unwrap_or(NO_SESSION))
+                Ok(self.keep((owner, by_id), requested.collect(), summary, now).unwrap_or(NO_SESSION))
             }
             FetchContext::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
@@ -220,7 +248,7 @@ impl Sessions {
     /// Creates a session if the cache has space for it, and returns its id.
     fn keep(
         &self,
-        by_id: bool,
+        (owner, by_id): (&str, bool),
         requested: Vec<(Named, Wanted)>,
         summary: impl Iterator<Item = PartitionSummary>,
         now: Instant,
@@ -228,7 +256,8 @@ impl Sessions {
         if !can_be_kept(&requested) {
             return None;
         }
-        let empty = Session { epoch: next_epoch(INITIAL_EPOCH), by_id, partitions: LinkedHashMap::new() };
+        let empty =
+            Session { owner: owner.into(), epoch: next_epoch(INITIAL_EPOCH), by_id, partitions: LinkedHashMap::new() };
         let session = Arc::new(Mutex::new(empty));
         // Hold the lock until the session is filled, because another client could guess its id.
         let mut held = session.lock();
@@ -242,6 +271,8 @@ impl Sessions {
 /// One client's fetch session on this node.
 #[derive(Debug)]
 pub struct Session {
+    /// The principal that created it.
+    owner: Box<str>,
     /// The epoch that the next fetch must carry.
     epoch: i32,
     by_id: bool,

@@ -97,6 +97,8 @@ pub enum Command {
     StampedFused(LogIndex, Fused),
     /// Changes the membership of a group.
     Group(GroupChange),
+    /// Changes users, ACLs or quotas.
+    Security(super::security::SecurityChange),
 }
 
 /// An offset for one partition, as a client commits it.

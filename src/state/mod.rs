@@ -28,6 +28,7 @@ pub mod outbox;
 pub mod partitions;
 mod produce;
 pub mod producers;
+pub mod security;
 pub mod snapshot;
 pub(crate) mod stage_storage;
 pub mod stages;
@@ -37,6 +38,8 @@ mod trim;
 
 #[cfg(test)]
 mod tests;
+
+use std::sync::Arc;
 
 use crate::types::{LogIndex, Term};
 use command::{Command, Effects, Entry, FeatureLevel, Outcome};
@@ -66,6 +69,9 @@ pub struct Machine {
     /// Members of groups. State format 6 stores them.
     #[serde(skip)]
     pub(crate) groups: groups::GroupsTable,
+    /// Users, ACLs and quotas. State format 7 stores them.
+    #[serde(skip)]
+    pub(crate) security: Arc<security::Security>,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -147,6 +153,7 @@ impl Machine {
                 Outcome::Done
             }
             Command::Group(change) => done(self.groups.apply(change)),
+            Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
         }
     }
 
@@ -213,6 +220,11 @@ impl Machine {
     /// Returns the members of all groups.
     pub(crate) fn groups(&self) -> &groups::GroupsTable {
         &self.groups
+    }
+
+    /// Returns the users, ACLs and quotas.
+    pub(crate) fn security(&self) -> &Arc<security::Security> {
+        &self.security
     }
 
     /// Returns the outbox workers.

@@ -28,24 +28,26 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("os", &[]),
     ("wal", &["types", "disk", "os"]),
     ("traces", &["types", "config", "os"]),
+    ("tls", &["types", "config"]),
+    ("sasl", &["types", "config", "tls"]),
     // `state::command::Effects` is what the segments follow; nothing else of the state.
     ("segments", &["types", "config", "disk", "os", "state"]),
     // `disk`: the log opens the wal on the node's disk, and keeps `node.json` beside it.
-    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces"]),
+    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls"]),
     ("read", &["types", "config", "state", "segments"]),
-    ("api", &["types", "config", "leader", "log", "read", "state", "traces"]),
-    ("net", &["types", "config", "api", "traces"]),
-    ("admin", &["types", "config", "log", "state", "leader", "read"]),
-    ("cli", &["config", "server", "wal", "segments", "log", "disk"]),
+    ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
+    ("net", &["types", "config", "api", "log", "traces", "tls"]),
+    ("admin", &["types", "config", "log", "state", "leader", "read", "sasl", "tls"]),
+    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "sasl", "tls"]),
 ];
 
 /// Crates that only these modules may name.
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
     ("kafka_protocol", &["api", "segments", "cli"]),
-    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces"]),
+    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl"]),
     ("dashmap", &["segments", "read", "log", "net"]),
-    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces"]),
+    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl"]),
 ];
 
 /// File and folder names that say nothing.

@@ -1,8 +1,10 @@
 //! Types that all modules share: ids, record batches and their codecs, refusals, and the tables of settings. This
 //! module imports no other.
 
+pub mod acl;
 pub mod checksum;
 pub mod codec;
+pub mod credential;
 #[cfg(test)]
 mod hostile;
 pub mod ids;

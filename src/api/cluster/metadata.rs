@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use super::view::{View, id};
 use crate::api::errors::told;
+use crate::api::security::rules::topics::denies_creation;
 use crate::api::topics::faults::check_name;
 use crate::api::topics::fresh_topic_id;
 use crate::api::{ApiSettings, Call, Encoded, Malformed, Reply, encode, errors};
@@ -72,9 +73,14 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let api = call.api.clone();
     let may_create = api.settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);
     let (mut folders, mut failed) = (api.folders.for_request(), BTreeMap::new());
+    let access = call.access(ApiKey::Metadata);
     let storable = |machine: &Machine| {
         let mut new = answer.to_create(machine, &api.settings);
         new.retain(|topic| {
+            if let Some(code) = access.as_ref().and_then(|access| denies_creation(access, &topic.name)) {
+                failed.insert(topic.name.clone(), code);
+                return false;
+            }
             let claimed = folders.claim(machine, &topic.name, topic.partitions);
             claimed.map_err(|(error, _)| failed.insert(topic.name.clone(), told(error, ApiKey::Metadata))).is_ok()
         });

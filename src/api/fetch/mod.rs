@@ -46,7 +46,9 @@ use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
 use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentError, Share};
+use crate::state::Machine;
 use crate::state::topics::Topic;
+use crate::types::acl::Operation;
 use crate::types::{Offset, TopicId, TopicPartition, codec};
 use encoder::{LEADER_HINTS, PartitionAnswer};
 use lockstep::Hold;
@@ -58,6 +60,7 @@ const RACKS: i16 = 11;
 
 /// The partitions of a fetch, in order, and its session.
 struct FetchParams {
+    principal: Arc<str>,
     session: FetchContext,
     partitions: Vec<PartitionParams>,
 }
@@ -80,7 +83,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let began = Instant::now();
     let request: FetchRequest = call.decode("Fetch")?;
     let version = call.version;
-    let begun = call.api.reader.sessions().begin(session::params(&request, version), began.into());
+    let begun =
+        call.api.reader.sessions().begin_as(&call.caller.principal, session::params(&request, version), began.into());
     let (session, partitions) = match begun {
         Ok(begun) => begun,
         Err(error) => {
@@ -115,7 +119,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
     let partitions = plan(&call, partitions, role, reads_here, &mut fetch.partitions);
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
-    let requested = FetchParams { session, partitions };
+    let requested = FetchParams { principal: call.caller.principal.clone(), session, partitions };
     if ended || fetch.partitions.is_empty() {
         fetch.wait_max = Duration::ZERO;
     }
@@ -291,20 +295,27 @@ fn plan(
     reads_here: bool,
     reads: &mut Vec<FetchPartition>,
 ) -> Vec<PartitionParams> {
+    let access = call.access(ApiKey::Fetch);
+    let find = |machine: &Machine, key| {
+        let topic = session::topic_ref(key).resolve_for(machine, access.as_ref(), Operation::Read)?;
+        Ok(topic.map(|topic| TopicInfo::of(topic, call.version)))
+    };
     let topics = call.api.log.read(|machine| {
-        let mut topics: Vec<Option<TopicInfo>> = Vec::with_capacity(requested.len());
+        let mut topics: Vec<Result<Option<TopicInfo>, E>> = Vec::with_capacity(requested.len());
         for (at, ((key, _), _)) in requested.iter().enumerate() {
             // Partitions of one topic are usually adjacent, so reuse the previous lookup.
             let before = at.checked_sub(1).filter(|before| requested[*before].0.0 == *key);
             topics.push(match before {
                 Some(before) => topics[before].clone(),
-                None => session::topic_ref(key).resolve(machine).map(|topic| TopicInfo::of(topic, call.version)),
+                None => find(machine, key),
             });
         }
         topics
     });
-    let decide = |((named, wanted), topic): ((Named, Wanted), Option<TopicInfo>)| {
-        let admitted = role.admit(wanted.leader_epoch, reads_here);
+    let decide = |((named, wanted), topic): ((Named, Wanted), Result<Option<TopicInfo>, E>)| {
+        let admitted =
+            topic.as_ref().map_err(|denied| *denied).and_then(|_| role.admit(wanted.leader_epoch, reads_here));
+        let topic = topic.ok().flatten();
         let located = admitted.and_then(|_| {
             // A follower may not have applied the topic's creation yet.
             let follows = matches!(role, PartitionRole::Follows(_));
@@ -321,7 +332,7 @@ fn plan(
 /// Returns whether an error makes the fetch return at once. As in Kafka, an unknown topic next to idle ones does not,
 /// or its consumers would poll in a busy loop.
 fn ends_the_wait(error: E) -> bool {
-    !matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId)
+    !matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId | E::TopicAuthorizationFailed)
 }
 
 /// Resolves a partition. Call it only after the role check: a node that has not applied everything may lack the topic.
@@ -340,7 +351,7 @@ fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicParti
 }
 
 fn respond(sessions: &Sessions, requested: FetchParams, fetched: Vec<Fetched>, context: &ResponseContext) -> Encoded {
-    let FetchParams { session, partitions } = requested;
+    let FetchParams { principal, session, partitions } = requested;
     let mut fetched = fetched.into_iter();
     let answer_one = |requested: &PartitionParams| {
         let read = match requested.refused {
@@ -353,7 +364,13 @@ fn respond(sessions: &Sessions, requested: FetchParams, fetched: Vec<Fetched>, c
     };
     let mut answers: Vec<PartitionAnswer> = partitions.iter().map(answer_one).collect();
     let requested = partitions.into_iter().map(|requested| (requested.named, requested.wanted));
-    let session_id = match sessions.answer(session, requested, &mut answers, session::summary, Instant::now().into()) {
+    let session_id = match sessions.answer_as(
+        (&principal, session),
+        requested,
+        &mut answers,
+        session::summary,
+        Instant::now().into(),
+    ) {
         Ok(id) => id,
         Err(error) => return session::refused(error, context.version),
     };

@@ -7,7 +7,7 @@
 //! Any node describes topics from its own state. A node that has not caught up since it started forwards those requests
 //! too.
 //!
-//! Forwarded requests are rare, so each opens its own connection to the leader's Kafka address ([`upstream::forward`]).
+//! Forwarded requests are rare, so each opens its own connection to the leader ([`upstream`]).
 
 pub mod proxy;
 pub mod upstream;
@@ -53,7 +53,9 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
     Some(Reply::later(async move {
         let until = Instant::now() + leader_wait;
         while let Some(leader) = awaited_leader(&api, until).await {
-            match upstream::forward(&leader, &caller, frame.bytes.clone(), frame.correlation_id).await {
+            match upstream::forward_over(api.peer_route(), &leader, &caller, frame.bytes.clone(), frame.correlation_id)
+                .await
+            {
                 Ok(mut answer) => {
                     // This node writes its own response header, so drop the tagged fields of the leader's.
                     let flexible = row.key.response_header_version(version) >= 1;
@@ -86,7 +88,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
             break;
         }
         // Handle it here: either this node leads by now, or the handler answers as a follower.
-        let own = (row.handler)(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
+        let own = row.serve(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
         finished(own).await
     }))
 }

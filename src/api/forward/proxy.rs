@@ -5,7 +5,7 @@
 //!   leader changes, both connections are closed and the client reconnects.
 //! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
 //!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
-//! - The leader sees this node's address as the client's host.
+//! - Without security settings, the leader sees this node's address as the client's host.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::api::cluster::view::{View, id};
 use crate::api::table::row_of;
 use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
 use crate::leader::request::Caller;
-use crate::log::{LogStatus, Member};
+use crate::log::{Log, LogStatus, Member};
 use crate::types::Term;
 
 /// The proxy state of one client connection.
@@ -48,14 +48,14 @@ impl Link {
 
     /// Returns the connection to the current leader, and opens it on first use. Returns None if there is no other
     /// leader, if this client is tied to another leader or term, or if it has produced to this node.
-    fn upstream(&self, status: &LogStatus, caller: &Caller) -> Option<Upstream> {
+    fn upstream(&self, route: Option<&Log>, status: &LogStatus, caller: &Caller) -> Option<Upstream> {
         let mut state = self.0.lock();
         let leader = leader(status).filter(|_| !state.produced_here)?;
         match &state.upstream {
             Some((node, term, upstream)) if (*node, *term) == (leader.node_id, status.term) => Some(upstream.clone()),
             Some(_) => None,
             None => {
-                let upstream = Upstream::open(leader, caller);
+                let upstream = Upstream::open_over(route, leader, caller);
                 state.upstream = Some((leader.node_id, status.term, upstream.clone()));
                 Some(upstream)
             }
@@ -96,7 +96,7 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
         // Without a leader, the local handler returns the error that makes the client retry.
         return here();
     }
-    let Some(upstream) = api.link.upstream(&status, caller) else { return closed() };
+    let Some(upstream) = api.link.upstream(api.peer_route(), &status, caller) else { return closed() };
     let Some(written) = upstream.send(frame.bytes.clone()) else { return closed() };
     let (cluster, leader, term) = (api.cluster.clone(), status.leader.unwrap_or_default(), status.term);
     if expects_no_answer(frame) {

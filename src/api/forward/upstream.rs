@@ -1,4 +1,5 @@
-//! A connection to another node's Kafka address, over which a client's frames are relayed.
+//! A connection to another node, over which a client's frames are relayed. With security settings it goes to the peer
+//! port and carries the client's principal. Otherwise it goes to the node's first Kafka listener.
 //!
 //! - Frames are written in the order of the calls to [`Upstream::send`]. A response is read only when its caller awaits
 //!   it, so a client that stops reading pushes back on the other node.
@@ -15,7 +16,6 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::config::limits::{
@@ -23,7 +23,8 @@ use crate::config::limits::{
     UPSTREAM_CONNECT_MS_MAX,
 };
 use crate::leader::request::Caller;
-use crate::log::Member;
+use crate::log::{Log, Member};
+use crate::tls::{ReadHalf, WriteHalf};
 
 /// The request header tag that marks a connection as relayed. No KIP uses a header tag above 1.
 pub const RELAYED_TAG: i32 = 0x4b41;
@@ -32,6 +33,13 @@ pub const RELAYED_TAG: i32 = 0x4b41;
 const SMALL_ANSWER_BYTES: usize = 64 << 10;
 static BUDGET: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(RELAYED_BYTES_MAX)));
 static FORWARDS: Semaphore = Semaphore::const_new(FORWARDED_REQUESTS_MAX);
+
+impl crate::api::Api {
+    /// Returns the log if requests are relayed over its peer port.
+    pub(super) fn peer_route(&self) -> Option<&Log> {
+        self.guard.relays_as_peer.then_some(&self.log)
+    }
+}
 
 /// A frame on its way out.
 struct Outgoing {
@@ -48,20 +56,25 @@ pub struct Upstream {
 }
 
 enum Answers {
-    Connecting(oneshot::Receiver<OwnedReadHalf>),
-    Connected(OwnedReadHalf),
+    Connecting(oneshot::Receiver<ReadHalf>),
+    Connected(ReadHalf),
     Lost,
 }
 
 impl Upstream {
     /// Starts connecting to the node `to` on behalf of `caller`.
     pub fn open(to: &Member, caller: &Caller) -> Self {
+        Self::open_over(None, to, caller)
+    }
+
+    /// Starts connecting, over the peer port of `route` if there is one.
+    pub(super) fn open_over(route: Option<&Log>, to: &Member, caller: &Caller) -> Self {
         let (frames, outgoing) = mpsc::channel(PIPELINE_REQUESTS_MAX);
         let (connected, connecting) = oneshot::channel();
-        let (address, greeting) = ((to.host.clone(), to.port), greeting(caller));
+        let (route, to, caller) = (route.cloned(), to.clone(), caller.clone());
         tokio::spawn(async move {
-            if let Err(error) = write(&address, greeting, connected, outgoing).await {
-                tracing::info!(host = address.0, port = address.1, %error, "cannot relay requests");
+            if let Err(error) = write(route, &to, &caller, connected, outgoing).await {
+                tracing::info!(node = to.node_id, host = to.host, port = to.port, %error, "cannot relay requests");
             }
         });
         Self { frames, answers: Arc::new(Mutex::new(Answers::Connecting(connecting))) }
@@ -105,9 +118,20 @@ impl Upstream {
 /// # Errors
 /// If no response arrives in time. `NotConnected` means that the request was not sent.
 pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id: i32) -> io::Result<Bytes> {
+    forward_over(None, to, caller, frame, correlation_id).await
+}
+
+/// Does what [`forward`] does, over the peer port of `route` if there is one.
+pub(super) async fn forward_over(
+    route: Option<&Log>,
+    to: &Member,
+    caller: &Caller,
+    frame: Bytes,
+    correlation_id: i32,
+) -> io::Result<Bytes> {
     let exchange = async {
         let _permit = FORWARDS.acquire().await.map_err(io::Error::other)?;
-        let upstream = Upstream::open(to, caller);
+        let upstream = Upstream::open_over(route, to, caller);
         upstream.send(frame).ok_or(io::ErrorKind::NotConnected)?;
         upstream.answer(correlation_id).await
     };
@@ -116,16 +140,24 @@ pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id:
 
 /// Connects, then writes frames until all senders are dropped.
 async fn write(
-    (host, port): &(String, u16),
-    greeting: Bytes,
-    connected: oneshot::Sender<OwnedReadHalf>,
+    route: Option<Log>,
+    to: &Member,
+    caller: &Caller,
+    connected: oneshot::Sender<ReadHalf>,
     mut outgoing: mpsc::Receiver<Outgoing>,
 ) -> io::Result<()> {
-    let connecting = TcpStream::connect((host.as_str(), *port));
-    let stream = tokio::time::timeout(Duration::from_millis(UPSTREAM_CONNECT_MS_MAX), connecting).await??;
-    stream.set_nodelay(true)?;
-    let (reader, mut writer) = stream.into_split();
-    write_frame(&mut writer, &greeting).await?;
+    let connecting = async move {
+        if let Some(log) = route {
+            return log.relay(to, caller).await;
+        }
+        let stream = TcpStream::connect((to.host.as_str(), to.port)).await?;
+        stream.set_nodelay(true)?;
+        let (reader, writer) = stream.into_split();
+        Ok((Box::new(reader) as ReadHalf, Box::new(writer) as WriteHalf))
+    };
+    let (reader, mut writer) =
+        tokio::time::timeout(Duration::from_millis(UPSTREAM_CONNECT_MS_MAX), connecting).await??;
+    write_frame(&mut writer, &greeting(caller)).await?;
     // If the receiver is gone, so are the senders of frames, and the loop below ends.
     let _ = connected.send(reader);
     while let Some(Outgoing { frame, written }) = outgoing.recv().await {
@@ -135,14 +167,15 @@ async fn write(
     Ok(())
 }
 
-async fn write_frame(writer: &mut OwnedWriteHalf, frame: &Bytes) -> io::Result<()> {
+async fn write_frame(writer: &mut WriteHalf, frame: &Bytes) -> io::Result<()> {
     let length = i32::try_from(frame.len()).map_err(io::Error::other)?.to_be_bytes();
     let mut whole = Buf::chain(&length[..], &frame[..]);
-    writer.write_all_buf(&mut whole).await
+    writer.write_all_buf(&mut whole).await?;
+    writer.flush().await
 }
 
 /// Reads one frame and returns it without its length. It holds its share of [`BUDGET`] until the bytes are dropped.
-async fn read(stream: &mut OwnedReadHalf) -> io::Result<Bytes> {
+async fn read(stream: &mut ReadHalf) -> io::Result<Bytes> {
     struct Held {
         bytes: Vec<u8>,
         _share: Option<OwnedSemaphorePermit>,

@@ -39,3 +39,8 @@ pub fn names_no_broker(_: &Api, version: i16, mut body: Bytes) -> bool {
     DescribeConfigsRequest::decode(&mut body, version)
         .is_ok_and(|request| request.resources.iter().all(|resource| resource.resource_type != BROKER))
 }
+
+/// Returns whether there is an authorizer. Without one, every node refuses the ACL APIs itself.
+pub fn has_authorizer(api: &Api, _: i16, _: Bytes) -> bool {
+    api.guard.policy.is_some()
+}

@@ -41,6 +41,8 @@ use super::metrics::TopicMetrics;
 use super::{Api, Call, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
+use crate::types::acl::Operation::Write;
+use crate::types::acl::ResourceType;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 use gaps::{BatchId, Gaps};
 use partition::{TopicInfo, locate};
@@ -87,7 +89,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     if let Err(refusal) = call.api.cluster.serving() {
         return Ok(refuse_all(&call, request, refusal));
     }
-    let Validated { mut topics, batches, keys, refused } = validate(&call, &request, transactional_id.as_deref());
+    let Validated { mut topics, batches, keys, refused, denied } =
+        validate(&call, &request, transactional_id.as_deref());
     drop(request);
     if !matches!(acks, -1..=1) {
         for part in topics.iter_mut().flat_map(|topic| &mut topic.parts) {
@@ -109,9 +112,12 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let count = batches.len();
     // A transaction's entries do not belong to a single request, so the request's timeout does not apply to them.
     let within = transactional_id.is_none().then(|| write_timeout(timeout_ms));
+    let abort = transactional_id.clone().zip(denied).map(|(id, producer)| Request::AbortDenied(id, producer));
     let produce = Request::Produce(Produce { version, transactional_id, batches, keys, refused });
+    let receiver = call.submit_within(produce, within.filter(|_| acks != 0));
+    // The abort is decided before the client can have the response, and so before its EndTxn.
+    drop(abort.map(|abort| call.submit(abort)));
     if acks == 0 {
-        let receiver = call.submit(produce);
         let all_good = topics.iter().flat_map(|topic| &topic.parts).all(|part| part.verdict.is_ok());
         return Ok(Reply::Silent(Box::pin(async move {
             let written = match receiver.await {
@@ -123,7 +129,6 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let (caller, cluster, named) = (Arc::clone(call.caller), call.api.cluster.clone(), call.api.names_leaders());
     let gaps = call.api.gaps.clone();
-    let receiver = call.submit_within(produce, within);
     Ok(Call::answer_of(receiver, move |response| {
         let results = match response {
             Response::Produced(results) => results,
@@ -178,39 +183,53 @@ struct Validated {
     /// The deduplication keys, by index into `batches`.
     keys: BTreeMap<usize, SentKeys>,
     refused: Option<ProducerIdAndEpoch>,
+    /// The producer of a transactional batch for a topic that it may not write to.
+    denied: Option<ProducerIdAndEpoch>,
 }
 
 /// Validates every partition.
 fn validate(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<&str>) -> Validated {
+    let access = call.access(ApiKey::Produce);
+    let may_use_id = access
+        .as_ref()
+        .zip(transactional_id)
+        .is_none_or(|(access, id)| access.allows(Write, (ResourceType::TransactionalId, id)));
     // Copy what is needed: holding a topic during validation would force apply to clone it.
-    let known: Vec<Option<TopicInfo>> = call.api.log.read(|machine| {
+    let known: Vec<Known> = call.api.log.read(|machine| {
         let find = |topic| {
-            topic_ref(topic, call.version).resolve(machine).map(|topic| TopicInfo::of(call.api, machine, topic))
+            if !may_use_id {
+                return Err(E::TransactionalIdAuthorizationFailed);
+            }
+            let topic = topic_ref(topic, call.version).resolve_for(machine, access.as_ref(), Write)?;
+            Ok(topic.map(|topic| TopicInfo::of(call.api, machine, topic)))
         };
         request.topic_data.iter().map(find).collect()
     });
     let topics = request.topic_data.iter().zip(&known);
-    let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref()?.codec_bytes(data))).sum();
+    let codec_bytes = topics.filter_map(|(data, topic)| Some(topic.as_ref().ok()?.as_ref()?.codec_bytes(data))).sum();
     offload::if_long(codec_bytes, |budget| validate_batches(call, request, &known, transactional_id, budget))
 }
 
 fn validate_batches(
     call: &Call<'_>,
     request: &ProduceRequest,
-    known: &[Option<TopicInfo>],
+    known: &[Known],
     transactional_id: Option<&str>,
     budget: &mut Budget,
 ) -> Validated {
     let (params, now_ms) = (ProduceParams { version: call.version, transactional_id }, call.api.log.now().wall_ms);
-    let (mut batches, mut keys, mut refused) = (Vec::new(), BTreeMap::new(), None);
+    let (mut batches, mut keys, mut refused, mut denied) = (Vec::new(), BTreeMap::new(), None, None);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (data, topic) in request.topic_data.iter().zip(known) {
         let mut parts = Vec::with_capacity(data.partition_data.len());
         for partition in &data.partition_data {
-            let located = locate(topic.as_ref(), partition.index, call.version);
-            let named =
-                located.as_ref().ok().and(partition.records.as_ref()).and_then(|records| params.producer_of(records));
+            let topic = topic.as_ref().map(Option::as_ref).map_err(|denial| Rejected::plain(*denial));
+            let located = topic.clone().and_then(|topic| locate(topic, partition.index, call.version));
+            let producer = partition.records.as_ref().and_then(|records| params.producer_of(records));
+            let is_denied = topic.as_ref().is_err_and(|rejected| rejected.error == E::TopicAuthorizationFailed);
+            let named = producer.filter(|_| located.is_ok() || is_denied);
+            denied = denied.or(producer.filter(|_| is_denied));
             let mut batch_id = None;
             let verdict = located
                 // Check this before decompressing, or a small request could repeat that work many times.
@@ -232,7 +251,7 @@ fn validate_batches(
                     size
                 });
             refused = refused.or(named.filter(|_| verdict.is_err()));
-            let metrics = topic.as_ref().map(|topic| Arc::clone(&topic.metrics));
+            let metrics = topic.ok().flatten().map(|topic| Arc::clone(&topic.metrics));
             parts.push(Part { index: partition.index, verdict, metrics, batch_id });
         }
         topics.push(Parts { name: data.name.clone(), id: data.topic_id, parts });
@@ -246,7 +265,7 @@ fn validate_batches(
         }
     }
     keep_no_more_than_needed(&mut batches, call.body.len());
-    Validated { topics, batches, keys, refused }
+    Validated { topics, batches, keys, refused, denied }
 }
 
 /// Copies the batches out of the frame if they fill less than half of it, because a slice keeps the whole frame alive.
@@ -434,6 +453,9 @@ pub fn refuse_old_version(version: i16, mut body: Bytes) -> Result<Reply, Malfor
         _ => Reply::Now(vec![out.freeze().into()]),
     })
 }
+
+/// A topic of the request: `None` if it does not exist, or the error if the client may not write to it.
+type Known = Result<Option<TopicInfo>, E>;
 
 #[cfg(test)]
 mod tests;

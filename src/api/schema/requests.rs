@@ -283,3 +283,27 @@ pub static LIST_TRANSACTIONS: Schema = shape(0, &[all(Plain(&Str)), all(Plain(&I
 /// Key 75.
 pub static DESCRIBE_TOPIC_PARTITIONS: Schema =
     shape(0, &[all(Structs(&[all(Str)])), all(I32), all(Nullable(&[all(Str), all(I32)]))]);
+
+/// Key 17. No version is flexible.
+pub(crate) static SASL_HANDSHAKE: Schema = shape(i16::MAX, &[all(Str)]);
+
+/// Key 36.
+pub(crate) static SASL_AUTHENTICATE: Schema = shape(2, &[all(Bytes)]);
+
+/// Key 48.
+pub(crate) static DESCRIBE_CLIENT_QUOTAS: Schema = shape(1, &[all(Structs(&[all(Str), all(I8), all(Str)])), all(I8)]);
+
+/// Key 49. A quota's value is a float of eight bytes.
+pub(crate) static ALTER_CLIENT_QUOTAS: Schema = shape(
+    1,
+    &[all(Structs(&[all(Structs(&[all(Str), all(Str)])), all(Structs(&[all(Str), all(I64), all(I8)]))])), all(I8)],
+);
+
+/// Key 50.
+pub(crate) static DESCRIBE_USER_SCRAM_CREDENTIALS: Schema = shape(0, &[all(Structs(&[all(Str)]))]);
+
+/// Key 51.
+pub(crate) static ALTER_USER_SCRAM_CREDENTIALS: Schema = shape(
+    0,
+    &[all(Structs(&[all(Str), all(I8)])), all(Structs(&[all(Str), all(I8), all(I32), all(Bytes), all(Bytes)]))],
+);

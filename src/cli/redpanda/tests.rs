@@ -4,6 +4,7 @@ use clap::Parser;
 
 use super::*;
 use crate::cli::{Cli, Command};
+use crate::config::security::Security;
 use crate::config::{Config, ConfigError};
 
 /// What runs for such a line in the image, whose environment says `dev-container`, and what was left out.
@@ -104,15 +105,58 @@ fn all_interfaces_advertised_are_this_machine() {
 
 #[test]
 fn who_asks_for_a_closed_door_does_not_get_an_open_one() {
-    for setting in
-        ["redpanda.enable_sasl=true", "redpanda.kafka_api_tls={enabled:true}", "redpanda.admin_api_require_auth=true"]
-    {
+    let security = Security::of(&run(&["redpanda", "start", "--set", "redpanda.enable_sasl=true"]).0.unwrap()).unwrap();
+    assert!(security.listeners[0].sasl.is_some() && security.policy.is_some());
+    for (setting, named) in [
+        ("redpanda.kafka_api_tls={enabled:true}", "kafka_api_tls"),
+        ("redpanda.kafka_api_tls[0].enabled=true", "ssl.keystore.location"),
+        ("redpanda.kafka_api[0].authentication_method=mtls_identity", "authentication_method"),
+        ("redpanda.admin_api_require_auth=true", "super.users"),
+        ("redpanda.enable_sasl=maybe", "true or false"),
+        ("redpanda.sasl_kerberos_keytab=/k", "sasl_kerberos_keytab"),
+        ("redpanda.audit_enabled=true", "audit_enabled"),
+        ("redpanda.data_directory=/d", "no such setting"),
+    ] {
         let error = run(&["redpanda", "start", "--set", setting]).0.expect_err(setting).to_string();
-        assert!(error.contains("no such setting"), "{error}");
+        assert!(error.contains(named), "{error}");
     }
     let (config, ignored) = run(&["redpanda", "start", "--set", "redpanda.enable_sasl=false"]);
     assert!(config.is_ok());
     assert_eq!(ignored, "redpanda.enable_sasl");
+}
+
+#[test]
+fn the_security_of_redpandas_files_is_followed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, cluster) = (dir.path().join("redpanda.yaml"), dir.path().join(".bootstrap.yaml"));
+    let listeners_yaml = "
+redpanda:
+  developer_mode: true
+  kafka_api:
+    - { name: inside, address: 127.0.0.1, port: 9092 }
+    - { name: Outside, address: 127.0.0.1, port: 9093, authentication_method: mtls_identity }
+  kafka_api_tls:
+    - { name: Outside, enabled: true, cert_file: c.pem, key_file: k.pem, truststore_file: ca.pem }
+rpk:
+  kafka_api: { brokers: [localhost] }
+";
+    std::fs::write(&node, listeners_yaml).unwrap();
+    let start = |yaml: &str, more: &[&str]| {
+        std::fs::write(&cluster, yaml).unwrap();
+        let config = run(&[&["redpanda", "start", "--config", node.to_str().unwrap()], more].concat()).0;
+        config.map(|config| Security::of(&config).unwrap()).map_err(|error| error.to_string())
+    };
+    let yaml = "\u{feff}# comment\r\nenable_sasl: true\r\nsuperusers:\r\n  - admin\r\nsasl_mechanisms: [SCRAM]\r\n";
+    let security = start(yaml, &[]).unwrap();
+    let [inside, outside] = &security.listeners[..] else { panic!("there are two") };
+    assert!(inside.tls.is_none() && inside.sasl.as_ref().unwrap().mechanisms.len() == 2);
+    assert!(outside.sasl.is_none() && outside.tls.as_ref().unwrap().legacy_subjects);
+    assert!(security.policy.unwrap().super_users.contains("User:admin"));
+    assert!(start("", &[]).unwrap().listeners[0].sasl.is_none());
+    assert!(start(yaml, &["--kafka-addr", "127.0.0.1:9092"]).unwrap_err().contains("not inside"));
+    assert!(start("enable_sasl: true\nsasl_mechanisms: [GSSAPI]", &[]).unwrap_err().contains("GSSAPI"));
+    let broken = start("enable_sasl: true\nkey: [secret", &[]).unwrap_err();
+    assert!(broken.contains("not valid YAML") && !broken.contains("secret"), "{broken}");
 }
 
 #[test]

@@ -13,6 +13,9 @@ impl Settings {
     /// # Errors
     /// If there is no such setting or the value is not of its type or range.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        if self.security.set(key, value) {
+            return Ok(());
+        }
         match self.place(key).ok_or_else(|| ConfigError::UnknownKey { key: key.into() })? {
             Flag(place) => {
                 *place = boolean::parse(value).ok_or_else(|| ConfigError::bad(key, value, "true or false"))?

@@ -38,6 +38,7 @@ impl Leader {
         if !named && self.outbox.workers.is_empty() {
             return false;
         }
+        self.inherit_taint(cx.now.mono_ms, caller, &request.group);
         let key = key(caller);
         let known = self.outbox.workers.contains_key(&key);
         let whole = matches!(response, Response::Offsets(offsets) if offsets.iter().all(|(_, part)| part.is_ok()));

@@ -25,6 +25,7 @@ impl Leader {
         if self.outbox.workers.is_empty() {
             return Some(request);
         }
+        self.inherit_taint(cx.now.mono_ms, caller, &request.member.group);
         let key = key(caller);
         let Some(worker) = self.outbox.workers.get_mut(&key) else { return Some(request) };
         let member = &request.member;

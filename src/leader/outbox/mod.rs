@@ -380,6 +380,25 @@ impl Leader {
         }
     }
 
+    /// Taints a client that appears under a new principal, if a worker with its client id and group has records that
+    /// are lost or not written yet. It may be the same process, and its commit would otherwise cover those records.
+    fn inherit_taint(&mut self, now_ms: u64, caller: &Caller, group: &Arc<str>) {
+        let key = key(caller);
+        let keys = self.outbox.by_group.get(group).filter(|_| !self.outbox.workers.contains_key(&key));
+        let namesakes = keys.into_iter().flatten().filter(|(_, client_id)| *client_id == caller.client_id);
+        let mut workers = namesakes.filter_map(|key| self.outbox.workers.get(key));
+        let Some(former) = workers.find(|worker| worker.is_open() || !worker.has_no_recent_loss(now_ms)) else {
+            return;
+        };
+        let mut worker = Worker::new(group.clone(), caller.host.clone(), former.session_timeout_ms);
+        worker.taint = former.taint.or(Some(Taint::CommitRefused));
+        worker.lost_until_ms = former.lost_until_ms;
+        if former.is_open() {
+            worker.note_loss(now_ms);
+        }
+        self.outbox.insert(key, worker);
+    }
+
     /// Expels the loaded members of the workers that [`Leader::taint_all`] found. They rejoin at their next heartbeat
     /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch
     /// twice.

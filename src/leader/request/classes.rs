@@ -18,6 +18,7 @@ impl Request {
             | Self::DescribeGroups(_)
             | Self::DescribeConsumerGroups(_)
             | Self::ListTransactions
+            | Self::AbortDenied(..)
             | Self::DescribeTransactions(_) => false,
             Self::Produce(_)
             | Self::InitProducerId(_)
@@ -32,7 +33,8 @@ impl Request {
             | Self::DeleteTopics(_)
             | Self::DeleteRecords(_)
             | Self::CreatePartitions(_)
-            | Self::AlterConfigs(_) => true,
+            | Self::AlterConfigs(_)
+            | Self::Security(_) => true,
         }
     }
 
@@ -64,6 +66,8 @@ impl Request {
             | Self::DeleteRecords(_)
             | Self::AlterConfigs(_)
             | Self::ListTransactions
+            | Self::Security(_)
+            | Self::AbortDenied(..)
             | Self::DescribeTransactions(_) => false,
         }
     }
@@ -76,6 +80,7 @@ impl Request {
             Self::AddPartitionsToTxn(add) => Some(&add.transactional_id),
             Self::AddOffsetsToTxn(add) => Some(&add.transactional_id),
             Self::TxnOffsetCommit(commit) => Some(&commit.transactional_id),
+            Self::AbortDenied(id, _) => Some(id),
             Self::EndTxn(end) => Some(&end.transactional_id),
             Self::JoinGroup(_)
             | Self::SyncGroup(_)
@@ -95,6 +100,7 @@ impl Request {
             | Self::CreatePartitions(_)
             | Self::AlterConfigs(_)
             | Self::ListTransactions
+            | Self::Security(_)
             | Self::DescribeTransactions(_) => None,
         }
     }

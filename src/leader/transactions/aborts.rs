@@ -35,11 +35,13 @@ pub(crate) enum AbortCause {
     Refused,
     /// Its begin marker or a step of its promotion did not reach the log.
     EntryLost,
+    /// The ACLs denied one of its batches.
+    Denied,
 }
 
 impl AbortCause {
     /// Every cause, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::LeaderLost,
         Self::Inherited,
         Self::TimedOut,
@@ -51,6 +53,7 @@ impl AbortCause {
         Self::OffsetsRead,
         Self::Refused,
         Self::EntryLost,
+        Self::Denied,
     ];
 
     /// Returns its name in logs and metrics.
@@ -67,6 +70,7 @@ impl AbortCause {
             Self::OffsetsRead => "offsets_read_by_next_owner",
             Self::Refused => "commit_refused",
             Self::EntryLost => "entry_lost",
+            Self::Denied => "access_denied",
         }
     }
 
@@ -78,8 +82,10 @@ impl AbortCause {
             Self::TimedOut => "commit sooner, or raise the producer's transaction.timeout.ms",
             Self::Overlap | Self::Hole => "abort after a failed send, and use one producer for each transactional id",
             Self::TooLarge => {
-                "commit more often, raise the producer's batch.size or katomic.txn.bytes.max, or finish the rolling upgrade"
+                "commit more often, raise the producer's batch.size, katomic.txn.bytes.max or \
+                 katomic.txn.principal.bytes.max, or finish the rolling upgrade"
             }
+            Self::Denied => "allow the producer to write to every topic of its transaction",
             Self::TooWide => "write to fewer partitions in one transaction",
             Self::MemberExpelled => "raise the consumer's session.timeout.ms or max.poll.interval.ms",
             Self::OffsetsRead => "set isolation.level=read_committed on the group's consumers",

@@ -13,6 +13,7 @@ mod end_txn;
 pub(super) mod handover;
 mod init_producer_id;
 pub(super) mod placement;
+mod principals;
 mod promotion;
 mod queries;
 mod replicated;
@@ -34,6 +35,7 @@ use aborts::AbortCause;
 use connections::{Class, Newest};
 use handover::HandoverState;
 use placement::Activity;
+use principals::PrincipalBytes;
 use stage::steps::Steps;
 use stage::{Begin, Stage, Usage};
 
@@ -142,6 +144,8 @@ pub(super) struct Transactions {
     promotions: BTreeSet<(u64, u64)>,
     /// The sum over all stages.
     usage: Usage,
+    /// The bytes of the live stages, by the principal that first produced to each.
+    by_principal: PrincipalBytes,
     last_number: u64,
 }
 
@@ -189,7 +193,9 @@ impl Transactions {
     pub fn update<T>(&mut self, id: &str, change: impl FnOnce(&mut Stage) -> T) -> Option<T> {
         let stage = self.by_id.get_mut(id)?.stage.as_mut()?;
         let before = stage.usage();
+        self.by_principal.remove(stage);
         let result = change(stage);
+        self.by_principal.add(stage);
         self.usage.replace(before, stage.usage());
         Some(result)
     }
@@ -233,6 +239,7 @@ impl Transactions {
         self.by_number.insert(stage.number, id.clone());
         self.deadlines.insert((stage.deadline_ms, stage.number));
         self.usage.replace(Usage::default(), stage.usage());
+        self.by_principal.add(stage);
         for group in stage.offsets.keys() {
             self.by_group.entry(group.clone()).or_default().insert(id.clone());
         }
@@ -247,6 +254,7 @@ impl Transactions {
             self.promotions.remove(&(check_ms, stage.number));
         }
         self.usage.replace(stage.usage(), Usage::default());
+        self.by_principal.remove(stage);
         let groups: Vec<Arc<str>> = stage.offsets.keys().cloned().collect();
         self.leave_groups(id, &groups);
     }
@@ -365,7 +373,9 @@ impl Leader {
             Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
             Request::TxnOffsetCommit(commit) => self.stage_offsets(cx, id, caller, token, commit),
             Request::EndTxn(end) => self.end_txn(cx, id, caller, token, &end),
-            Request::JoinGroup(_)
+            Request::AbortDenied(_, producer) => self.abort_denied(cx, id, caller, token, producer),
+            Request::Security(_)
+            | Request::JoinGroup(_)
             | Request::SyncGroup(_)
             | Request::Heartbeat(_)
             | Request::LeaveGroup(_)

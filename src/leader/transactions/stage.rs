@@ -76,6 +76,8 @@ impl Usage {
 pub(in crate::leader) struct Stage {
     /// The producer id and epoch that opened it.
     pub(super) producer: ProducerIdAndEpoch,
+    /// The principal whose limit it counts against.
+    pub(super) principal: Option<Arc<str>>,
     /// It contains a TV1 request, so it needs a begin marker while it is in memory.
     pub(super) gated: bool,
     /// The state of that marker.
@@ -128,6 +130,7 @@ impl Stage {
     pub fn new(producer: ProducerIdAndEpoch, number: u64, opened: Now, deadline_ms: u64) -> Self {
         Self {
             producer,
+            principal: None,
             gated: false,
             begin: Begin::Absent,
             aborted: None,

@@ -149,7 +149,7 @@ impl Leader {
         let mut parts = Vec::with_capacity(validated.len());
         for (number, ((at, batch), producer_epoch)) in request.batches.iter().zip(validated).enumerate() {
             let keys = request.keys.get(&number);
-            parts.push(producer_epoch.and_then(|_| self.stage_batch(cx, id, txn_caller, (*at, batch), keys)));
+            parts.push(producer_epoch.and_then(|_| self.stage_batch(cx, id, (caller, txn_caller), (*at, batch), keys)));
         }
         self.bound_staged(cx, id);
         self.acknowledge(cx, id, token, Response::Produced(parts));
@@ -162,6 +162,23 @@ impl Leader {
             // If this fails there is no transaction, and the batches keep their own errors.
             let _opened = self.open_stage(cx, id, txn_caller);
         }
+    }
+
+    /// Aborts a transaction of which a batch was denied, so that no client commits the rest of it.
+    pub(super) fn abort_denied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        caller: &Caller,
+        token: Token,
+        producer: ProducerIdAndEpoch,
+    ) {
+        let txn_caller = TxnCaller { producer, tv1: true, class: Class::Produce, connection: caller.connection };
+        if self.transactions.live(id).is_some_and(|stage| stage.producer == producer) && self.is_in_time(id, txn_caller)
+        {
+            self.abort_stage(cx, id, AbortCause::Denied);
+        }
+        cx.reply(token, Response::Done);
     }
 
     /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
@@ -179,7 +196,7 @@ impl Leader {
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        txn_caller: TxnCaller,
+        (caller, txn_caller): (&Caller, TxnCaller),
         (at, batch): (TopicPartition, &RecordBatch),
         keys: Option<&SentKeys>,
     ) -> Result<Acked, Refusal> {
@@ -198,7 +215,11 @@ impl Leader {
         {
             return Err(Refusal::Overloaded);
         }
-        let insert = |stage: &mut Stage| (stage.insert(cx.machine, at, batch, keys), stage.aborted);
+        let principal = self.settings.principal_bytes_max.map(|_| caller.principal.clone());
+        let insert = |stage: &mut Stage| {
+            stage.principal = stage.principal.take().or(principal);
+            (stage.insert(cx.machine, at, batch, keys), stage.aborted)
+        };
         let Some((inserted, aborted)) = self.transactions.update(id, insert) else { unreachable!("opened above") };
         if inserted == Inserted::Overlap {
             self.abort_stage(cx, id, AbortCause::Overlap);
@@ -220,6 +241,7 @@ impl Leader {
         let is_over = |own: usize, all: usize, max: usize| all > max && own > max / limits::LARGE_SHARE;
         let all = self.transactions.usage;
         stage.bytes > self.staging.txn_bytes_max
+            || self.settings.principal_bytes_max.is_some_and(|max| self.transactions.by_principal.of(stage) > max)
             || stage.index_bytes > limits::LOGGED_INDEX_BYTES_MAX / 2
             || is_over(stage.index_bytes, all.index_bytes, limits::LOGGED_INDEX_BYTES_MAX)
             || machine.feature_level() < FeatureLevel::RESTARTS

@@ -25,13 +25,14 @@ use super::identity::{Identity, IdentityError, Role};
 use crate::disk::Disk;
 use crate::log::entry::Node;
 use crate::log::peers::handshake::Capabilities;
-use crate::log::peers::link::{Link, greet};
+use crate::log::peers::link::Link;
 use crate::log::peers::message::{
     self, Answer, Class, ClusterStatus, Discovered, Hello, Invitation, Members, PeerRequest,
 };
-use crate::log::peers::{ANSWER_WITHIN, Peers, frame, server};
+use crate::log::peers::{ANSWER_WITHIN, Peers, frame, link, server};
 use crate::os::Instant;
-use crate::os::net::{TcpListener, TcpStream};
+use crate::os::net::TcpListener;
+use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
 
 /// How often the seeds are polled.
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -75,7 +76,16 @@ impl Seeker<'_> {
     ///
     /// # Errors
     /// If this node must not join, or `node.json` cannot be written.
-    pub async fn seek(mut self, listener: &TcpListener) -> Result<Identity, IdentityError> {
+    pub async fn seek(self, listener: &TcpListener) -> Result<Identity, IdentityError> {
+        self.seek_over(&PeerTransport::default(), listener).await
+    }
+
+    /// Does what [`Seeker::seek`] does, over connections that `transport` secures.
+    pub(crate) async fn seek_over(
+        mut self,
+        transport: &PeerTransport,
+        listener: &TcpListener,
+    ) -> Result<Identity, IdentityError> {
         self.seeds.sort();
         self.seeds.dedup();
         let process = uuid::Uuid::new_v4().into_bytes();
@@ -95,16 +105,16 @@ impl Seeker<'_> {
         };
         tracing::info!(seeds = ?self.seeds, "this node's directory is empty; asking its seeds for a cluster");
         tokio::select! {
-            identity = self.ask(process) => identity,
-            identity = answering.invited(listener) => Ok(identity),
+            identity = self.ask(transport, process) => identity,
+            identity = answering.invited(transport, listener) => Ok(identity),
         }
     }
 
     /// Polls the seeds until their responses allow a decision.
-    async fn ask(&self, process: [u8; 16]) -> Result<Identity, IdentityError> {
+    async fn ask(&self, transport: &PeerTransport, process: [u8; 16]) -> Result<Identity, IdentityError> {
         let mut logged = Instant::now();
         loop {
-            match self.decide(process, self.ask_all().await) {
+            match self.decide(process, self.ask_all(transport).await) {
                 Verdict::Wait(why) => {
                     if logged.elapsed() >= LOG_EVERY {
                         logged = Instant::now();
@@ -132,9 +142,9 @@ impl Seeker<'_> {
         Identity::create(&self.disk, self.data_dir, identity)
     }
 
-    async fn ask_all(&self) -> Vec<(String, io::Result<Discovered>)> {
+    async fn ask_all(&self, transport: &PeerTransport) -> Vec<(String, io::Result<Discovered>)> {
         let ask = |seed: String| async move {
-            let answer = self.discover(&seed).await;
+            let answer = self.discover(transport, &seed).await;
             (seed, answer)
         };
         let mut answers = futures_util::future::join_all(self.seeds.iter().cloned().map(ask)).await;
@@ -145,11 +155,11 @@ impl Seeker<'_> {
         answers
     }
 
-    async fn discover(&self, address: &str) -> io::Result<Discovered> {
+    async fn discover(&self, transport: &PeerTransport, address: &str) -> io::Result<Discovered> {
         let (cluster_id, from) = (None, self.node_id);
         let hello =
             Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
-        let (mut reader, mut writer) = greet(address, &hello).await?;
+        let (mut reader, mut writer, _) = link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
         frame::write(&mut writer, message::ASK, 1, &message::encode(&PeerRequest::Discover, None)).await?;
         let answer = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??;
         let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -272,10 +282,10 @@ struct SeedServer<'a> {
 
 impl SeedServer<'_> {
     /// Serves requests until an invitation is accepted and stored.
-    async fn invited(&self, listener: &TcpListener) -> Identity {
+    async fn invited(&self, transport: &PeerTransport, listener: &TcpListener) -> Identity {
         let connections = stream::unfold((), |()| async {
             match listener.accept().await {
-                Ok((stream, _)) => Some((Some(stream), ())),
+                Ok(accepted) => Some((Some(accepted), ())),
                 Err(error) => {
                     tracing::warn!(%error, "a peer's connection cannot be accepted");
                     tokio::time::sleep(POLL_EVERY).await;
@@ -283,10 +293,11 @@ impl SeedServer<'_> {
                 }
             }
         });
-        let answering = connections.for_each_concurrent(CONNECTIONS_MAX, |stream| async {
-            let Some(stream) = stream else { return };
+        let answering = connections.for_each_concurrent(CONNECTIONS_MAX, |accepted| async {
+            let Some((stream, address)) = accepted else { return };
+            let talking = async { self.talk(server::secure(stream, &address, transport).await?).await };
             // A silent connection must not block the others.
-            match tokio::time::timeout(ANSWER_WITHIN, self.talk(stream)).await {
+            match tokio::time::timeout(ANSWER_WITHIN, talking).await {
                 Ok(Ok(())) | Err(_) => {}
                 Ok(Err(error)) => tracing::debug!(%error, "a seed's connection ended"),
             }
@@ -298,14 +309,13 @@ impl SeedServer<'_> {
         self.stored.lock().take().expect("noted before it is told")
     }
 
-    async fn talk(&self, stream: TcpStream) -> io::Result<()> {
-        stream.set_nodelay(true)?;
-        let (reader, mut writer) = stream.into_split();
-        let mut reader = frame::FrameReader::new(reader);
+    async fn talk(&self, (mut reader, mut writer): (frame::FrameReader<ReadHalf>, WriteHalf)) -> io::Result<()> {
         let (hello, caller) = server::hello_with_capabilities(&mut reader).await?;
         let accepted = match hello.class {
             Class::Control => Capabilities::WITHOUT_LOG.accept(&hello, caller),
-            Class::Append | Class::Heartbeat | Class::Bulk => Err("this node has no cluster yet".to_owned()),
+            Class::Append | Class::Heartbeat | Class::Bulk | Class::Relay => {
+                Err("this node has no cluster yet".to_owned())
+            }
         };
         if let Err(why) = accepted {
             frame::write(&mut writer, message::REFUSED, 0, &[why.into()]).await?;

@@ -10,4 +10,5 @@ pub mod maintenance;
 pub mod membership;
 pub mod overview;
 pub(crate) mod probe;
+pub(super) mod users;
 mod wait;

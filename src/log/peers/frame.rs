@@ -56,6 +56,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { from, buffer: BytesMut::new() }
     }
 
+    /// Returns the stream. The other side must not have sent more than the frames that were read.
+    pub(super) fn into_inner(self) -> R {
+        self.from
+    }
+
     /// Reads the next frame. Returns None if the stream ends between frames.
     ///
     /// # Errors
@@ -143,6 +148,8 @@ pub async fn write_steadily<W: AsyncWrite + Unpin>(
         slices.extend(pieces.iter().filter(|piece| !piece.is_empty()).map(|piece| IoSlice::new(piece)));
         write_slices(to, &mut slices, within).await?;
     }
+    // TLS keeps what the socket did not accept at once.
+    timeout(within, to.flush()).await??;
     Ok((HEAD_BYTES + len) as u64)
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
@@ -15,12 +16,13 @@ use super::message::{self, Answer, Class, Hello, PeerRequest};
 use super::{CONNECT_WITHIN, Counted, Peers, WRITE_WITHIN};
 use crate::log::entry::Node;
 use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
+use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
 
 /// One open connection to a peer.
 pub struct Link {
     pub(super) peers: Arc<Peers>,
-    reader: FrameReader<OwnedReadHalf>,
-    writer: OwnedWriteHalf,
+    reader: FrameReader<ReadHalf>,
+    writer: WriteHalf,
     agreement: Agreement,
     next_id: u64,
     /// A write was started and not finished, so the peer could not parse another frame.
@@ -56,7 +58,7 @@ impl Link {
         let from = peers.identity.node_id;
         let mine = peers.features.capabilities();
         let hello = Hello { version: mine.version_min(), class, cluster_id, from, to, directory };
-        let (reader, writer, agreement) = handshake(address, &hello, mine).await?;
+        let (reader, writer, agreement) = open(peers.transport(), address, &hello, mine).await?;
         let counted = Counted::new(&peers);
         Ok(Self { peers, reader, writer, agreement, next_id: 0, torn: false, _counted: counted })
     }
@@ -69,6 +71,10 @@ impl Link {
     /// Returns whether the connection is intact, and the peer can read the cluster's present feature level.
     pub(super) fn is_usable(&self) -> bool {
         !self.torn && self.agreement.peer.supported >= self.peers.features.capabilities().current
+    }
+
+    pub(super) fn into_halves(self) -> (ReadHalf, WriteHalf) {
+        (self.reader.into_inner(), self.writer)
     }
 
     /// Sends a frame and returns its id.
@@ -120,46 +126,64 @@ impl Link {
     }
 }
 
-/// Opens a connection for a node that has no log yet. If `hello` names a cluster, the peer must belong to it.
+/// Opens a connection without TLS for a node that has no log yet. If `hello` names a cluster, the peer must belong to it.
 ///
 /// # Errors
 /// If the peer cannot be reached in time or refuses. The error then carries the peer's reason.
 pub async fn greet(address: &str, hello: &Hello) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf)> {
-    let (reader, writer, _) = handshake(address, hello, Capabilities::WITHOUT_LOG).await?;
+    let connecting = async { handshake(dial(address).await?, hello, Capabilities::WITHOUT_LOG).await };
+    let (reader, writer, _) = in_time(connecting).await?;
     Ok((reader, writer))
 }
 
-/// Opens a connection and negotiates its protocol version.
-async fn handshake(
+/// Opens a connection, secures it, and negotiates its protocol version.
+pub(in crate::log) async fn open(
+    transport: &PeerTransport,
     address: &str,
     hello: &Hello,
     mine: Capabilities,
-) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf, Agreement)> {
-    let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
-    let connecting = async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let (reader, mut writer) = stream.into_split();
-        let mut reader = FrameReader::new(reader);
-        frame::write(&mut writer, message::HELLO, 0, &message::encode(hello, Some(mine.encode()))).await?;
-        let answer = reader.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        match answer.kind {
-            message::WELCOME => {
-                let peer = Capabilities::decode(&answer.body).map_err(io::Error::other)?;
-                Ok((reader, writer, mine.agree(peer, hello.version).map_err(refused)?))
-            }
-            message::REFUSED => {
-                let why = String::from_utf8_lossy(&answer.body).into_owned();
-                // The refusal of a version 2 build does not name the remedy, so prefer this build's message.
-                if why.starts_with("this node speaks version 2 ") {
-                    mine.agree(Capabilities::VERSION_2, hello.version).map_err(refused)?;
-                }
-                Err(refused(why))
-            }
-            other => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a greeting of kind {other}"))),
-        }
-    };
+) -> io::Result<(FrameReader<ReadHalf>, WriteHalf, Agreement)> {
+    in_time(async {
+        let (reader, writer) = dial(address).await?;
+        handshake(transport.connect((Box::new(reader), Box::new(writer))).await?, hello, mine).await
+    })
+    .await
+}
+
+async fn in_time<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::time::timeout(CONNECT_WITHIN, connecting).await.map_err(|_| slow("does not accept a connection"))?
+}
+
+async fn dial(address: &str) -> io::Result<(OwnedReadHalf, OwnedWriteHalf)> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream.into_split())
+}
+
+async fn handshake<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    (reader, mut writer): (R, W),
+    hello: &Hello,
+    mine: Capabilities,
+) -> io::Result<(FrameReader<R>, W, Agreement)> {
+    let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
+    let mut reader = FrameReader::new(reader);
+    frame::write(&mut writer, message::HELLO, 0, &message::encode(hello, Some(mine.encode()))).await?;
+    let answer = reader.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    match answer.kind {
+        message::WELCOME => {
+            let peer = Capabilities::decode(&answer.body).map_err(io::Error::other)?;
+            Ok((reader, writer, mine.agree(peer, hello.version).map_err(refused)?))
+        }
+        message::REFUSED => {
+            let why = String::from_utf8_lossy(&answer.body).into_owned();
+            // The refusal of a version 2 build does not name the remedy, so prefer this build's message.
+            if why.starts_with("this node speaks version 2 ") {
+                mine.agree(Capabilities::VERSION_2, hello.version).map_err(refused)?;
+            }
+            Err(refused(why))
+        }
+        other => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a greeting of kind {other}"))),
+    }
 }
 
 pub(super) fn slow(what: &str) -> io::Error {

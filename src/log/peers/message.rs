@@ -43,6 +43,8 @@ pub const APPENDED: u8 = 5;
 pub const ASK: u8 = 6;
 /// A response ([`Answer`]).
 pub const ANSWER: u8 = 7;
+/// The principal and the host of the client whose requests follow.
+pub(crate) const RELAY: u8 = 8;
 
 /// The purpose of a connection. Each class has its own connection, so a large transfer cannot delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,8 @@ pub enum Class {
     Control,
     /// Checkpoints and segments.
     Bulk,
+    /// The Kafka requests of one client. Only nodes with security settings open it.
+    Relay,
 }
 
 /// The first message on a connection.
@@ -131,6 +135,8 @@ pub enum PeerRequest {
     CrossCheck(Report),
     /// Requests data to repair a segment, from version 3 on. The answers are those to [`PeerRequest::Piece`].
     Repair(RepairRequest),
+    /// Asks the leader to apply the attached change of users. The answer is [`Answer::Noted`].
+    Security,
 }
 
 /// The response to an [`PeerRequest`].

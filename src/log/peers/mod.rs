@@ -5,7 +5,7 @@
 //! ```
 //!
 //! [`frame`] and [`message`] define the wire format, and `handshake` negotiates its version. [`link`] is one
-//! connection. [`client`] sends openraft's calls, and [`server`] handles incoming ones. [`book`] holds address
+//! connection. [`client`] sends openraft's calls, and [`server`] handles incoming ones. [`addresses`] holds address
 //! overrides.
 //!
 //! - Appends are pipelined on their own connection, with a limit in bytes. Heartbeats use a second connection, so they
@@ -22,6 +22,7 @@ mod heartbeat;
 pub mod link;
 pub mod message;
 pub mod payloads;
+pub(crate) mod relay;
 pub mod server;
 
 // The paths of earlier releases.
@@ -48,6 +49,7 @@ use super::raft::lease::Lease;
 use super::raft::types::RaftMetrics;
 use super::sequencer::Raft;
 use crate::os::Instant;
+use crate::tls::PeerTransport;
 use crate::types::{LogIndex, Term};
 use addresses::AddressOverrides;
 use message::{ClusterStatus, Discovered, Members};
@@ -93,7 +95,10 @@ pub struct Peers {
     heartbeats: heartbeat::Heartbeats,
     /// When a refused peer was last logged.
     refusal_logged: Mutex<Option<Instant>>,
-    meters: LogMetrics,
+    meters: PeerMetrics,
+    transport: OnceLock<PeerTransport>,
+    /// Where relayed client connections go.
+    relays: OnceLock<tokio::sync::mpsc::Sender<relay::Relayed>>,
 }
 
 /// What the leader's last heartbeat reported, and when it arrived.
@@ -140,7 +145,7 @@ impl LastHeard {
     }
 }
 
-struct LogMetrics {
+struct PeerMetrics {
     received: Counter,
     sent: Counter,
     errors: Counter,
@@ -170,7 +175,7 @@ impl Peers {
         catch_up: Arc<CatchUp>,
     ) -> Arc<Self> {
         seeds.sort();
-        let meters = LogMetrics {
+        let meters = PeerMetrics {
             received: metrics::counter!("redpanda_rpc_received_bytes", "redpanda_server" => "internal"),
             sent: metrics::counter!("redpanda_rpc_sent_bytes", "redpanda_server" => "internal"),
             errors: metrics::counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "internal"),
@@ -198,7 +203,19 @@ impl Peers {
             heartbeats: heartbeat::Heartbeats::default(),
             refusal_logged: Mutex::default(),
             meters,
+            transport: OnceLock::new(),
+            relays: OnceLock::new(),
         })
+    }
+
+    /// Sets how connections are secured. Call it once, before any connection.
+    pub(super) fn secure(&self, transport: PeerTransport) {
+        let first = self.transport.set(transport).is_ok();
+        assert!(first, "the transport is set before its first use");
+    }
+
+    fn transport(&self) -> &PeerTransport {
+        self.transport.get_or_init(PeerTransport::default)
     }
 
     /// Connects the running Raft node, so that appends and votes are handled. Called once.

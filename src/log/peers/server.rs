@@ -3,6 +3,7 @@
 //! Appends are passed on as a stream: openraft appends the next request while the previous one is being synced, and
 //! responds in order. On heartbeat, control and bulk connections, requests are handled one at a time.
 
+use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use tokio::io::AsyncRead;
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
@@ -21,8 +23,9 @@ use crate::log::cluster::membership::{Change, Membership};
 use crate::log::cross_check::Local;
 use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
-use crate::os::net::{OwnedReadHalf, OwnedWriteHalf, TcpListener, TcpStream, keep_alive};
+use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, keep_alive};
 use crate::os::{Instant, spawn_blocking};
+use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
 use crate::types::Term;
 
 /// How long an append may wait for the segment writer or for disk space. It is below the leader's response timeout.
@@ -51,19 +54,30 @@ pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
         let peers = peers.clone();
         tokio::spawn(async move {
             let _permit = permit;
-            if let Err(error) = connection(stream, &peers).await {
+            if let Err(error) = connection(stream, &address, &peers).await {
                 tracing::debug!(%address, %error, "a peer's connection ended");
             }
         });
     }
 }
 
-async fn connection(stream: TcpStream, peers: &Arc<Peers>) -> io::Result<()> {
-    let _counted = Counted::new(peers);
+/// Secures an accepted connection.
+pub(in crate::log) async fn secure(
+    stream: TcpStream,
+    address: &(dyn Display + Sync),
+    transport: &PeerTransport,
+) -> io::Result<(FrameReader<ReadHalf>, WriteHalf)> {
     stream.set_nodelay(true)?;
     keep_alive(&stream)?;
-    let (reader, mut writer) = stream.into_split();
-    let mut reader = FrameReader::new(reader);
+    let (reader, writer) = stream.into_split();
+    let accepting = transport.accept((Box::new(reader), Box::new(writer)), address);
+    let (reader, writer) = tokio::time::timeout(CONNECT_WITHIN, accepting).await??;
+    Ok((FrameReader::new(reader), writer))
+}
+
+async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &Arc<Peers>) -> io::Result<()> {
+    let _counted = Counted::new(peers);
+    let (mut reader, mut writer) = secure(stream, address, peers.transport()).await?;
     let (hello, caller) = hello_with_capabilities(&mut reader).await?;
     let mine = peers.features.capabilities();
     let agreement = match admit(&hello, caller, mine, peers) {
@@ -83,6 +97,7 @@ async fn connection(stream: TcpStream, peers: &Arc<Peers>) -> io::Result<()> {
         (Class::Append, Some(raft)) => appends(reader, writer, raft, peers).await,
         (Class::Append, None) => Ok(()),
         (Class::Heartbeat, _) => heartbeats(reader, writer, peers).await,
+        (Class::Relay, _) => super::relay::accept(reader, writer, peers).await,
         (Class::Control | Class::Bulk, _) => calls(reader, writer, peers, &mut None).await,
     }
 }
@@ -97,7 +112,7 @@ fn log_refusal(peers: &Peers, from: u64, why: &str) {
 }
 
 /// Responds to one leader's heartbeats, and records when its connection closes.
-async fn heartbeats(reader: FrameReader<OwnedReadHalf>, writer: OwnedWriteHalf, peers: &Arc<Peers>) -> io::Result<()> {
+async fn heartbeats(reader: FrameReader<ReadHalf>, writer: WriteHalf, peers: &Arc<Peers>) -> io::Result<()> {
     let mut led = None;
     let ended = calls(reader, writer, peers, &mut led).await;
     if let Some(term) = led {
@@ -116,7 +131,7 @@ pub async fn hello(reader: &mut FrameReader<OwnedReadHalf>) -> io::Result<Hello>
 
 /// Reads the first frame of a connection, with the caller's capabilities.
 pub(crate) async fn hello_with_capabilities(
-    reader: &mut FrameReader<OwnedReadHalf>,
+    reader: &mut FrameReader<impl AsyncRead + Unpin>,
 ) -> io::Result<(Hello, Capabilities)> {
     let first = tokio::time::timeout(CONNECT_WITHIN, reader.next()).await??;
     let first = first.ok_or(io::ErrorKind::UnexpectedEof)?;
@@ -167,8 +182,8 @@ fn check_hello(hello: &Hello, peers: &Peers) -> Result<(), String> {
 }
 
 async fn appends(
-    reader: FrameReader<OwnedReadHalf>,
-    mut writer: OwnedWriteHalf,
+    reader: FrameReader<ReadHalf>,
+    mut writer: WriteHalf,
     raft: &Raft,
     peers: &Arc<Peers>,
 ) -> io::Result<()> {
@@ -201,7 +216,7 @@ async fn appends(
 }
 
 async fn next_append(
-    reader: &mut FrameReader<OwnedReadHalf>,
+    reader: &mut FrameReader<ReadHalf>,
     peers: &Peers,
 ) -> io::Result<Option<AppendEntriesRequest<TypeConfig>>> {
     // Applied records stay in memory until they are written to segments, so a node that catches up waits for its
@@ -238,8 +253,8 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
 
 /// Handles frames one at a time. Sets `led` to the term of the last append's sender.
 async fn calls(
-    mut reader: FrameReader<OwnedReadHalf>,
-    mut writer: OwnedWriteHalf,
+    mut reader: FrameReader<ReadHalf>,
+    mut writer: WriteHalf,
     peers: &Arc<Peers>,
     led: &mut Option<Term>,
 ) -> io::Result<()> {
@@ -280,7 +295,6 @@ async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest
 
 /// Handles a request, and returns the response with its attachment.
 async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answer, Option<Bytes>) {
-    let _ = attached;
     if let PeerRequest::Piece(want) = ask {
         let segments = peers.catch_up.segments().clone();
         peers.catch_up.giver().give(want.len as usize).await;
@@ -325,6 +339,10 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
                 None => Answer::No("this node is still starting, or stops".to_owned()),
             }
         }
+        PeerRequest::Security => match peers.membership.get().and_then(std::sync::Weak::upgrade) {
+            Some(membership) => crate::log::cluster::users::answer(&membership.transfer.sequencer, &attached).await,
+            None => Answer::No("this node is still starting, or stops".to_owned()),
+        },
         PeerRequest::Removed => {
             peers.note_removed(true);
             Answer::Noted

@@ -72,6 +72,13 @@ impl FileRange {
         sent
     }
 
+    /// Splits off the first `count` bytes, or all if there are fewer.
+    pub(crate) fn split_to(&mut self, count: usize) -> ReadPiece {
+        let first = Self { len: count.min(self.len), ..self.clone() };
+        self.advance(first.len);
+        ReadPiece::File(first)
+    }
+
     fn advance(&mut self, count: usize) {
         self.position += count as u64;
         self.len -= count;

@@ -106,6 +106,7 @@ impl Command {
             | Command::RaiseFeatureLevel(_)
             | Command::RevokeGrants(_)
             | Command::StampedOffsetCommit(..)
+            | Command::Security(_)
             | Command::Group(_) => &[],
         }
     }
@@ -140,6 +141,7 @@ impl Command {
             | Command::RaiseFeatureLevel(_)
             | Command::RevokeGrants(_)
             | Command::StampedOffsetCommit(..)
+            | Command::Security(_)
             | Command::Group(_) => &mut [],
         }
     }

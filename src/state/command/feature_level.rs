@@ -16,7 +16,7 @@ pub struct FeatureLevel(pub u16);
 impl FeatureLevel {
     /// The entry kinds that builds without feature levels can read.
     pub const INITIAL: Self = Self(0);
-    /// Replicated group membership, staging grants, promotion, offset stamps and logged batches on disk.
+    /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs and quotas.
     pub const RESTARTS: Self = Self(1);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::RESTARTS;
@@ -70,6 +70,7 @@ impl Command {
             | Command::RevokeGrants(_)
             | Command::StampedOffsetCommit(..)
             | Command::StampedFused(..)
+            | Command::Security(_)
             | Command::Group(_) => FeatureLevel::RESTARTS,
         }
     }

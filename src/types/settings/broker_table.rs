@@ -200,6 +200,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         "Size at which a transaction is no longer one entry of the log.",
     ),
     setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
+    setting("katomic.txn.principal.bytes.max", Long, None, Any, "Bytes of one principal's open transactions."),
     setting(
         "katomic.txn.staged.bytes.max",
         Long,

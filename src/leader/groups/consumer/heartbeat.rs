@@ -244,12 +244,14 @@ pub(super) fn advance(
 ) -> bool {
     let outdated = changed || group.subscriptions.is_outdated(cx.shared.topic_changes);
     let topics_differ = outdated && group.subscriptions.refresh(machine, cx.shared.topic_changes);
-    if changed || topics_differ {
+    let policy = cx.settings.policy.as_deref();
+    let rights_differ = policy.is_some() && group.subscriptions.acls_changed(machine);
+    if changed || topics_differ || rights_differ {
         group.epoch += 1;
     }
     let assigns = group.assignment_epoch < group.epoch;
     if assigns {
-        group.assign(machine);
+        group.assign(machine, policy);
     }
     let step = group.follow(member_id, owned);
     cx.shared.writes.mark_member(&group.id, member_id);

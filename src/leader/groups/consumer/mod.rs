@@ -31,6 +31,7 @@ use std::sync::Arc;
 use crate::leader::groups::classic::group::GROUP_BYTES;
 use crate::leader::request::MemberRef;
 use crate::state::Machine;
+use crate::types::acl::Policy;
 use crate::types::{Refusal, TopicPartition};
 use assignor::{Assignor, Subscriber};
 use member::{AWAY, Member, Step};
@@ -183,18 +184,24 @@ impl ConsumerGroup {
     }
 
     /// Computes each member's target for the current group epoch.
-    pub(super) fn assign(&mut self, machine: &Machine) {
+    pub(super) fn assign(&mut self, machine: &Machine, policy: Option<&Policy>) {
         let mut subscribers: Vec<Subscriber<'_>> = Vec::with_capacity(self.members.len());
         let mut last: Option<&Member> = None;
         for member in self.members.values() {
-            let like = |last: &&Member| last.topics == member.topics && last.pattern == member.pattern;
+            let sees_alike = |last: &Member| {
+                policy.is_none()
+                    || member.pattern.is_none()
+                    || (&last.client.principal, &last.client.host) == (&member.client.principal, &member.client.host)
+            };
+            let like =
+                |last: &&Member| last.topics == member.topics && last.pattern == member.pattern && sees_alike(last);
             // Members nearly always have the same subscription.
             let same = subscribers.last().filter(|_| last.as_ref().is_some_and(like));
             let topics = same.map(|same| Arc::clone(&same.topics));
             subscribers.push(Subscriber {
                 member_id: &member.id,
                 instance_id: member.instance_id.as_ref(),
-                topics: topics.unwrap_or_else(|| Arc::new(self.subscriptions.of(machine, member))),
+                topics: topics.unwrap_or_else(|| Arc::new(self.subscriptions.of(machine, member, policy))),
                 had: &member.target,
             });
             last = Some(member);

@@ -10,7 +10,10 @@ use super::member::Member;
 use crate::leader::groups::Groups;
 pub use crate::leader::request::consumer_group::TopicPattern;
 use crate::state::Machine;
+use crate::state::security::Who;
 use crate::types::TopicId;
+use crate::types::acl::Operation::Describe;
+use crate::types::acl::{Policy, ResourceType};
 
 impl Groups {
     /// Records that topics were created, grown or deleted. `made` has the names of those that exist. Each group
@@ -43,6 +46,8 @@ pub(in crate::leader) struct Subscriptions {
     /// The topic change counter at the last refresh; `None` before the first. A group converted from the classic
     /// protocol needs a first refresh although no subscription has changed.
     refreshed_at: Option<u64>,
+    /// The count of ACL changes at the last heartbeat.
+    acl_changes: Option<u64>,
 }
 
 impl Subscriptions {
@@ -101,6 +106,12 @@ impl Subscriptions {
         before != self.topics
     }
 
+    /// Returns whether the ACLs may have changed what a pattern matches since the last call.
+    pub(super) fn acls_changed(&mut self, machine: &Machine) -> bool {
+        let changes = Some(machine.security().acls.changes());
+        std::mem::replace(&mut self.acl_changes, changes) != changes && !self.patterns.is_empty()
+    }
+
     /// Returns whether a refresh is needed.
     pub(super) fn is_outdated(&self, changes: u64) -> bool {
         self.refreshed_at != Some(changes)
@@ -117,9 +128,15 @@ impl Subscriptions {
     }
 
     /// Returns one member's subscribed topics, among those known at the last refresh.
-    pub(super) fn of(&self, machine: &Machine, member: &Member) -> BTreeSet<TopicId> {
+    pub(super) fn of(&self, machine: &Machine, member: &Member, policy: Option<&Policy>) -> BTreeSet<TopicId> {
         let followed = member.pattern.as_ref().and_then(|pattern| self.patterns.get(&pattern.text));
-        let names = member.topics.iter().chain(followed.into_iter().flat_map(|followed| &followed.topics));
+        let who = Who { principal: &member.client.principal, host: &member.client.host };
+        let is_visible = |name: &&Arc<str>| {
+            let topic = (ResourceType::Topic, &***name);
+            policy.is_none_or(|policy| policy.audit || machine.security().acls.allows(policy, who, Describe, topic))
+        };
+        let matching = followed.into_iter().flat_map(|followed| &followed.topics).filter(is_visible);
+        let names = member.topics.iter().chain(matching);
         let ids = names.filter_map(|name| Some(machine.topics().named(name)?.id));
         ids.filter(|id| self.topics.contains_key(id)).collect()
     }

@@ -1,0 +1,247 @@
+//! Enforces quotas on the node that a client is connected to (KIP-219).
+//!
+//! Usage is a debt that the quota pays off over time. A response reports the remaining time as `throttle_time_ms`, and
+//! the connection is not read for that long. A request that arrives during a debt has its response delayed, so a
+//! client gains little by opening new connections.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use kafka_protocol::messages::{
+    ApiKey, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ProduceResponse,
+};
+use kafka_protocol::protocol::Decodable;
+use parking_lot::Mutex;
+
+use super::rules::joined;
+use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode};
+use crate::state::security::{Entity, QuotaKind, Quotas};
+use crate::types::TopicId;
+use crate::types::acl::USER_PREFIX;
+
+/// A client that was idle may use this much of its quota at once.
+const BURST: Duration = Duration::from_secs(1);
+/// The longest debt. Less would let one large request exceed a small quota.
+const DEBT_MAX: Duration = Duration::from_secs(3_600);
+/// The longest pause after one response. A longer debt continues after the next one.
+const THROTTLE_MAX: Duration = Duration::from_secs(60);
+/// The longest delay of a response. It is far below the clients' request timeouts.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// The most debts that are kept. Further clients share one debt for each kind of quota.
+const DEBTS_MAX: usize = 20_000;
+
+/// A quota that applies to a request: its kind, the clients that share it, and its rate.
+type Applied = (QuotaKind, Entity, f64);
+
+/// For each quota in use, when its usage is paid off.
+#[derive(Default)]
+struct Debts {
+    paid_at: BTreeMap<(QuotaKind, Entity), Instant>,
+    swept: Option<Instant>,
+}
+
+impl Debts {
+    /// Adds usage, and returns for how long the client is now over its quota.
+    fn charge(&mut self, (kind, entity, rate): &Applied, amount: f64, now: Instant) -> Duration {
+        if self.swept.is_none_or(|at| now >= at + BURST) {
+            self.paid_at.retain(|_, at| *at > now);
+            self.swept = Some(now);
+        }
+        let mut key = (*kind, entity.clone());
+        if self.paid_at.len() >= DEBTS_MAX && !self.paid_at.contains_key(&key) {
+            key.1 = Entity::default();
+        }
+        let paid_at = self.paid_at.entry(key).or_insert(now);
+        let cost = Duration::try_from_secs_f64(amount / rate).unwrap_or(DEBT_MAX).min(DEBT_MAX);
+        *paid_at = ((*paid_at).max(now) + cost).min(now + DEBT_MAX);
+        paid_at.saturating_duration_since(now + BURST)
+    }
+}
+
+/// The node's debts, and the pause of one connection.
+#[derive(Clone, Default)]
+pub(in crate::api) struct Throttle {
+    debts: Arc<Mutex<Debts>>,
+    muted_until: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Throttle {
+    pub fn for_connection(&self) -> Self {
+        Self { debts: self.debts.clone(), muted_until: Arc::default() }
+    }
+
+    /// Returns until when the connection must not be read.
+    pub fn muted_until(&self) -> Option<Instant> {
+        let mut until = self.muted_until.lock();
+        *until = until.filter(|until| *until > Instant::now());
+        *until
+    }
+
+    /// Charges each quota, and returns the longest debt with its kind.
+    fn charge(&self, applied: &[Applied], amount: impl Fn(QuotaKind) -> f64) -> Option<(Duration, QuotaKind)> {
+        let (mut debts, now) = (self.debts.lock(), Instant::now());
+        let debts = applied.iter().map(|quota| (debts.charge(quota, amount(quota.0), now), quota.0));
+        debts.max().filter(|(debt, _)| *debt >= Duration::from_millis(1))
+    }
+
+    /// Charges each quota, and pauses the connection for the longest debt.
+    fn charge_and_mute(&self, applied: &[Applied], amount: impl Fn(QuotaKind) -> f64) -> Option<(Duration, QuotaKind)> {
+        let (debt, kind) = self.charge(applied, amount)?;
+        let (pause, mut until) = (debt.min(THROTTLE_MAX), self.muted_until.lock());
+        *until = (*until).max(Some(Instant::now() + pause));
+        Some((pause, kind))
+    }
+}
+
+/// Serves a request, and charges it to the quotas that apply.
+pub(in crate::api) fn call(
+    api: &Api,
+    quotas: &Quotas,
+    caller: &mut Arc<Caller>,
+    frame: Frame,
+) -> Result<Called, Fault> {
+    let (key, version) = (APIS[frame.row].key, frame.version);
+    let own_kind = match key {
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return api.route(caller, frame),
+        ApiKey::Produce => Some(QuotaKind::Produce),
+        ApiKey::Fetch => Some(QuotaKind::Consume),
+        ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => Some(QuotaKind::Mutation),
+        _ => None,
+    };
+    let (user, client_id) = (caller.principal.strip_prefix(USER_PREFIX).unwrap_or_default(), frame.client_id());
+    let find = |kind| quotas.of(kind, user, client_id).map(|(entity, rate)| (kind, entity, rate));
+    let applied: Vec<Applied> = own_kind.into_iter().chain([QuotaKind::Request]).filter_map(find).collect();
+    if applied.is_empty() {
+        return api.route(caller, frame);
+    }
+    let (throttle, bytes) = (api.throttle.clone(), frame.bytes.len());
+    let partitions = if applied[0].0 == QuotaKind::Mutation { mutations(api, key, &frame).unwrap_or(0) } else { 0 };
+    let began = Instant::now();
+    let delayed_until = throttle.charge(&applied, |_| 0.0).map(|(debt, _)| began + debt.min(DELAY_MAX));
+    let called = api.route(caller, frame)?;
+    let took = began.elapsed();
+    throttle.charge_and_mute(&applied, |kind| match kind {
+        QuotaKind::Produce => bytes as f64,
+        QuotaKind::Consume => 0.0,
+        QuotaKind::Request => took.as_secs_f64() * 100.0,
+        QuotaKind::Mutation => partitions as f64,
+    });
+    // A proxy's response still begins with the tagged fields of the leader's header.
+    let header_bytes = usize::from(called.header_version < key.response_header_version(version));
+    let response = match called.reply {
+        Reply::Silent(_) => return Ok(called),
+        Reply::Now(encoded) => Box::pin(std::future::ready(Some(encoded))),
+        Reply::Later(response) => response,
+    };
+    let reply = Reply::later(async move {
+        if let Some(until) = delayed_until {
+            tokio::time::sleep_until(until.into()).await;
+        }
+        let encoded = response.await?;
+        let bytes = encoded.iter().map(ReadPiece::len).sum::<usize>() as f64;
+        let amount = |kind| if kind == QuotaKind::Consume { bytes } else { 0.0 };
+        let Some((pause, kind)) = throttle.charge_and_mute(&applied, amount) else { return Some(encoded) };
+        metrics::counter!("katomic_quota_throttled_total", "quota" => kind.name()).increment(1);
+        with_throttle_time(encoded, (key, version), header_bytes, pause.as_millis() as i32)
+    });
+    Ok(Called { reply, ..called })
+}
+
+/// Returns how many partitions a request asks to create or to delete.
+fn mutations(api: &Api, key: ApiKey, frame: &Frame) -> Option<usize> {
+    let (mut body, version) = (frame.body()?, frame.version);
+    let topics = api.log.read(|machine| machine.topics().clone());
+    let size = |topic: TopicRef<'_>| match topic {
+        TopicRef::Name(name) => topics.named(name).map(|topic| topic.partitions.len()),
+        TopicRef::Id(id) => topics.get(id).map(|topic| topic.partitions.len()),
+    };
+    let count = |given: i32| usize::try_from(given).unwrap_or(api.settings.default_partitions.unsigned_abs() as usize);
+    Some(match key {
+        ApiKey::CreateTopics => {
+            let request = CreateTopicsRequest::decode(&mut body, version).ok().filter(|of| !of.validate_only)?;
+            let new = request.topics.iter().filter(|of| size(TopicRef::Name(&of.name)).is_none());
+            new.map(|of| count(of.num_partitions).max(of.assignments.len())).sum()
+        }
+        ApiKey::CreatePartitions => {
+            let request = CreatePartitionsRequest::decode(&mut body, version).ok().filter(|of| !of.validate_only)?;
+            let grown = request.topics.iter();
+            grown.filter_map(|of| Some(count(of.count).saturating_sub(size(TopicRef::Name(&of.name))?))).sum()
+        }
+        _ => {
+            let request = DeleteTopicsRequest::decode(&mut body, version).ok()?;
+            let by_either = request.topics.iter().map(|of| match &of.name {
+                Some(name) => TopicRef::Name(name),
+                None => TopicRef::Id(TopicId(of.topic_id.into_bytes())),
+            });
+            request.topic_names.iter().map(|name| TopicRef::Name(name)).chain(by_either).filter_map(size).sum()
+        }
+    })
+}
+
+/// Returns where `throttle_time_ms` is in a response body, if the response has it at a fixed place.
+fn throttle_time_at(key: ApiKey, version: i16) -> Option<usize> {
+    let since = match key {
+        ApiKey::Produce | ApiKey::DescribeQuorum => return None,
+        ApiKey::OffsetDelete => return Some(2),
+        ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
+        ApiKey::ListOffsets | ApiKey::JoinGroup => 2,
+        ApiKey::FindCoordinator | ApiKey::Heartbeat | ApiKey::LeaveGroup | ApiKey::SyncGroup => 1,
+        ApiKey::DescribeGroups | ApiKey::ListGroups => 1,
+        _ => 0,
+    };
+    (version >= since).then_some(0)
+}
+
+/// Writes the throttle time into an encoded response, whose body begins after `header_bytes`.
+fn with_throttle_time(
+    mut encoded: Encoded,
+    (key, version): (ApiKey, i16),
+    header_bytes: usize,
+    ms: i32,
+) -> Option<Encoded> {
+    if key == ApiKey::Produce && version >= 3 {
+        let mut body = joined(encoded)?;
+        let header = body.split_to(header_bytes.min(body.len()));
+        let response = ProduceResponse::decode(&mut body, version).ok()?.with_throttle_time_ms(ms);
+        return Some(std::iter::once(header.into()).chain(encode(&response, version)).collect());
+    }
+    let Some(at) = throttle_time_at(key, version).map(|at| header_bytes + at) else { return Some(encoded) };
+    let mut head = BytesMut::new();
+    for piece in &mut encoded {
+        let ReadPiece::Memory(bytes) = piece else { break };
+        head.extend_from_slice(&bytes.split_to((at + 4 - head.len()).min(bytes.len())));
+    }
+    head.get_mut(at..at + 4)?.copy_from_slice(&ms.to_be_bytes());
+    encoded.insert(0, head.freeze().into());
+    Some(encoded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::security::Name;
+
+    #[test]
+    fn a_burst_is_free_and_the_rest_is_paid_at_the_rate() {
+        let (mut debts, start, ms) = (Debts::default(), Instant::now(), Duration::from_millis);
+        let quota = (QuotaKind::Produce, Entity::default(), 1_000.0);
+        assert_eq!(debts.charge(&quota, 1_000.0, start), ms(0));
+        assert_eq!(debts.charge(&quota, 2_000.0, start), ms(2_000));
+        assert_eq!(debts.charge(&quota, 0.0, start + ms(1_500)), ms(500));
+        assert_eq!(debts.charge(&quota, 1_500.0, start + ms(60_000)), ms(500), "idle time earns one burst only");
+        assert_eq!(debts.charge(&quota, f64::MAX, start + ms(60_000)), DEBT_MAX - BURST);
+    }
+
+    #[test]
+    fn ever_new_client_ids_take_bounded_memory() {
+        let (mut debts, now) = (Debts::default(), Instant::now());
+        let of =
+            |id: usize| (QuotaKind::Produce, Entity { user: None, client: Some(Name::Exact(id.to_string())) }, 1.0);
+        let last = (0..DEBTS_MAX + 5).map(|id| debts.charge(&of(id), 1.0, now)).max();
+        assert_eq!((debts.paid_at.len(), last), (DEBTS_MAX + 1, Some(Duration::from_secs(4))));
+        debts.charge(&of(0), 0.0, now + Duration::from_secs(10));
+        assert_eq!(debts.paid_at.len(), 1);
+    }
+}

@@ -1,0 +1,139 @@
+//! The login and TLS flags of the commands that talk to a node. They hold for the whole process.
+
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use clap::{ArgMatches, Args, FromArgMatches};
+
+use crate::config::boolean;
+use crate::config::security::Mechanism;
+use crate::tls::client::ClientFiles;
+
+/// The commands that use a Kafka port.
+const KAFKA_COMMANDS: [&str; 7] = ["topic", "group", "txn", "bench", "user", "acl", "quota"];
+/// The commands that use the admin port, whose TLS has variables of its own.
+const ADMIN_COMMANDS: [&str; 3] = ["cluster", "health", "top"];
+const ADMIN_VARIABLES: [(&str, &str); 4] = [
+    ("tls", "KATOMIC_ADMIN_TLS"),
+    ("tls_ca", "KATOMIC_ADMIN_TLS_CA"),
+    ("tls_cert", "KATOMIC_ADMIN_TLS_CERT"),
+    ("tls_key", "KATOMIC_ADMIN_TLS_KEY"),
+];
+
+static LOGIN: OnceLock<Login> = OnceLock::new();
+
+// A doc comment here would replace the help text of each command.
+#[derive(Args, Clone, Default)]
+#[command(next_help_heading = "Login and TLS")]
+pub(super) struct Login {
+    /// Log in as this user.
+    #[arg(long, global = true, env = "KATOMIC_USER")]
+    pub user: Option<String>,
+    /// The user's password, or the token for OAUTHBEARER. Other users of this machine can see a flag, but not the
+    /// variable.
+    #[arg(long, global = true, env = "KATOMIC_PASSWORD", hide_env_values = true, allow_hyphen_values = true)]
+    pub password: Option<String>,
+    /// SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER [default: SCRAM-SHA-256]
+    #[arg(long, global = true, env = "KATOMIC_SASL_MECHANISM", value_name = "NAME")]
+    sasl_mechanism: Option<String>,
+    /// Use TLS. Each of the next three flags implies it.
+    #[arg(long, global = true, env = "KATOMIC_TLS", value_parser = parse_flag, num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_name = "true|false")]
+    tls: Option<bool>,
+    /// PEM file of the authorities to trust [default: the system's]
+    #[arg(long, global = true, env = "KATOMIC_TLS_CA", value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// PEM file of this client's certificate chain, for mutual TLS.
+    #[arg(long, global = true, env = "KATOMIC_TLS_CERT", value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+    /// PEM file of its private key [default: --tls-cert]
+    #[arg(long, global = true, env = "KATOMIC_TLS_KEY", value_name = "FILE")]
+    tls_key: Option<PathBuf>,
+    /// The same as in rpk: user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, tls.key; admin.tls.… for the
+    /// admin port.
+    #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
+    options: Vec<String>,
+}
+
+fn parse_flag(value: &str) -> Result<bool, &'static str> {
+    if value.trim().is_empty() { Ok(false) } else { boolean::parse(value).ok_or("expected true or false") }
+}
+
+/// Adds the flags to the commands that talk to a node.
+pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
+    for name in KAFKA_COMMANDS {
+        line = line.mut_subcommand(name, Login::augment_args);
+    }
+    for name in ADMIN_COMMANDS {
+        let own_variable = |command: clap::Command, (flag, variable)| command.mut_arg(flag, |flag| flag.env(variable));
+        line = line.mut_subcommand(name, |command| {
+            ADMIN_VARIABLES.into_iter().fold(Login::augment_args(command), own_variable)
+        });
+    }
+    line
+}
+
+/// Takes the flags of the command that runs.
+pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
+    let Some((name, matches)) = matches.subcommand() else { return Ok(()) };
+    let is_admin = ADMIN_COMMANDS.contains(&name);
+    if !is_admin && !KAFKA_COMMANDS.contains(&name) {
+        return Ok(());
+    }
+    let mut login = Login::from_arg_matches(matches).map_err(|error| error.to_string())?;
+    for option in std::mem::take(&mut login.options) {
+        login.apply(&option, is_admin)?;
+    }
+    for text in [&mut login.user, &mut login.password, &mut login.sasl_mechanism] {
+        text.take_if(|text| text.is_empty());
+    }
+    if login.tls_key.is_some() && login.tls_cert.is_none() {
+        return Err("--tls-key needs --tls-cert".to_owned());
+    }
+    login.mechanism()?;
+    LOGIN.set(login).map_err(|_| "the login flags were read twice".to_owned())
+}
+
+/// Returns the flags of this process.
+pub(super) fn get() -> &'static Login {
+    LOGIN.get_or_init(Login::default)
+}
+
+impl Login {
+    /// Applies one of rpk's options. As in rpk, `tls.…` is for the Kafka port and `admin.tls.…` for the admin port.
+    fn apply(&mut self, option: &str, is_admin: bool) -> Result<(), String> {
+        let (key, value) = option.split_once('=').ok_or("-X takes KEY=VALUE")?;
+        let is_for_this_port = key.starts_with("admin.") == is_admin;
+        match key.strip_prefix("admin.").filter(|rest| rest.starts_with("tls.")).unwrap_or(key) {
+            "user" => self.user = Some(value.into()),
+            "pass" => self.password = Some(value.into()),
+            "sasl.mechanism" => self.sasl_mechanism = Some(value.into()),
+            "tls.enabled" | "tls.ca" | "tls.cert" | "tls.key" if !is_for_this_port => {}
+            "tls.enabled" => self.tls = Some(parse_flag(value).map_err(|expected| format!("-X {key}: {expected}"))?),
+            "tls.ca" => self.tls_ca = Some(value.into()),
+            "tls.cert" => self.tls_cert = Some(value.into()),
+            "tls.key" => self.tls_key = Some(value.into()),
+            _ => return Err(format!("-X {key} is not supported; see --help")),
+        }
+        Ok(())
+    }
+
+    /// Returns the SASL mechanism, or `None` if the flags ask for no login.
+    pub fn mechanism(&self) -> Result<Option<Mechanism>, String> {
+        let name = self.sasl_mechanism.as_deref().unwrap_or(Mechanism::ALL[0].0);
+        let known = Mechanism::ALL.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.trim()));
+        let mechanism = known.ok_or_else(|| format!("unknown SASL mechanism {name}"))?.1;
+        match (&self.user, &self.password) {
+            (None, None) if self.sasl_mechanism.is_none() => Ok(None),
+            (user, Some(_)) if user.is_some() || mechanism == Mechanism::OAuthBearer => Ok(Some(mechanism)),
+            _ => Err("a login needs both --user and --password, or KATOMIC_USER and KATOMIC_PASSWORD".to_owned()),
+        }
+    }
+
+    /// Returns the files for TLS, or `None` if the flags ask for none.
+    pub fn tls(&self) -> Option<ClientFiles<'_>> {
+        let identity = self.tls_cert.as_deref().map(|chain| (chain, self.tls_key.as_deref().unwrap_or(chain)));
+        let files = ClientFiles { truststore: self.tls_ca.as_deref(), identity };
+        self.tls.unwrap_or(files.truststore.is_some() || identity.is_some()).then_some(files)
+    }
+}

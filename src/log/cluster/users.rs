@@ -1,0 +1,61 @@
+//! Changes of users that a node makes itself, for the admin API and for the first user. Any node can make them: a
+//! follower passes the change to the leader.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::leader::request::{Caller, Request, Response};
+use crate::log::entry::Node;
+use crate::log::peers::link::Link;
+use crate::log::peers::message::{Answer, Class, PeerRequest};
+use crate::log::sequencer::Sequencer;
+use crate::log::{Handling, Log};
+use crate::state::security::SecurityChange;
+use crate::types::Refusal;
+
+/// Why the leader refuses users, ACLs and quotas at feature level 0.
+pub(crate) const SECURITY_NEEDS_UPGRADE: &str =
+    "Users, ACLs and quotas need feature level 1: upgrade every node, and do not set katomic.feature.level.max=0.";
+
+const CHANGE_WITHIN: Duration = Duration::from_secs(10);
+
+async fn change_here(sequencer: &std::sync::Arc<Sequencer>, change: SecurityChange) -> Result<(), String> {
+    let handling = Handling { within: Some(CHANGE_WITHIN), ..Handling::default() };
+    match sequencer.submit(&Caller::this_node(), Request::Security(change), handling).await {
+        Ok(Response::Done) => Ok(()),
+        Ok(Response::Refused(Refusal::PolicyViolation)) => Err(SECURITY_NEEDS_UPGRADE.to_owned()),
+        Ok(Response::Refused(refusal)) => Err(refusal.to_string()),
+        Ok(_) | Err(_) => Err("the leader has changed".to_owned()),
+    }
+}
+
+/// Handles [`PeerRequest::Security`].
+pub(in crate::log) async fn answer(sequencer: &std::sync::Arc<Sequencer>, attached: &Bytes) -> Answer {
+    match postcard::from_bytes(attached) {
+        Ok(change) => change_here(sequencer, change).await.map_or_else(Answer::No, |()| Answer::Noted),
+        Err(error) => Answer::No(error.to_string()),
+    }
+}
+
+impl Log {
+    /// Has the leader apply a validated change. After an error, the change may still take effect.
+    pub(crate) async fn change_security(&self, change: SecurityChange) -> Result<(), String> {
+        let status = self.status();
+        let leader = status.leader.ok_or("the cluster has no leader")?;
+        if leader == status.node_id {
+            return change_here(&self.node.sequencer, change).await;
+        }
+        let attached = postcard::to_stdvec(&change).map_err(|error| error.to_string())?;
+        let asking = async {
+            let mut link = Link::to(self.node.peers.clone(), leader, &Node::default(), Class::Control).await?;
+            link.ask(&PeerRequest::Security, Some(attached.into()), 2 * CHANGE_WITHIN).await
+        };
+        match asking.await {
+            Ok((Answer::Noted, _)) => Ok(()),
+            Ok((Answer::No(why), _)) => Err(why),
+            Ok(_) => Err(format!("the leader, node {leader}, sent an unexpected response")),
+            Err(error) => Err(format!("the leader, node {leader}: {error}")),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Connections on the peer port that carry a client's Kafka requests, together with its principal and host.
+//!
+//! A Kafka port believes no claimed principal. A peer does, because it is trusted with the whole log anyway. After the
+//! handshake and one `RELAY` frame with its response, the stream holds Kafka's frames.
+
+use std::io;
+
+use tokio::sync::mpsc;
+
+use super::frame::{self, FrameReader};
+use super::link::{Link, expect};
+use super::message::{self, Class};
+use super::{ANSWER_WITHIN, Peers};
+use crate::leader::request::Caller;
+use crate::log::entry::Node;
+use crate::log::{Log, Member};
+use crate::tls::{ReadHalf, WriteHalf};
+
+/// The most relayed connections that wait to be served.
+const WAITING_MAX: usize = 1_024;
+
+/// A connection that another node has opened for one of its clients.
+pub(crate) struct Relayed {
+    pub principal: String,
+    pub host: String,
+    pub halves: (ReadHalf, WriteHalf),
+}
+
+/// Hands an incoming connection over to whoever serves clients.
+pub(super) async fn accept(mut reader: FrameReader<ReadHalf>, mut writer: WriteHalf, peers: &Peers) -> io::Result<()> {
+    let first = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
+    expect(&first, message::RELAY)?;
+    let ((principal, host), _) = message::decode(first.body).map_err(io::Error::other)?;
+    let place = peers.relays.get().and_then(|relays| relays.try_reserve().ok());
+    let place = place.ok_or_else(|| io::Error::other("this node serves no clients now"))?;
+    frame::write(&mut writer, message::ANSWER, first.id, &[]).await?;
+    place.send(Relayed { principal, host, halves: (reader.into_inner(), writer) });
+    Ok(())
+}
+
+impl Log {
+    /// Returns the connections that other nodes relay to this one. Call it once.
+    pub(crate) fn relayed_connections(&self) -> mpsc::Receiver<Relayed> {
+        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let first = self.node.peers.relays.set(sender).is_ok();
+        assert!(first, "relayed connections have one receiver");
+        receiver
+    }
+
+    /// Opens a connection on which `to` serves Kafka requests as those of `caller`.
+    pub(crate) async fn relay(&self, to: &Member, caller: &Caller) -> io::Result<(ReadHalf, WriteHalf)> {
+        let node = Node { rpc: to.rpc.clone(), ..Node::default() };
+        let mut link = Link::to(self.node.peers.clone(), to.node_id, &node, Class::Relay).await?;
+        let client = message::encode(&(&*caller.principal, &*caller.host), None);
+        expect(&link.exchange(message::RELAY, &client, ANSWER_WITHIN).await?, message::ANSWER)?;
+        Ok(link.into_halves())
+    }
+}

@@ -1,0 +1,92 @@
+//! The limits on new connections: `max.connections.per.ip` and `max.connection.creation.rate`.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// After a quiet time, the connections of this long are accepted at once.
+const BURST: Duration = Duration::from_secs(1);
+
+type Counts = Arc<Mutex<HashMap<IpAddr, u64>>>;
+
+/// Decides which connections are accepted, and when.
+#[derive(Debug, Default)]
+pub struct Admission {
+    per_address_max: Option<u64>,
+    /// The average time between two connections.
+    interval: Option<Duration>,
+    open: Counts,
+    /// When the connections so far are paid off at the allowed rate.
+    paid_at: Option<Instant>,
+}
+
+/// Counts one connection of an address until it is dropped.
+pub struct Slot(Option<(Counts, IpAddr)>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let Some((open, address)) = &self.0 else { return };
+        let mut open = open.lock();
+        if let Some(count) = open.remove(address).filter(|count| *count > 1) {
+            open.insert(*address, count - 1);
+        }
+    }
+}
+
+impl Admission {
+    pub fn new(per_address_max: Option<u64>, per_second_max: Option<u64>) -> Self {
+        let interval = per_second_max.map(|rate| Duration::from_secs_f64(1.0 / rate.max(1) as f64));
+        Self { per_address_max, interval, ..Self::default() }
+    }
+
+    /// Waits until the rate allows another connection. Clients wait in the listen backlog meanwhile.
+    pub async fn ready(&self) {
+        if let Some(at) = self.paid_at.and_then(|at| at.checked_sub(BURST)).filter(|at| *at > Instant::now()) {
+            tokio::time::sleep_until(at).await;
+        }
+    }
+
+    /// Counts a connection. Returns `None` if its address has too many.
+    pub fn admit(&mut self, address: IpAddr) -> Option<Slot> {
+        let mut slot = Slot(None);
+        if let Some(max) = self.per_address_max {
+            let mut open = self.open.lock();
+            let count = open.entry(address).or_default();
+            *count = Some(*count + 1).filter(|count| *count <= max)?;
+            slot.0 = Some((self.open.clone(), address));
+        }
+        let now = Instant::now();
+        self.paid_at = self.interval.map(|interval| self.paid_at.map_or(now, |at| at.max(now)) + interval);
+        Some(slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_gets_its_slots_back() {
+        let (mut admission, [one, other]) = (Admission::new(Some(2), None), [[1; 4], [2; 4]].map(IpAddr::from));
+        let mut slots = vec![admission.admit(one).unwrap(), admission.admit(one).unwrap()];
+        assert!(admission.admit(one).is_none() && admission.admit(other).is_some());
+        slots.pop();
+        assert!(admission.admit(one).is_some());
+        slots.clear();
+        assert!(admission.open.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_beyond_a_burst_come_at_the_rate() {
+        let (mut admission, start) = (Admission::new(None, Some(10)), Instant::now());
+        for _ in 0..41 {
+            admission.ready().await;
+            assert!(admission.admit([1; 4].into()).is_some());
+        }
+        assert_eq!(start.elapsed().as_secs(), 3);
+    }
+}

@@ -1,0 +1,184 @@
+//! OAUTHBEARER (RFC 7628) with signed JSON Web Tokens. A token needs a valid signature, `exp`, `iss` and `aud`.
+//!
+//! The issuer's keys are fetched by the first login that needs them, so a node starts while the issuer is down. They
+//! are fetched again when they are old, or when a token names an unknown key. If that fails, the old keys stay.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
+use jsonwebtoken::{DecodingKey, Validation};
+use parking_lot::Mutex;
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use super::{OTHER_IDENTITY, scram};
+use crate::config::security::{KeySource, OAuthSettings};
+use crate::tls::client::ClientFiles;
+
+/// The shortest time between two fetches, because anyone can send a token that names an unknown key.
+const FETCH_EVERY_MIN: Duration = Duration::from_secs(5);
+const FETCH_WITHIN: Duration = Duration::from_secs(3);
+const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+const MALFORMED: &str = "the OAUTHBEARER message is malformed";
+
+/// Why a token is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TokenError {
+    Invalid(&'static str),
+    /// The issuer's keys could not be fetched yet, so the token may be valid.
+    NoKeys,
+}
+
+/// An accepted token.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Accepted {
+    pub user: String,
+    /// How much longer it is valid, including the tolerated clock skew.
+    pub lifetime: Duration,
+}
+
+/// The issuer's name and public keys.
+struct Keys {
+    issuer: String,
+    keys: Vec<(Option<String>, DecodingKey)>,
+}
+
+/// Validates the tokens of one issuer.
+pub(crate) struct Validator {
+    settings: OAuthSettings,
+    keys: Mutex<Option<(Instant, Arc<Keys>)>>,
+    /// When the last fetch ended. It is locked during a fetch.
+    fetched: Arc<tokio::sync::Mutex<Option<Instant>>>,
+}
+
+impl Validator {
+    /// Creates the validator, and checks the files that it names.
+    pub fn new(settings: OAuthSettings) -> Result<Self, String> {
+        let keys = match &settings.keys {
+            KeySource::File(_) => Some((Instant::now(), Arc::new(fetch(&settings)?))),
+            KeySource::Url(_) | KeySource::Discovery(_) => agent(&settings).map(|_| None)?,
+        };
+        Ok(Self { settings, keys: Mutex::new(keys), fetched: Arc::default() })
+    }
+
+    /// Validates the client's message.
+    pub async fn validate(self: &Arc<Self>, message: &[u8]) -> Result<Accepted, TokenError> {
+        use TokenError::Invalid;
+        let (acts_as, token) = parse(message).ok_or(Invalid(MALFORMED))?;
+        let header =
+            jsonwebtoken::decode_header(token.as_bytes()).map_err(|_| Invalid("the token is no signed JWT"))?;
+        let keys = self.keys_for(header.kid.as_ref()).await.ok_or(TokenError::NoKeys)?;
+        let named = |(id, _): &&(Option<String>, DecodingKey)| *id == header.kid || header.kid.is_none();
+        let key = keys.keys.iter().filter(named).find(|(_, key)| key.family() == header.alg.family());
+        let (_, key) = key.ok_or(Invalid("the issuer has no such key"))?;
+        let mut validation = Validation::new(header.alg);
+        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+        validation.set_issuer(&[&keys.issuer]);
+        validation.set_audience(&self.settings.audiences);
+        (validation.leeway, validation.validate_nbf) = (self.settings.clock_skew_seconds, true);
+        let claims = jsonwebtoken::decode::<Value>(token.as_bytes(), key, &validation);
+        let claims = claims.map_err(|error| Invalid(reason(error.kind())))?.claims;
+        let claim = &self.settings.claim;
+        let user = claims.get(claim).unwrap_or_else(|| claim.split('.').fold(&claims, |value, part| &value[part]));
+        let user = user.as_str().filter(|user| !user.trim().is_empty()).ok_or(Invalid("the token names no user"))?;
+        if acts_as.is_some_and(|acts_as| acts_as != user) {
+            return Err(Invalid(OTHER_IDENTITY));
+        }
+        let end = (claims["exp"].as_f64().unwrap_or(0.0) as u64).saturating_add(validation.leeway);
+        let lifetime = Duration::from_secs(end.saturating_sub(jsonwebtoken::get_current_timestamp()).max(1));
+        Ok(Accepted { user: user.to_owned(), lifetime })
+    }
+
+    /// Returns the keys, after fetching them if they are old or lack this one.
+    async fn keys_for(self: &Arc<Self>, id: Option<&String>) -> Option<Arc<Keys>> {
+        let current = || self.keys.lock().clone();
+        let has_key = |keys: &Keys| id.is_none() || keys.keys.iter().any(|(known, _)| known.as_ref() == id);
+        if !current().is_some_and(|(at, keys)| at.elapsed() < self.settings.refresh && has_key(&keys)) {
+            let (mut fetched, this) = (self.fetched.clone().lock_owned().await, self.clone());
+            if fetched.is_none_or(|at| at.elapsed() >= FETCH_EVERY_MIN.min(self.settings.refresh)) {
+                let refresh = move || {
+                    match fetch(&this.settings) {
+                        Ok(keys) => *this.keys.lock() = Some((Instant::now(), Arc::new(keys))),
+                        Err(error) => tracing::warn!(error, "cannot fetch the token issuer's keys"),
+                    }
+                    *fetched = Some(Instant::now());
+                };
+                tokio::task::spawn_blocking(refresh).await.ok()?;
+            }
+        }
+        current().map(|(_, keys)| keys)
+    }
+}
+
+/// Returns the authorization id and the token of a client's message. Extensions (KIP-342) are ignored.
+fn parse(message: &[u8]) -> Option<(Option<String>, Zeroizing<String>)> {
+    let mut parts = std::str::from_utf8(message).ok()?.strip_suffix("\u{1}\u{1}")?.split('\u{1}');
+    let acts_as = match parts.next()?.strip_prefix("n,")?.strip_suffix(',')? {
+        "" => None,
+        named => Some(scram::unescape(named.strip_prefix("a=")?).ok()?),
+    };
+    let (scheme, token) = parts.find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+    let is_valid = scheme.eq_ignore_ascii_case("bearer") && token.len() <= TOKEN_BYTES_MAX;
+    is_valid.then(|| (acts_as, Zeroizing::new(token.trim().to_owned())))
+}
+
+/// Returns a reason without the library's text, which can quote the token.
+fn reason(error: &ErrorKind) -> &'static str {
+    match error {
+        ErrorKind::ExpiredSignature => "the token has expired",
+        ErrorKind::ImmatureSignature => "the token is not valid yet",
+        ErrorKind::InvalidIssuer => "the token is of another issuer",
+        ErrorKind::InvalidAudience => "the token is for another audience",
+        ErrorKind::MissingRequiredClaim(_) => "the token lacks exp, iss or aud",
+        ErrorKind::InvalidSignature => "the token's signature is wrong",
+        _ => "the token is malformed",
+    }
+}
+
+fn agent(settings: &OAuthSettings) -> Result<ureq::Agent, String> {
+    let tls = ClientFiles { truststore: settings.truststore.as_deref(), identity: None }.for_http()?;
+    // A redirect could lead from HTTPS to HTTP.
+    Ok(ureq::Agent::config_builder().tls_config(tls).max_redirects(0).timeout_global(Some(FETCH_WITHIN)).build().into())
+}
+
+fn get(settings: &OAuthSettings, url: &str) -> Result<Value, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("{url}: {error}");
+    let mut response = agent(settings)?.get(url).call().map_err(|error| failed(&error))?;
+    let body = response.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec();
+    serde_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))
+}
+
+/// Reads the key set. Blocks.
+fn fetch(settings: &OAuthSettings) -> Result<Keys, String> {
+    let mut issuer = settings.issuer.clone();
+    let set = match &settings.keys {
+        KeySource::File(path) => {
+            let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let set = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+            set.map_err(|error| format!("{}: {error}", path.display()))?
+        }
+        KeySource::Url(url) => get(settings, url)?,
+        KeySource::Discovery(url) => {
+            let document = get(settings, url)?;
+            issuer = issuer.or_else(|| document["issuer"].as_str().map(str::to_owned));
+            let is_as_safe = |keys: &&str| keys.starts_with("https://") || url.starts_with("http://");
+            let keys = document["jwks_uri"].as_str().filter(is_as_safe);
+            get(settings, keys.ok_or_else(|| format!("{url} names no https: jwks_uri"))?)?
+        }
+    };
+    // A shared secret in a published set would let everyone sign.
+    let signs = |key: &Jwk| {
+        !matches!(key.algorithm, AlgorithmParameters::OctetKey(_))
+            && key.common.public_key_use.as_ref().is_none_or(|usage| *usage == PublicKeyUse::Signature)
+    };
+    let known = set["keys"].as_array().into_iter().flatten().filter_map(|key| serde_json::from_value(key.clone()).ok());
+    let usable = |key: Jwk| Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?));
+    let keys: Vec<_> = known.filter(signs).filter_map(usable).collect();
+    if keys.is_empty() {
+        return Err("the key set has no public key for signatures".to_owned());
+    }
+    Ok(Keys { issuer: issuer.ok_or("the discovery document names no issuer")?, keys })
+}

@@ -1,0 +1,154 @@
+//! Tests of the mechanisms: RFC 7677's example, the deviations that are accepted, and tokens of a local issuer.
+
+use std::io::{Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use serde_json::{Value, json};
+
+use super::oauth::{TokenError, Validator};
+use super::scram::{self, Client, ClientFirst};
+use super::*;
+use crate::config::security::{KeySource, OAuthSettings};
+use crate::types::acl::ScramHash::{self, Sha256};
+
+#[test]
+fn scram_follows_the_example_of_rfc_7677() {
+    let salt = BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
+    let credential = scram::credential(Sha256, &scram::salted_password(Sha256, b"pencil", &salt, 4096), &salt, 4096);
+    let client = Client::new(Sha256, "user", "rOprNGfwEbeRWgbNEkqO".into());
+    let first = ClientFirst::parse(client.first().as_bytes()).unwrap();
+    let challenge = first.challenge(Sha256, credential, "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");
+    let (last, expected) = client.answer(challenge.message.as_bytes(), b"pencil").unwrap();
+    assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{last}");
+    assert_eq!(expected, "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    assert_eq!(challenge.verify(last.as_bytes()), Ok(expected));
+}
+
+#[test]
+fn scram_accepts_the_right_password_with_exactly_two_forms_of_nonce() {
+    for hash in ScramHash::ALL.iter().copied() {
+        let client = Client::new(hash, "a=b,c", "CLIENT".into());
+        let logs_in = |credential, password: &str, nonce| {
+            let challenge =
+                ClientFirst::parse(client.first().as_bytes()).unwrap().challenge(hash, credential, "SERVER");
+            assert_eq!(challenge.first.user, "a=b,c");
+            let (last, _) = client.answer_with(challenge.message.as_bytes(), password.as_bytes(), nonce).unwrap();
+            challenge.verify(last.as_bytes()).is_ok()
+        };
+        let stored = scram::new_credential(hash, "pä ss".as_bytes());
+        let nonces = ["CLIENTSERVER", "CLIENTCLIENTSERVER", "xCLIENTSERVER", "CLIENTSERVERx", "CLIENT", "SERVER"];
+        let results = nonces.map(|nonce| logs_in(stored.clone(), "pä ss", nonce));
+        assert_eq!(results, [true, true, false, false, false, false]);
+        assert!(!logs_in(stored.clone(), "other", nonces[0]) && !logs_in(scram::decoy(hash, "", "x"), "", nonces[0]));
+        let credentials = [(hash, stored)].into();
+        assert!(scram::is_password(Some(&credentials), "pä ss".as_bytes()));
+        assert!(!scram::is_password(Some(&credentials), b"") && !scram::is_password(None, b""));
+    }
+}
+
+#[test]
+fn a_client_cannot_act_as_another_user() {
+    assert_eq!(parse_plain(b"ann\0ann\0pw").unwrap().0, "ann");
+    assert_eq!(parse_plain(b"admin\0ann\0pw").unwrap_err(), OTHER_IDENTITY);
+    assert!(ClientFirst::parse(b"n,a=ann,n=ann,r=x").is_ok());
+    for refused in ["n,a=admin,n=ann,r=x", "p=tls-unique,,n=ann,r=x", "n,,n=a=b,r=x", "n,,n=ann,r=x,tokenauth=true"] {
+        assert!(ClientFirst::parse(refused.as_bytes()).is_err(), "{refused}");
+    }
+}
+
+/// A signing key with its id.
+struct Signer(&'static str, EncodingKey);
+
+impl Signer {
+    fn new(id: &'static str) -> Self {
+        Self(id, EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der()))
+    }
+
+    fn key_set(&self) -> Value {
+        let mut key = Jwk::from_encoding_key(&self.1, Algorithm::ES256).unwrap();
+        key.common.key_id = Some(self.0.into());
+        json!({ "keys": [{ "kty": "unknown" }, { "kty": "oct", "kid": "shared", "k": "c2VjcmV0" }, key] })
+    }
+
+    /// Returns a client's message with a valid token, but for `changes`. A null removes the claim.
+    fn message(&self, changes: &Value) -> Vec<u8> {
+        let exp = jsonwebtoken::get_current_timestamp() + 600;
+        let mut claims = json!({ "iss": "issuer", "aud": ["other", "katomic"], "exp": exp, "user": { "name": "ann" } });
+        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+        let algorithm = if self.0 == "shared" { Algorithm::HS256 } else { Algorithm::ES256 };
+        let header = Header { kid: Some(self.0.into()), ..Header::new(algorithm) };
+        format!("n,,\x01auth=Bearer {}\x01\x01", jsonwebtoken::encode(&header, &claims, &self.1).unwrap()).into()
+    }
+}
+
+fn validator(keys: KeySource, issuer: Option<&str>) -> Arc<Validator> {
+    let settings = OAuthSettings {
+        keys,
+        truststore: None,
+        refresh: Duration::from_nanos(1),
+        issuer: issuer.map(str::to_owned),
+        audiences: vec!["katomic".into()],
+        claim: "user.name".into(),
+        clock_skew_seconds: 30,
+    };
+    Arc::new(Validator::new(settings).unwrap())
+}
+
+#[tokio::test]
+async fn a_token_needs_signature_expiry_issuer_and_audience() {
+    let (signer, file) = (Signer::new("one"), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&file, signer.key_set().to_string()).unwrap();
+    let validator = validator(KeySource::File(file.path().into()), Some("issuer"));
+    let good = signer.message(&json!({}));
+    let accepted = validator.validate(&good).await.unwrap();
+    assert!(accepted.user == "ann" && (600..=630).contains(&accepted.lifetime.as_secs()), "{accepted:?}");
+    let changed = [
+        json!({ "exp": null }),
+        json!({ "iss": null }),
+        json!({ "aud": null }),
+        json!({ "user": null }),
+        json!({ "exp": 1 }),
+        json!({ "exp": "never" }),
+        json!({ "iss": "other" }),
+        json!({ "iss": 5 }),
+        json!({ "aud": "other" }),
+        json!({ "aud": 5 }),
+        json!({ "nbf": u32::MAX }),
+    ];
+    let mut bad: Vec<_> = changed.iter().map(|changes| signer.message(changes)).collect();
+    bad.push(Signer::new("one").message(&json!({})));
+    bad.push(Signer("shared", EncodingKey::from_secret(b"secret")).message(&json!({})));
+    bad.push([b"n,a=admin", &good[2..]].concat());
+    let payload = String::from_utf8_lossy(&good).split('.').nth(1).unwrap().to_owned();
+    bad.push(format!("n,,\x01auth=Bearer eyJhbGciOiJub25lIn0.{payload}.\x01\x01").into());
+    for (at, message) in bad.iter().enumerate() {
+        assert!(matches!(validator.validate(message).await, Err(TokenError::Invalid(_))), "case {at}");
+    }
+}
+
+#[tokio::test]
+async fn keys_are_fetched_when_needed_and_outlive_their_issuer() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (url, old, new) = (format!("http://{}", listener.local_addr().unwrap()), Signer::new("a"), Signer::new("b"));
+    let discovery = json!({ "issuer": "issuer", "jwks_uri": format!("{url}/keys") });
+    let documents = [json!("starting"), discovery.clone(), old.key_set(), discovery, new.key_set()];
+    let issuer = std::thread::spawn(move || {
+        for document in documents {
+            let mut stream = listener.accept().unwrap().0;
+            assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
+            write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{document}").unwrap();
+        }
+    });
+    let validator = validator(KeySource::Discovery(url), None);
+    let (old, new) = (old.message(&json!({})), new.message(&json!({})));
+    assert_eq!(validator.validate(&old).await, Err(TokenError::NoKeys));
+    assert!(validator.validate(&old).await.is_ok() && validator.validate(&new).await.is_ok());
+    issuer.join().unwrap();
+    assert!(validator.validate(&new).await.is_ok() && validator.validate(&old).await.is_err());
+}

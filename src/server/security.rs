@@ -1,0 +1,144 @@
+//! Opens the files that the security settings name, keeps the certificates current, and creates the first user.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zeroize::Zeroizing;
+
+use crate::admin::AdminSecurity;
+use crate::api::security::Guard;
+use crate::api::security::login::Authenticator;
+use crate::config::Config;
+use crate::config::security::{Security, TlsSettings};
+use crate::log::Log;
+use crate::sasl::scram;
+use crate::state::security::{NAME_BYTES_MAX, SecurityChange, UserChange};
+use crate::tls::{PeerTransport, Tls};
+use crate::types::acl::ScramHash;
+
+const FIRST_USER: &str = "RP_BOOTSTRAP_USER";
+const REFRESH_EVERY: Duration = Duration::from_secs(10);
+const FIRST_USER_POLL: Duration = Duration::from_millis(100);
+/// After this many failed attempts to create the first user, the reason is logged.
+const FIRST_USER_LOG_EVERY: u32 = 100;
+
+/// The TLS and SASL side of one Kafka listener.
+pub(super) type Secured = (Option<Arc<Tls>>, Option<Arc<Authenticator>>);
+
+/// The node's security, ready for use.
+pub(super) struct Opened {
+    pub settings: Security,
+    /// In the order of the configuration's listeners.
+    pub listeners: Vec<Secured>,
+    pub admin: AdminSecurity,
+    pub peers: PeerTransport,
+    pub guard: Guard,
+    certificates: Vec<Arc<Tls>>,
+    first_user: Option<UserChange>,
+}
+
+impl Opened {
+    /// Reads and checks all files, so that a mistake stops the start.
+    pub fn open(config: &Config) -> Result<Self, String> {
+        let settings = Security::of(config).map_err(|error| error.to_string())?;
+        let variable = std::env::var_os(FIRST_USER).map(|value| Zeroizing::new(value.to_string_lossy().into_owned()));
+        let first_user =
+            variable.filter(|value| !value.trim().is_empty()).map(|value| first_user(&value)).transpose()?;
+        let (mut certificates, expects_first_user) = (Vec::new(), first_user.is_some());
+        let mut open = |tls: &TlsSettings| {
+            let opened = Arc::new(Tls::open(tls.clone())?);
+            certificates.push(opened.clone());
+            Ok::<_, String>(opened)
+        };
+        let mut listeners = Vec::new();
+        for listener in &settings.listeners {
+            let sasl = listener.sasl.clone().map(|sasl| Authenticator::new(sasl, expects_first_user).map(Arc::new));
+            listeners.push((listener.tls.as_ref().map(&mut open).transpose()?, sasl.transpose()?));
+        }
+        let admin = AdminSecurity {
+            tls: settings.admin_tls.as_ref().map(&mut open).transpose()?,
+            requires_auth: settings.admin_requires_auth,
+            super_users: Arc::new(settings.super_users.clone()),
+            expects_first_user,
+        };
+        let peers = settings.peers.as_ref().map(|peers| PeerTransport::new(peers, open(&peers.tls)?)).transpose()?;
+        let fused_prefix = config.settings.outbox_fused_enabled.then(|| config.settings.outbox_fused_prefix.clone());
+        let guard = Guard { policy: settings.policy.clone(), relays_as_peer: settings.is_on(), fused_prefix };
+        Ok(Self { settings, listeners, admin, peers: peers.unwrap_or_default(), guard, certificates, first_user })
+    }
+
+    /// Reads the certificates again where they have changed. Blocks.
+    pub fn refresh(&self) {
+        self.certificates.iter().for_each(|tls| tls.refresh());
+    }
+
+    /// Refreshes the certificates periodically, until the runtime ends.
+    pub async fn keep_refreshing(self: Arc<Self>) {
+        while !self.certificates.is_empty() {
+            tokio::time::sleep(REFRESH_EVERY).await;
+            let this = self.clone();
+            let _ = tokio::task::spawn_blocking(move || this.refresh()).await;
+        }
+    }
+
+    /// Closes the data directory of a secured node to the machine's other users. It holds credentials and records.
+    pub fn restrict(&self, data_dir: &Path) {
+        if (self.settings.is_on() || self.first_user.is_some())
+            && let Err(error) = std::fs::set_permissions(data_dir, std::fs::Permissions::from_mode(0o700))
+        {
+            tracing::warn!(%error, "cannot close the data directory to other users");
+        }
+    }
+
+    /// Proposes the first user, and ends when the cluster has had a user.
+    pub async fn create_first_user(self: Arc<Self>, log: Log) {
+        let Some(user) = &self.first_user else { return };
+        let mut failures = 0;
+        while !log.read(|machine| machine.security().has_had_users) {
+            let Err(error) = log.change_security(SecurityChange::FirstUser(user.clone())).await else {
+                tokio::time::sleep(FIRST_USER_POLL / 10).await;
+                continue;
+            };
+            failures += 1;
+            if failures % FIRST_USER_LOG_EVERY == 0 {
+                tracing::warn!(error, "cannot create the user of RP_BOOTSTRAP_USER yet");
+            }
+            tokio::time::sleep(FIRST_USER_POLL).await;
+        }
+    }
+}
+
+/// Parses `name:password[:mechanism]`. A password may contain colons. Without a mechanism, both work.
+fn first_user(value: &str) -> Result<UserChange, String> {
+    let (name, rest) = value.trim_end_matches(['\r', '\n']).split_once(':').unwrap_or_default();
+    let is_mechanism = |(_, last): &(&str, &str)| last.to_ascii_uppercase().starts_with("SCRAM-");
+    let (password, mechanism) = rest.rsplit_once(':').filter(is_mechanism).unwrap_or((rest, ""));
+    let hashes =
+        ScramHash::ALL.iter().filter(|hash| mechanism.is_empty() || hash.name().eq_ignore_ascii_case(mechanism));
+    let credentials: Vec<_> =
+        hashes.map(|hash| (*hash, Some(scram::new_credential(*hash, password.as_bytes())))).collect();
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || password.is_empty() || credentials.is_empty() {
+        return Err(format!("{FIRST_USER} must be name:password, optionally with :SCRAM-SHA-256 or :SCRAM-SHA-512"));
+    }
+    Ok((name.to_owned(), credentials))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_users_password_may_contain_colons() {
+        for (value, password, hashes) in [("ann:a:b\n", "a:b", 2), ("ann:a:b:scram-sha-512", "a:b", 1)] {
+            let (name, credentials) = first_user(value).unwrap();
+            let credentials = credentials.into_iter().map(|(hash, credential)| (hash, credential.unwrap())).collect();
+            assert!(name == "ann" && scram::is_password(Some(&credentials), password.as_bytes()));
+            assert_eq!(credentials.len(), hashes);
+        }
+        for bad in ["secret", ":secret", "ann:", "ann:secret:SCRAM-SHA-1"] {
+            assert!(!first_user(bad).unwrap_err().contains("secret"));
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Client quotas, and which of them applies to a client.
+
+use std::collections::BTreeMap;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::QuotaChange;
+use crate::state::ordered::ordered;
+
+/// What a quota limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum QuotaKind {
+    /// Bytes of Produce requests per second.
+    Produce,
+    /// Bytes of Fetch responses per second.
+    Consume,
+    /// Time in request handlers, in percent of one thread.
+    Request,
+    /// Partitions created or deleted per second.
+    Mutation,
+}
+
+impl QuotaKind {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Request, Self::Mutation];
+
+    /// Returns Kafka's name for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Produce => "producer_byte_rate",
+            Self::Consume => "consumer_byte_rate",
+            Self::Request => "request_percentage",
+            Self::Mutation => "controller_mutation_rate",
+        }
+    }
+}
+
+/// The users or the client ids that a quota is set for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Name {
+    /// Each one that has no quota of its own.
+    Default,
+    /// This one.
+    Exact(String),
+    /// All client ids with this prefix together, as in Redpanda.
+    Prefix(String),
+}
+
+/// Whom a quota is set for: a user, a client id, or both.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Entity {
+    /// The user, without `User:`.
+    pub user: Option<Name>,
+    /// The client id.
+    pub client: Option<Name>,
+}
+
+/// All quotas.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Quotas {
+    /// The rates of each entity. An entity has at least one.
+    #[serde(deserialize_with = "ordered")]
+    pub entities: OrdMap<Entity, BTreeMap<QuotaKind, f64>>,
+}
+
+impl Quotas {
+    pub(super) fn apply(&mut self, (entity, changes): &QuotaChange) {
+        let mut rates = self.entities.remove(entity).unwrap_or_default();
+        for (kind, rate) in changes {
+            match rate {
+                Some(rate) => rates.insert(*kind, *rate),
+                None => rates.remove(kind),
+            };
+        }
+        if !rates.is_empty() {
+            self.entities.insert(entity.clone(), rates);
+        }
+    }
+
+    /// Returns the rate that applies to a client, and the clients that share it. As in Kafka, the user is more specific
+    /// than the client id, and a name more specific than the default. The longest prefix comes between those two.
+    pub fn of(&self, kind: QuotaKind, user: &str, client_id: &str) -> Option<(Entity, f64)> {
+        let exact = |name: &str| Some(Name::Exact(name.to_owned()));
+        let rate = |entity: &Entity| self.entities.get(entity)?.get(&kind).copied();
+        [exact(user), Some(Name::Default), None].into_iter().find_map(|of_user| {
+            let with = |client| Entity { user: of_user.clone(), client };
+            let shared = |client| Entity { user: of_user.as_ref().and_then(|_| exact(user)), client };
+            let prefix = |name: &str| with(Some(Name::Prefix(name.to_owned())));
+            let by_prefix = || {
+                self.entities.range(prefix("")..=prefix(client_id)).rev().find_map(|(entity, rates)| {
+                    let matches = matches!(&entity.client, Some(Name::Prefix(start)) if client_id.starts_with(start));
+                    rates.get(&kind).filter(|_| matches).map(|rate| (shared(entity.client.clone()), *rate))
+                })
+            };
+            let own = |rate| (shared(exact(client_id)), rate);
+            (rate(&with(exact(client_id))).map(own))
+                .or_else(by_prefix)
+                .or_else(|| rate(&with(Some(Name::Default))).map(own))
+                .or_else(|| rate(&with(None)).map(|rate| (shared(None), rate)))
+        })
+    }
+}
