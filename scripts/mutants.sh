@@ -4,20 +4,20 @@
 #   scripts/mutants.sh [--seconds N] [--tries N] [--release] [--build|--no-build] [NAME...]
 #
 #   --seconds   how long each try may disturb its cluster (default 60)
-#   --tries     how many seeds a mutant is given (default 3); the first that finds something ends it
+#   --tries     how many seeds a mutant is given (default 6); the first that finds something ends it
 #   --release   release builds; the default is the quicker debug build
 #   --build     only builds; --no-build takes what was built before
 #   --pace, --patience   as in faults.sh
 #   NAME        only these; all of scripts/mutants/*.patch if none
 #
-# Each patch says on its first line what is broken, on its second which faults are to find it, and in a line `Settings:`
-# which broker settings it needs. A patch that no longer applies or does not compile is an error (exit code 2): the source
-# has moved on, and the patch must follow.
+# Each patch says on its first line what is broken, on its second which faults are to find it, in a line `Settings:`
+# which broker settings it needs, and in a line `Options:` further options of faults.sh. A patch that no longer applies
+# or does not compile is an error (exit code 2): the source has moved on, and the patch must follow.
 # Sources, builds and outputs are kept out of the tree. The last line is `mutants: N of M were caught`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
-seconds=60 tries=3 release=() profile=debug names=() building=yes trying=yes more=()
+seconds=60 tries=6 release=() profile=debug names=() building=yes trying=yes more=()
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
@@ -67,12 +67,13 @@ for name in "${names[@]}"; do
   [ -n "$trying" ] || continue
   faults=$(sed -n 's/^Faults: //p' "$patch" | head -n 1)
   settings=()
+  read -ra options <<<"$(sed -n 's/^Options: //p' "$patch")"
   for setting in $(sed -n 's/^Settings: //p' "$patch"); do settings+=(--set "$setting"); done
   verdict=MISSED began=$SECONDS
   for seed in $(seq "$tries"); do
     rm -rf "$work/run"
     "$ROOT/scripts/faults.sh" --seconds "$seconds" --seed "$seed" --faults "$faults" --binary "$work/bin/$name" \
-      --dir "$work/run" ${more[@]+"${more[@]}"} ${settings[@]+-- "${settings[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
+      --dir "$work/run" ${options[@]+"${options[@]}"} ${more[@]+"${more[@]}"} ${settings[@]+-- "${settings[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
     # A run that only came to no end proves nothing: the machine may have been slow.
     found=$(sed -n 's/^faults: FAIL[^:]*: //p' "$work/out/$name.$seed" | sed 's/\(, \)*not finished x [0-9]*\(, \)*//')
     if [ -n "$found" ]; then
