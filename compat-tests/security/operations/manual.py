@@ -1,0 +1,99 @@
+"""Runs the sh blocks of docs/security.md in one shell, and checks the node that they set up. See run.sh."""
+
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+from checks import PATIENCE_S, ROOT, Failed, attempt, expect, main, say, secured_client, until
+from confluent_kafka import Consumer, KafkaError, Producer
+
+# A reader sees the node come up before typing the next block.
+WAIT_FOR_NODE = """\
+echo $! >node.pid
+until katomic health --tls-ca ca.pem >/dev/null; do kill -0 $!; sleep 0.1; done
+"""
+
+
+def script_of(blocks: list[str]) -> str:
+    """The shell stays until the node ends, and exits with the node's code."""
+    typed = [block + WAIT_FOR_NODE if block.rstrip().endswith("&") else block for block in blocks]
+    return "".join(["set -euo pipefail\n", *typed, "touch typed\nwait $!\n"])
+
+
+def first_record(client: dict[str, str]) -> bytes | None:
+    consumer = Consumer({**client, "group.id": "app-manual", "auto.offset.reset": "earliest"})
+    try:
+        consumer.subscribe(["orders"])
+        message = consumer.poll(PATIENCE_S)
+        if message is None or message.error():
+            raise Failed(f"app reads no record of orders: {message.error() if message is not None else 'timeout'}")
+        return message.value()
+    finally:
+        consumer.close()
+
+
+def commit_transaction(client: dict[str, str]) -> None:
+    producer = Producer({**client, "transactional.id": "app-manual"})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce("orders", b"in a transaction")
+    producer.commit_transaction(PATIENCE_S)
+
+
+def produce_errors(client: dict[str, str], topic: str) -> list[int | None]:
+    codes: list[int | None] = []
+    producer = Producer({**client})
+    producer.produce(topic, b"x", on_delivery=lambda error, _: codes.append(error.code() if error else None))
+    producer.flush(PATIENCE_S)
+    return codes
+
+
+def check_node() -> None:
+    client = {"bootstrap.servers": os.environ["KATOMIC_BOOTSTRAP"], **secured_client("app", "app-password")}
+    expect("the first record of orders", first_record(client), b"hello")
+    commit_transaction(client)
+    say("app reads the record in a group, and commits a transaction")
+    expect("app writes to another topic", produce_errors(client, "payroll"), [KafkaError.TOPIC_AUTHORIZATION_FAILED])
+    login = ("--tls-ca", "ca.pem", "--user", "app", "--password", "app-password")
+    listed = attempt("katomic", "acl", "list", *login)
+    if listed.returncode == 0 or "clusterauthorizationfailed" not in listed.stderr.lower().replace("_", ""):
+        raise Failed(f"app lists ACLs: exit code {listed.returncode}, {listed.stdout}{listed.stderr}")
+    say("app is denied another topic, and the list of ACLs")
+
+
+def test(port: int) -> str:
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/security.md").read_text(), re.MULTILINE | re.DOTALL)
+    expect("blocks that start a node", sum(block.rstrip().endswith("&") for block in blocks), 1)
+    for offset, name in enumerate(("KAFKA", "RPC", "ADMIN")):
+        os.environ[f"KATOMIC_{name}_ADDR"] = f"127.0.0.1:{port + offset}"
+    os.environ["KATOMIC_BOOTSTRAP"] = os.environ["KATOMIC_KAFKA_ADDR"]
+    Path("manual.sh").write_text(script_of(blocks))
+    with open("shell.log", "w") as log:
+        shell = subprocess.Popen(["bash", "-x", "manual.sh"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    try:
+        until("the blocks end", lambda: Path("typed").exists() or shell.poll() is not None)
+        if not Path("typed").exists():
+            raise Failed("a command has failed:\n" + "\n".join(Path("shell.log").read_text().splitlines()[-8:]))
+        say(f"{len(blocks)} blocks have run")
+        check_node()
+    finally:
+        stop_node()
+        code = shell.wait(PATIENCE_S)
+    expect("the node's exit code after SIGTERM", code, 0)
+    return f"{len(blocks)} blocks"
+
+
+def stop_node() -> None:
+    """Signals the node, unless it has ended and its id may be another process's."""
+    try:
+        pid = int(Path("node.pid").read_text())
+        if Path(f"/proc/{pid}/cwd").resolve() == Path.cwd():
+            os.kill(pid, signal.SIGTERM)
+    except (FileNotFoundError, ProcessLookupError):
+        say("no node is left to stop")
+
+
+if __name__ == "__main__":
+    main("manual", test)
