@@ -1,6 +1,7 @@
 # promtool test rules: every alert fires when it should, and when nearly so, none does. All rules see every series here, and
 # `firing` counts the alerts that fire, so a test fails by a false alarm of another rule, too.
-rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml]
+rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml,
+  ../alerts/security.yaml]
 evaluation_interval: 30s
 tests:
   # ---- a healthy cluster, for three hours -------------------------------------------------------------------------------------
@@ -357,3 +358,70 @@ tests:
       - expr: *jobs
         eval_time: 20m
         exp_samples: [{labels: '{alertname="KatomicOutboxWorkersEvicted",job="katomic"}', value: 1}]
+
+  # ---- security ---------------------------------------------------------------------------------------------------------
+  - name: a burst of failed logins is the counter's first value; a few typing errors and good logins are no alarm
+    interval: 1m
+    input_series:
+      - {series: 'up{job="katomic",instance="a"}', values: '1x60'}
+      - {series: 'katomic_logins_total{job="katomic",instance="a",mechanism="PLAIN",result="failed"}', values: '_x20 50x40'}
+      - {series: 'up{job="katomic-eu",instance="b"}', values: '1x60'}
+      - {series: 'katomic_logins_total{job="katomic-eu",instance="b",mechanism="PLAIN",result="failed"}', values: '_x20 3x40'}
+      - {series: 'katomic_logins_total{job="katomic-eu",instance="b",mechanism="PLAIN",result="ok"}', values: '0+100x60'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 19m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 21m
+        exp_samples: [{labels: '{alertname="KatomicLoginsFail",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 31m, exp_samples: []}
+  - name: old failures and denials are no alarm for a new Prometheus, or after missed scrapes; new ones are
+    interval: 1m
+    input_series:
+      - {series: 'up{job="katomic",instance="a"}', values: '1x60'}
+      - {series: 'katomic_logins_total{job="katomic",instance="a",mechanism="PLAIN",result="failed"}', values: '500x15 stale _x3 500x19 500+5x20'}
+      - {series: 'katomic_acl_denials_total{job="katomic",instance="a",resource="topic",operation="read"}', values: '70x15 stale _x3 70x21 71x18'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[40m])', eval_time: 40m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="KatomicLoginsFail",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicAclDenials",job="katomic"}', value: 1}
+  - name: a node's first and only denial
+    interval: 1m
+    input_series:
+      - {series: 'up{job="katomic",instance="a"}', values: '1x60'}
+      - {series: 'katomic_acl_denials_total{job="katomic",instance="a",resource="topic",operation="write"}', values: '_x20 1x40'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 19m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 21m
+        exp_samples: [{labels: '{alertname="KatomicAclDenials",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 31m, exp_samples: []}
+  - name: one certificate has 14 days and ten minutes left, and one has twenty minutes and is renewed late
+    interval: 1m
+    input_series:
+      - {series: 'katomic_tls_certificate_expiry_timestamp_seconds{job="katomic",instance="a",listener="rpc"}', values: '1210200x40'}
+      - {series: 'katomic_tls_certificate_expiry_timestamp_seconds{job="katomic",instance="b",listener="rpc"}', values: '1200x30 9000000x10'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="KatomicCertificateExpiresSoon",instance="b",severity="warning"}', value: 1}]
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KatomicCertificateExpiresSoon",instance="a",severity="warning"}', value: 1}
+          - {labels: '{alertname="KatomicCertificateExpired",instance="b",severity="critical"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="KatomicCertificateExpiresSoon",instance="a",severity="warning"}', value: 1}]
+  - name: new certificate files stay invalid on one node, and are so for a moment on another
+    interval: 1m
+    input_series:
+      - {series: 'katomic_tls_reload_failed{job="katomic",instance="a",listener="admin"}', values: '0 1x10'}
+      - {series: 'katomic_tls_reload_failed{job="katomic",instance="b",listener="admin"}', values: '0 1 1 0x8'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="KatomicCertificateReloadFailed",instance="a",severity="warning"}', value: 1}]

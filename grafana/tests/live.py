@@ -12,7 +12,13 @@ import traceback
 from prometheus import Prometheus, dashboards, filled_in
 
 # Panels and rules that rightly show nothing in a healthy cluster: name, and why.
-EMPTY = {}
+EMPTY = {
+    "KatomicLoginsFail": "the cluster has no SASL",
+    "KatomicAclDenials": "the cluster has no authorizer",
+    "KatomicCertificateExpiresSoon": "the cluster has no TLS",
+    "KatomicCertificateExpired": "the cluster has no TLS",
+    "KatomicCertificateReloadFailed": "the cluster has no TLS",
+}
 
 # What the nodes of a cluster under load have, with the labels of each. Redpanda's names and labels
 # are Redpanda's, so that its dashboards and alerts work.
