@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# The one gate: format, lints, unit and golden tests, mutants that apply, documentation, tidy. Never writes to the tree.
+# The one gate: format, dependencies, lints, unit and golden tests, mutants that apply, documentation, tidy. Never writes to the tree.
 # usage: scripts/check.sh [--no-tests]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 stage() { printf '== %s (%ss)\n' "$1" "$SECONDS"; }
 stage fmt;    cargo fmt --check
+stage deny;   scripts/deny.sh
 stage clippy; cargo clippy --locked --all-targets -- -D warnings
 stage clippy-simulation; cargo clippy --locked --features simulation --test sim -- -D warnings
 [ "${1:-}" = --no-tests ] || { stage test; cargo test --locked --lib; }
