@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Runs the image in a real Docker engine: a node by the command line of a compose file for Redpanda, and the three of compose.yaml.
-# Needs root, kcat, docker.io and docker-compose, but no registry of images: the image is laid out on this machine.
+# Runs the image in a real Docker engine: a node by the command line of a compose file for Redpanda, and the three of compose.yaml
+# and of compose.secure.yaml. Needs root, kcat, openssl, curl, docker.io and docker-compose, but no registry of images: the image
+# is laid out on this machine.
 #
 #   docker/test.sh [--keep]      KATOMIC_STATIC=path does not build, DOCKER_HOST=… uses an engine that runs
 #
@@ -18,6 +19,8 @@ esac
 need docker "apt-get install docker.io"
 need docker-compose "apt-get install docker-compose"
 need kcat "apt-get install kcat"
+need openssl "apt-get install openssl"
+need curl "apt-get install curl"
 need python3 "apt-get install python3"
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-docker.XXXXXX")
@@ -128,12 +131,16 @@ docker rm -f "$run" >/dev/null
 
 # ---- compose.yaml ----------------------------------------------------------------------------------------------------
 
-# The same file with this image, and on ports that are free.
-sed -e "s/^  image: katomic\$/  image: $run/" -e '/^name: /d' docker/compose.yaml >"$dir/compose.yaml"
-for n in 1 2 3; do
-  sed -i -e "s/\(127\.0\.0\.1\|localhost\):${n}9092/\1:$((port + n))/" -e "s/127\.0\.0\.1:${n}9644/127.0.0.1:$((port + 3 + n))/" \
-    "$dir/compose.yaml"
-done
+# use_file FILE: the same file with this image, on ports that are free, and with this run's certificates.
+use_file() {
+  local n
+  sed -e "s/^  image: katomic\$/  image: $run/" -e '/^name: /d' -e "s|\./certificates/|$dir/certificates/|" "$1" >"$dir/compose.yaml"
+  for n in 1 2 3; do
+    sed -i -e "s/\(127\.0\.0\.1\|localhost\):${n}9092/\1:$((port + n))/" -e "s/127\.0\.0\.1:${n}9644/127.0.0.1:$((port + 3 + n))/" \
+      "$dir/compose.yaml"
+  done
+}
+use_file docker/compose.yaml
 outside=localhost:$((port + 1)),localhost:$((port + 2)),localhost:$((port + 3))
 start_three() {
   compose up -d --no-build katomic-1 katomic-2 katomic-3 &&
@@ -153,6 +160,36 @@ try "clients outside are told of all three, at published ports" names_all
 try "they write" write "$outside" one two
 try "clients in the network read" reads "one two" "${run}_default" katomic-3:9092
 try "it goes on without its leader" goes_on_without_leader
+compose down -v >/dev/null 2>&1
+
+# ---- compose.secure.yaml ---------------------------------------------------------------------------------------------
+
+use_file docker/compose.secure.yaml
+KATOMIC_PASSWORD=$(openssl rand -hex 16)
+export KATOMIC_PASSWORD
+ca=$dir/certificates/ca.pem
+as_admin() { "$dir/files/image/usr/bin/katomic" "$@" --bootstrap "$outside" --tls-ca "$ca" --user admin; }
+kcat_tls() { timeout 30 kcat -b "$outside" -X broker.address.family=v4 -X "ssl.ca.location=$ca" "$@"; }
+as_app() {
+  kcat_tls -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=app -X sasl.password=app-password "$@"
+}
+grants() {
+  as_admin user create app <<<app-password && as_admin topic create records && as_admin topic create other &&
+    as_admin acl create --allow-principal app --operation read,write --topic records
+}
+app_works() { as_app -P -t records <<<one && [ "$(as_app -C -t records -o beginning -e -q)" = one ]; }
+app_is_denied() { ! as_app -P -t other <<<one 2>"$dir/denied" && grep 'Topic authorization failed' "$dir/denied"; }
+needs_login() { as_app -L && ! kcat_tls -X security.protocol=SSL -L -m 3 2>"$dir/refused"; }
+admin_status() { curl -sS -o /dev/null -w '%{http_code}' --cacert "$ca" "$@" "https://127.0.0.1:$((port + 4))/v1/cluster/status"; }
+admin_needs_password() { [ "$(admin_status)" = 401 ] && [ "$(admin_status -u "admin:$KATOMIC_PASSWORD")" = 200 ]; }
+try "the script makes certificates" docker/certificates.sh "$dir/certificates"
+try "three secured nodes find each other, and their check calls them healthy" start_three
+try "the superuser creates a user and its ACLs" grants
+try "that user writes and reads its topic" app_works
+try "... and is denied another" app_is_denied
+try "a client without a login is refused" needs_login
+try "... by an orderly close of TLS" grep Disconnected "$dir/refused"
+try "the admin port needs the password" admin_needs_password
 
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]
