@@ -28,6 +28,8 @@ running() { process_alive "$(broker_pid "$1")" "$dir/data/node-$1"; }
 ended() { ! running "$1" && process_gone "$(broker_pid "$1")"; }
 leader() {
   local addresses=() node
+  # coordinator.py speaks no TLS.
+  [ -z "${SSL_PORT:-}" ] || { "$COMPAT/security/clients/leader.py" "${ADMIN[@]}"; return; }
   for node in "${nodes[@]}"; do addresses+=("127.0.0.1:${PORT[node - 1]}"); done
   python3 "$COMPAT/coordinator.py" "${addresses[@]}"
 }
@@ -78,8 +80,11 @@ start_katomic_node() {
   local at=$(($1 - 1)) home=$dir/data/node-$1 seeds=
   mkdir -p "$home/data"
   [ "${#nodes[@]}" = 1 ] || seeds=$(printf '127.0.0.1:%s,' "${RPC[@]}")
+  local listen=127.0.0.1:${PORT[at]} advertise=127.0.0.1:${ADVERTISED[at]}
+  # A cluster of security/clients has two listeners.
+  [ -z "${SSL_PORT:-}" ] || { listen=sasl://$listen,mtls://127.0.0.1:${SSL_PORT[at]}; advertise=$listen; }
   setsid "$PROGRAM" serve --node-id "$1" --data-dir "$home/data" --mode dev \
-    --kafka-addr 127.0.0.1:"${PORT[at]}" --advertise-kafka-addr 127.0.0.1:"${ADVERTISED[at]}" \
+    --kafka-addr "$listen" --advertise-kafka-addr "$advertise" \
     --rpc-addr 127.0.0.1:"${RPC[at]}" --admin-addr 127.0.0.1:"${ADMIN[at]}" \
     ${seeds:+--seeds "${seeds%,}"} ${settings[@]+"${settings[@]}"} >>"$home/out.log" 2>&1 </dev/null &
   echo $! >"$home/pid"

@@ -33,6 +33,7 @@ go_suite() {
   local binary=$COMPAT_CACHE/$1.test out=$STATE_DIR/$1 status=0 only=
   # txn_commit is TestTxnCommit here.
   [ -z "${CASE:-}" ] || only="^Test$(sed -E 's/(^|_)([a-z])/\U\2/g' <<<"$CASE")\$"
+  [ -z "${CASES:-}" ] || only="^Test($(sed -E 's/(^|_|\|)([a-z])/\1\U\2/g; s/_//g' <<<"${CASES// /|}"))\$"
   [ -z "${FAILOVER:-}" ] || only='^Test(Leader|GroupSurvives|StaticMembers)'
   mkdir -p "$COMPAT_CACHE"
   go test -mod=readonly -c -o "$binary" . || die "go test -c failed"
@@ -49,6 +50,7 @@ pytest_suite() {
   python=$(python_venv)
   version=$("$python" -c "import $2; print($2.__version__)")
   timeout -k 10 900 "$python" -B -m pytest -p no:cacheprovider -q --junitxml="$out" ${CASE:+-k "test_$CASE"} \
+    ${CASES:+-k "test_${CASES// / or test_}"} \
     "$([ -n "${FAILOVER:-}" ] && echo test_failover.py || echo .)" || status=$?
   [ -e "$out" ] || die "pytest wrote no report"
   report "python/$1 $version" --junit "$out"

@@ -63,6 +63,7 @@ func client(t *testing.T, seed string, more ...kgo.Opt) *kgo.Client {
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 		kgo.FetchMaxWait(100 * time.Millisecond),
 	}
+	options = append(options, security(t)...)
 	one, err := kgo.NewClient(append(options, more...)...)
 	must(t, err)
 	t.Cleanup(one.Close)

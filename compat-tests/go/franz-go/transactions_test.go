@@ -177,7 +177,7 @@ func TestMultiTopicWholeOrAbsent(t *testing.T) {
 // session consumes source in group and produces in the same transactions.
 func session(t *testing.T, group, source string) *kgo.GroupTransactSession {
 	t.Helper()
-	one, err := kgo.NewGroupTransactSession(
+	one, err := kgo.NewGroupTransactSession(append(security(t),
 		kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.TransactionalID(unique("session")),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -191,7 +191,7 @@ func session(t *testing.T, group, source string) *kgo.GroupTransactSession {
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.HeartbeatInterval(300*time.Millisecond),
 		kgo.SessionTimeout(6*time.Second),
-	)
+	)...)
 	must(t, err)
 	t.Cleanup(one.Close)
 	return one

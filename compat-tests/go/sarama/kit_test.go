@@ -120,6 +120,7 @@ func config() *sarama.Config {
 	one.Consumer.Group.Rebalance.Retry.Max = 50
 	one.Consumer.Group.Rebalance.Retry.Backoff = 200 * time.Millisecond
 	one.Consumer.Return.Errors = true
+	secure(one)
 	return one
 }
 

@@ -31,6 +31,19 @@
       <version>5.11.4</version>
       <scope>test</scope>
     </dependency>
+    <!-- The client's OAUTHBEARER login needs these two, and does not bring them. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+      <version>2.21.7</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.bitbucket.b_c</groupId>
+      <artifactId>jose4j</artifactId>
+      <version>0.9.6</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
 
   <profiles>

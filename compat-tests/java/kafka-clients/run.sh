@@ -12,7 +12,7 @@ for profile in ${KAFKA_CLIENTS:-4.4 3.7 2.8}; do
   build=$COMPAT_CACHE/java-kafka-clients-$profile
   rm -rf "$build/surefire-reports"
   # txn_commit is txnCommit here.
-  method=$(sed -E 's/_([a-z])/\U\1/g' <<<"${CASE:-}")
+  method=$(sed -E 's/_([a-z])/\U\1/g; s/ /+/g' <<<"${CASES:-${CASE:-}}")
   only=${method:+*#$method}
   [ -z "${FAILOVER:-}" ] || only=FailoverTest
   mvn -q -B -P "$profile" -Dbuild.dir="$build" ${only:+-Dtest="$only"} test || status=$?

@@ -64,6 +64,7 @@ function kafka(bootstrap = BOOTSTRAP) {
     connectionTimeout: 2000,
     requestTimeout: 15000,
     retry: { initialRetryTime: 50, maxRetryTime: 400, retries: 100 },
+    ...require('./security'),
   })
 }
 

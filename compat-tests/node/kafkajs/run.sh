@@ -21,6 +21,7 @@ report=$STATE_DIR/kafkajs.xml
 version=$(sed -n 's/.*"kafkajs": "\(.*\)",/\1/p' package.json)
 status=0
 (cd "$build" && KAFKAJS_NO_PARTITIONER_WARNING=1 timeout -k 10 900 node --test --test-concurrency=1 \
+  ${CASES:+--test-name-pattern="^(${CASES// /|})\$"} \
   ${CASE:+--test-name-pattern="^$CASE\$"} --test-reporter=spec --test-reporter-destination=stdout \
   --test-reporter=junit --test-reporter-destination="$report" ./${FAILOVER:+failover}*.test.js) || status=$?
 [ -s "$report" ] || die "node --test wrote no report"

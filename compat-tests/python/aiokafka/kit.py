@@ -10,6 +10,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.errors import KafkaError
 from aiokafka.structs import OffsetAndMetadata
+from security import SECURITY
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
 RELAYED = os.environ["RELAY_BOOTSTRAP"]
@@ -57,7 +58,7 @@ class Clients:
     async def create_topics(self, *names, partitions=1, bootstrap=BOOTSTRAP):
         """Creates topics under unique names and returns those, one or a list."""
         made = [unique(name) for name in names]
-        admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap)
+        admin = AIOKafkaAdminClient(bootstrap_servers=bootstrap, **SECURITY)
         await within("start", admin.start())
         try:
             replicas = int(os.environ["REPLICAS"])
@@ -70,7 +71,7 @@ class Clients:
     async def plain_producer(self, bootstrap=BOOTSTRAP, **config):
         """An idempotent producer."""
         config = {"retry_backoff_ms": 50, "request_timeout_ms": 15000, "enable_idempotence": True} | config
-        return await self.started(AIOKafkaProducer(bootstrap_servers=bootstrap, **config))
+        return await self.started(AIOKafkaProducer(bootstrap_servers=bootstrap, **SECURITY, **config))
 
     async def transactional_producer(self, transactional_id, bootstrap=BOOTSTRAP, **config):
         """A transactional producer that has its producer id."""
@@ -91,6 +92,7 @@ class Clients:
                 request_timeout_ms=15000,
                 session_timeout_ms=6000,
                 heartbeat_interval_ms=300,
+                **SECURITY,
                 **config,
             )
         )

@@ -9,6 +9,7 @@ import uuid
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from security import SECURITY
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
 RELAYED = os.environ["RELAY_BOOTSTRAP"]
@@ -19,7 +20,7 @@ STRICT = os.environ["TARGET"] == "katomic"
 PRODUCE, END_TXN = 0, 26
 
 DEADLINE = 60.0
-QUICK = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 20}
+QUICK = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 20} | SECURITY
 
 
 def unique(name):
@@ -30,7 +31,7 @@ def unique(name):
 def create_topics(*names, partitions=1, bootstrap=BOOTSTRAP):
     """Creates topics under unique names and returns those, one or a list."""
     made = [unique(name) for name in names]
-    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin = AdminClient({"bootstrap.servers": bootstrap} | SECURITY)
     for future in admin.create_topics([NewTopic(name, partitions, int(os.environ["REPLICAS"])) for name in made]).values():
         future.result(30)
     return made if len(made) > 1 else made[0]

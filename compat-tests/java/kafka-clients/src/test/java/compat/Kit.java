@@ -69,6 +69,7 @@ final class Kit {
         config.put("reconnect.backoff.ms", 20);
         config.put("reconnect.backoff.max.ms", 200);
         config.put("retry.backoff.ms", 20);
+        config.putAll(Security.settings());
         return config;
     }
 
