@@ -12,11 +12,11 @@ import (
 func TestTxnOutlivesLogin(t *testing.T) {
 	topic := topic(t, bootstrap, "commit", 1)
 	one := transactional(t, bootstrap, unique("commit"), deadline)
-	values := numbered("busy-", 40)
+	values := numbered("busy-", 120)
 	must(t, one.BeginTxn())
 	for _, value := range values {
 		must(t, send(one, topic, value))
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond)
 	}
 	time.Sleep(4500 * time.Millisecond)
 	must(t, send(one, topic, "after"))

@@ -48,13 +48,16 @@ LANES=(
   "checks librdkafka-oauth"
 )
 
-# cases_of SUITE NODES: prints the cases, one a line.
+# cases_of RUN NODES: prints the cases, one a line.
 cases_of() {
   local cases=("${QUICK[@]}")
   [ -z "$full" ] || cases+=("${MORE[@]}")
   [ "$2" = 1 ] || cases=(txn_offsets txn_timeout "${FAILOVERS[@]}")
-  # sarama's txn_timeout needs the relay, and its other cases end before a login does.
-  [ "$1" != go/sarama ] || cases=("${cases[@]/txn_timeout/txn_outlives_login}")
+  # Java and sarama log in again only on a busy connection, which txn_timeout does not have. sarama's needs the relay.
+  case $1-$full in
+    java-scram-yes | java-oauth-yes) cases+=(txn_outlives_login) ;;
+    java-scram- | java-oauth- | sarama-*) cases=("${cases[@]/txn_timeout/txn_outlives_login}") ;;
+  esac
   printf '%s\n' "${cases[@]}"
 }
 
@@ -65,7 +68,7 @@ run_suite() {
   start_cluster "$2" "$login" ${reauth:+"$REAUTH_MS"}
   use_login "$login"
   [ "$suite" != go/sarama ] || export GOFLAGS="${GOFLAGS:-} -tags=secured"
-  CASES=$(cases_of "$suite" "$2" | xargs) TARGET=katomic NODES=$2 REPLICAS=$2 BROKER=$COMPAT/broker.sh \
+  CASES=$(cases_of "$1" "$2" | xargs) TARGET=katomic NODES=$2 REPLICAS=$2 BROKER=$COMPAT/broker.sh \
     RELAY_BOOTSTRAP='' KAFKA_CLIENTS=4.4 "$COMPAT/$suite/run.sh" || record suite fail "$suite/run.sh ended with $?"
   [ -z "$reauth" ] || check logged_in_again python3 "$HERE/logged_in_again.py" "$STATE_DIR"/main/data/*/out.log
 }
@@ -73,7 +76,7 @@ run_suite() {
 # expected RUN NODES: prints the cases that the run must pass, one a line.
 expected() {
   if [ "$1" = checks ]; then printf '%s\n' "${CHECKS[@]}"; return; fi
-  cases_of "${RUNS[$1]%% *}" "$2"
+  cases_of "$1" "$2"
   [[ ${RUNS[$1]} != *reauth ]] || echo logged_in_again
 }
 
