@@ -1,8 +1,8 @@
 //! DescribeAcls (key 29), CreateAcls (30) and DeleteAcls (31), versions 1–3.
 //!
-//! With an authorizer, `security::acls` serves them. Otherwise they return SECURITY_DISABLED, as in Kafka. Tools expect that code
-//! and carry on without ACLs, but fail if the API is missing. Examples are MirrorMaker 2, which asks every ten minutes,
-//! and tools that manage a cluster from configuration files.
+//! With an authorizer, `security::acls` serves them. Otherwise they return SECURITY_DISABLED, as in Kafka. Tools expect
+//! that code and carry on without ACLs, but fail if the API is missing. Examples are MirrorMaker 2, which asks every
+//! ten minutes, and tools that manage a cluster from configuration files.
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;

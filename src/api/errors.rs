@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_transaction_gets_the_code_of_table_2() {
+    fn a_lost_transaction_gets_the_error_that_its_client_recovers_from() {
         let cases = [
             ("apache-kafka-java", "producer-1", 5, 120),
             ("apache-kafka-java", "producer-1", 4, 120),

@@ -98,14 +98,16 @@ impl Client {
     }
 
     fn leader_address(&mut self) -> Result<String, String> {
-        // Any group id works, because one node coordinates them all. The controller that Metadata names may not be the
-        // leader.
-        let leader = self.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
-        if leader.error_code != ResponseError::GroupAuthorizationFailed.code() {
-            check(leader.error_code, Some("the cluster has no leader"))?;
-            return Ok(format!("{}:{}", leader.host.as_str(), leader.port));
+        // Any group id works, because one node coordinates them all. A client with an identity does not try one,
+        // because the ACLs would probably deny it, and that would be logged and counted.
+        if !super::login::get().has_identity() {
+            let leader = self.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
+            if leader.error_code != ResponseError::GroupAuthorizationFailed.code() {
+                check(leader.error_code, Some("the cluster has no leader"))?;
+                return Ok(format!("{}:{}", leader.host.as_str(), leader.port));
+            }
         }
-        // The ACLs hide that group. A partition's leader is the Raft leader too, and the controller usually is.
+        // A partition's leader is the Raft leader too. So is the controller, while there is a leader.
         let metadata = self.metadata(None)?;
         let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
         let id = partitions.next().map_or(metadata.controller_id, |partition| partition.leader_id);

@@ -41,18 +41,23 @@ pub(super) struct Login {
         default_missing_value = "true", value_name = "true|false")]
     tls: Option<bool>,
     /// PEM file of the authorities to trust [default: the system's]
-    #[arg(long, global = true, env = "KATOMIC_TLS_CA", value_name = "FILE")]
+    #[arg(long, global = true, env = "KATOMIC_TLS_CA", value_name = "FILE", value_parser = parse_path)]
     tls_ca: Option<PathBuf>,
     /// PEM file of this client's certificate chain, for mutual TLS.
-    #[arg(long, global = true, env = "KATOMIC_TLS_CERT", value_name = "FILE")]
+    #[arg(long, global = true, env = "KATOMIC_TLS_CERT", value_name = "FILE", value_parser = parse_path)]
     tls_cert: Option<PathBuf>,
     /// PEM file of its private key [default: --tls-cert]
-    #[arg(long, global = true, env = "KATOMIC_TLS_KEY", value_name = "FILE")]
+    #[arg(long, global = true, env = "KATOMIC_TLS_KEY", value_name = "FILE", value_parser = parse_path)]
     tls_key: Option<PathBuf>,
     /// The same as in rpk: user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, tls.key; admin.tls.… for the
     /// admin port.
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
     options: Vec<String>,
+}
+
+/// Accepts the empty path of a variable that is set to nothing.
+fn parse_path(value: &str) -> Result<PathBuf, std::convert::Infallible> {
+    Ok(value.into())
 }
 
 fn parse_flag(value: &str) -> Result<bool, &'static str> {
@@ -86,6 +91,9 @@ pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
     }
     for text in [&mut login.user, &mut login.password, &mut login.sasl_mechanism] {
         text.take_if(|text| text.is_empty());
+    }
+    for path in [&mut login.tls_ca, &mut login.tls_cert, &mut login.tls_key] {
+        path.take_if(|path| path.as_os_str().is_empty());
     }
     if login.tls_key.is_some() && login.tls_cert.is_none() {
         return Err("--tls-key needs --tls-cert".to_owned());
@@ -128,6 +136,11 @@ impl Login {
             (user, Some(_)) if user.is_some() || mechanism == Mechanism::OAuthBearer => Ok(Some(mechanism)),
             _ => Err("a login needs both --user and --password, or KATOMIC_USER and KATOMIC_PASSWORD".to_owned()),
         }
+    }
+
+    /// Returns whether the flags give this client a principal of its own.
+    pub fn has_identity(&self) -> bool {
+        self.password.is_some() || self.tls_cert.is_some()
     }
 
     /// Returns the files for TLS, or `None` if the flags ask for none.

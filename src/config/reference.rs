@@ -15,7 +15,8 @@ The descriptions use the terms of the [glossary](architecture.md#glossary).
 ## Broker settings
 
 Give a setting as `--set name=value`, under `[set]` in the `--config` file, or in `KATOMIC_SET=name=value,…`.
-An unknown name stops the start. [cli.md](cli.md#run-a-node) lists the other flags.
+An unknown name stops the start. [cli.md](cli.md#run-a-node) lists the other flags, and
+[security-settings.md](security-settings.md) the settings of TLS, SASL and ACLs.
 
 A running node applies the settings marked "reload" when it [reloads its file](operations.md).
 The others need a restart.

@@ -52,7 +52,12 @@ pub async fn establish<S: Service>(
                 }
             },
         };
-        Ok(log_in(&mut stream, service, caller).await?.then_some(stream))
+        let logged_in = log_in(&mut stream, service, caller).await;
+        if !matches!(logged_in, Ok(true)) {
+            // Without TLS's close_notify, clients would report a TLS error.
+            let _ = stream.io().shutdown().await;
+        }
+        Ok(logged_in?.then_some(stream))
     };
     let timed_out = |_| Err(io::Error::other(format!("no login within {} s", LOGIN_WITHIN.as_secs())));
     tokio::time::timeout(LOGIN_WITHIN, establishing).await.unwrap_or_else(timed_out).unwrap_or_else(|error| {

@@ -334,6 +334,15 @@ fn register<S: Service>(service: &S, principal: &str, host: &str) -> (Arc<Caller
     (Arc::new(Caller { connection, software: "".into(), client_id: "".into(), principal, host }), service)
 }
 
+/// Sets the options of an accepted socket, and returns the client's host as Kafka shows it.
+fn set_up_socket(socket: &TcpStream, peer: SocketAddr) -> String {
+    // A connection with a pending request is never idle, so only TCP keepalive can detect that its peer has vanished.
+    if let Err(error) = socket.set_nodelay(true).and_then(|()| SockRef::from(socket).set_keepalive(true)) {
+        tracing::debug!(%peer, %error, "a socket option cannot be set");
+    }
+    format!("/{}", peer.ip())
+}
+
 /// Returns the task of an accepted connection.
 fn serve_client<S: Service>(
     (socket, peer): (TcpStream, SocketAddr),
@@ -342,11 +351,7 @@ fn serve_client<S: Service>(
     settings: NetSettings,
     shared: &Shared,
 ) -> impl Future<Output = ()> + use<S> {
-    // A connection with a pending request is never idle, so only TCP keepalive can detect that its peer has vanished.
-    if let Err(error) = socket.set_nodelay(true).and_then(|()| SockRef::from(&socket).set_keepalive(true)) {
-        tracing::debug!(%peer, %error, "a socket option cannot be set");
-    }
-    let (mut caller, service) = register(service, ANONYMOUS, &format!("/{}", peer.ip()));
+    let (mut caller, service) = register(service, ANONYMOUS, &set_up_socket(&socket, peer));
     let (tls, shared, counted) = (tls.clone(), shared.clone(), Counted::new());
     async move {
         let (_held, mut stop) = ((counted, slot), shared.stop.clone());

@@ -403,6 +403,6 @@ async fn the_kernel_asks_whether_a_silent_peer_is_still_there() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (stream, peer) = listener.accept().await.unwrap();
-    assert_eq!(*set_up_socket(&stream, peer).host, *"/127.0.0.1");
+    assert_eq!(set_up_socket(&stream, peer), "/127.0.0.1");
     assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
 }

@@ -66,7 +66,8 @@ struct Signer(&'static str, EncodingKey);
 
 impl Signer {
     fn new(id: &'static str) -> Self {
-        Self(id, EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der()))
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        Self(id, EncodingKey::from_ec_der(&key.serialize_der()))
     }
 
     fn key_set(&self) -> Value {
@@ -123,7 +124,7 @@ async fn a_token_needs_signature_expiry_issuer_and_audience() {
     ];
     let mut bad: Vec<_> = changed.iter().map(|changes| signer.message(changes)).collect();
     bad.push(Signer::new("one").message(&json!({})));
-    bad.push(Signer("shared", EncodingKey::from_secret(b"secret")).message(&json!({})));
+    bad.push(Signer("shared", EncodingKey::from_secret(b"secret").unwrap()).message(&json!({})));
     bad.push([b"n,a=admin", &good[2..]].concat());
     let payload = String::from_utf8_lossy(&good).split('.').nth(1).unwrap().to_owned();
     bad.push(format!("n,,\x01auth=Bearer eyJhbGciOiJub25lIn0.{payload}.\x01\x01").into());

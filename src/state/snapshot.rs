@@ -9,8 +9,9 @@
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Format 7 is written once there has been a user, an ACL or a quota, and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature levels:
-//! format 5 if logged transactions are in use, otherwise format 4.
+//! Format 7 is written once there has been a user, an ACL or a quota, and otherwise format 6 from feature level 1 on.
+//! At level 0 the state stays readable for builds without feature levels: format 5 if logged transactions are in use,
+//! otherwise format 4.
 //!
 //! The checksum is verified before anything is decoded. Decoding also stays within the size of the input, in case a
 //! faulty build wrote it. As in an entry, keys and record bytes follow the metadata, which holds their lengths

@@ -14,6 +14,8 @@ use super::cluster::{Cluster, produce_somewhere};
 
 /// The sections of `operations.md` whose commands need a stopped member of a cluster, and have a test of their own.
 const PROCEDURES: [&str; 2] = ["Open a copy", "Recover from a lost majority"];
+/// The section of `security.md` whose commands need `openssl`. `compat-tests/security/operations` runs them.
+const SECURED: &str = "Set up a secured node";
 
 /// Lines of blocks that are not run, and why.
 const NOT_RUN: &[(&str, &str)] = &[
@@ -62,9 +64,10 @@ fn pages() -> Vec<PathBuf> {
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }
 
-/// Returns the commands outside [`PROCEDURES`].
+/// Returns the commands outside [`PROCEDURES`] and [`SECURED`].
 fn commands() -> Vec<Line> {
-    all_commands().into_iter().filter(|(section, _)| !PROCEDURES.contains(&section.as_str())).map(|it| it.1).collect()
+    let is_ordinary = |section: &str| !PROCEDURES.contains(&section) && section != SECURED;
+    all_commands().into_iter().filter(|(section, _)| is_ordinary(section)).map(|it| it.1).collect()
 }
 
 /// Returns the commands in the blocks of all pages, each as one line without its comment, with its section's title.

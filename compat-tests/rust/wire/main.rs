@@ -45,6 +45,7 @@ mod public;
 mod public_paths;
 mod reloading;
 mod retention;
+mod security;
 mod sessions;
 mod traces;
 mod transactions;

@@ -42,6 +42,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::view::{PartitionRole, View, id, preferred_replica};
 use super::metrics::{self, TopicMetrics};
+use super::security::access::THE_CLUSTER;
 use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
@@ -82,6 +83,7 @@ struct PartitionParams {
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let began = Instant::now();
     let request: FetchRequest = call.decode("Fetch")?;
+    let as_replica = request.replica_id.0.max(request.replica_state.replica_id.0) >= 0;
     let version = call.version;
     let begun =
         call.api.reader.sessions().begin_as(&call.caller.principal, session::params(&request, version), began.into());
@@ -117,7 +119,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         may_be_ahead: reads_here,
     };
     fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
-    let partitions = plan(&call, partitions, role, reads_here, &mut fetch.partitions);
+    let partitions = plan(&call, partitions, role, reads_here, as_replica, &mut fetch.partitions);
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
     let requested = FetchParams { principal: call.caller.principal.clone(), session, partitions };
     if ended || fetch.partitions.is_empty() {
@@ -293,10 +295,16 @@ fn plan(
     requested: Vec<(Named, Wanted)>,
     role: PartitionRole,
     reads_here: bool,
+    as_replica: bool,
     reads: &mut Vec<FetchPartition>,
 ) -> Vec<PartitionParams> {
     let access = call.access(ApiKey::Fetch);
+    // A client that calls itself a replica needs ClusterAction as in Kafka, although it is served as a consumer.
+    let may_read = !as_replica || access.as_ref().is_none_or(|it| it.allows(Operation::ClusterAction, THE_CLUSTER));
     let find = |machine: &Machine, key| {
+        if !may_read {
+            return Err(E::TopicAuthorizationFailed);
+        }
         let topic = session::topic_ref(key).resolve_for(machine, access.as_ref(), Operation::Read)?;
         Ok(topic.map(|topic| TopicInfo::of(topic, call.version)))
     };

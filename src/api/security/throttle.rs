@@ -235,6 +235,47 @@ mod tests {
     }
 
     #[test]
+    fn the_throttle_time_is_written_where_every_version_has_it() {
+        use kafka_protocol::messages as m;
+        use kafka_protocol::protocol::{Encodable, Request};
+
+        use crate::api::whole;
+        let mut checked =
+            vec![ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::DescribeQuorum];
+        macro_rules! check {
+            ($($request:ident)*) => {$({
+                let row = APIS.iter().find(|row| row.key as i16 == m::$request::KEY).unwrap();
+                for version in row.served_from..=row.max {
+                    let plain = <m::$request as Request>::Response::default();
+                    let mut expected = BytesMut::from(&[0][..]);
+                    if plain.clone().with_throttle_time_ms(7).encode(&mut expected, version).is_err() {
+                        expected = BytesMut::from(&[&[0], &whole(&encode(&plain, version))[..]].concat()[..]);
+                    }
+                    let relayed = std::iter::once(bytes::Bytes::from_static(&[0]).into()).chain(encode(&plain, version));
+                    let patched = with_throttle_time(relayed.collect(), (row.key, version), 1, 7).unwrap();
+                    assert_eq!(whole(&patched), expected, "{} v{version}", row.name);
+                }
+                checked.push(row.key);
+            })*};
+        }
+        check!(
+            ProduceRequest FetchRequest ListOffsetsRequest MetadataRequest OffsetCommitRequest OffsetFetchRequest
+            FindCoordinatorRequest JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest
+            DescribeGroupsRequest ListGroupsRequest CreateTopicsRequest DeleteTopicsRequest DeleteRecordsRequest
+            InitProducerIdRequest OffsetForLeaderEpochRequest AddPartitionsToTxnRequest AddOffsetsToTxnRequest
+            EndTxnRequest TxnOffsetCommitRequest DescribeAclsRequest CreateAclsRequest DeleteAclsRequest
+            DescribeConfigsRequest AlterConfigsRequest DescribeLogDirsRequest CreatePartitionsRequest
+            DeleteGroupsRequest ElectLeadersRequest IncrementalAlterConfigsRequest AlterPartitionReassignmentsRequest
+            ListPartitionReassignmentsRequest OffsetDeleteRequest DescribeClientQuotasRequest
+            AlterClientQuotasRequest DescribeUserScramCredentialsRequest AlterUserScramCredentialsRequest
+            DescribeClusterRequest DescribeProducersRequest DescribeTransactionsRequest ListTransactionsRequest
+            ConsumerGroupHeartbeatRequest ConsumerGroupDescribeRequest ListConfigResourcesRequest
+            DescribeTopicPartitionsRequest AddRaftVoterRequest RemoveRaftVoterRequest
+        );
+        assert_eq!(APIS.iter().find(|row| !checked.contains(&row.key)).map(|row| row.name), None);
+    }
+
+    #[test]
     fn ever_new_client_ids_take_bounded_memory() {
         let (mut debts, now) = (Debts::default(), Instant::now());
         let of =

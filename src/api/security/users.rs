@@ -99,8 +99,10 @@ pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
         }
     }
     let own = |changes: &Result<_, Invalid>| changes.as_ref().err().map(|(error, text)| fault(API, *error, *text));
+    // Only the leader knows which users exist.
+    let leads = call.elsewhere().is_none();
     let faults: Vec<(String, Option<Fault>)> =
-        users.iter().map(|(name, changes)| (name.clone(), own(changes))).collect();
+        users.iter().map(|(name, changes)| (name.clone(), own(changes).filter(|_| leads))).collect();
     let valid: Vec<_> = users.into_iter().filter_map(|(name, changes)| Some((name, changes.ok()?))).collect();
     Ok(call.change_security(API, (!valid.is_empty()).then_some(SecurityChange::Users(valid)), move |shared| {
         let result = |(name, own): &(String, Option<Fault>)| {

@@ -28,6 +28,28 @@ const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
 const NOT_CONTROLLER: i16 = 41;
 
+/// Every node answers these by itself, or asks the leader in its own way; that has tests of its own.
+const ANSWERED_ANYWHERE: &[ApiKey] = &[
+    ApiKey::Metadata,
+    ApiKey::ApiVersions,
+    ApiKey::FindCoordinator,
+    ApiKey::DescribeAcls,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::DescribeConfigs,
+    ApiKey::DescribeLogDirs,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeTopicPartitions,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::ListConfigResources,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::DescribeClientQuotas,
+    ApiKey::DescribeUserScramCredentials,
+];
+
 /// The APIs over a node that leads, with one topic `t` of one empty partition.
 pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
     let disk: Arc<dyn Disk> = Arc::new(FaultyDisk::new(1));
@@ -377,21 +399,22 @@ async fn codes(api: &Api, key: ApiKey, version: i16) -> Vec<i16> {
             let response: m::ListTransactionsResponse = ask(api, key, &request, version).await;
             vec![response.error_code]
         }
-        // Every node answers these by itself, or asks the leader in its own way; that has tests of its own.
-        ApiKey::Metadata
-        | ApiKey::ApiVersions
-        | ApiKey::FindCoordinator
-        | ApiKey::DescribeAcls
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::DescribeConfigs
-        | ApiKey::DescribeLogDirs
-        | ApiKey::DescribeCluster
-        | ApiKey::DescribeTopicPartitions
-        | ApiKey::ListPartitionReassignments
-        | ApiKey::ListConfigResources
-        | ApiKey::AddRaftVoter
-        | ApiKey::RemoveRaftVoter => Vec::new(),
+        ApiKey::AlterClientQuotas => {
+            use m::alter_client_quotas_request::{EntityData, EntryData};
+            let entity = EntityData::default().with_entity_type(StrBytes::from_static_str("user"));
+            let entries = vec![EntryData::default().with_entity(vec![entity.with_entity_name(None)])];
+            let request = m::AlterClientQuotasRequest::default().with_entries(entries);
+            let response: m::AlterClientQuotasResponse = ask(api, key, &request, version).await;
+            response.entries.into_iter().map(|entry| entry.error_code).collect()
+        }
+        ApiKey::AlterUserScramCredentials => {
+            use m::alter_user_scram_credentials_request::ScramCredentialDeletion;
+            let user = ScramCredentialDeletion::default().with_name(StrBytes::from_static_str("not yet"));
+            let request = m::AlterUserScramCredentialsRequest::default().with_deletions(vec![user.with_mechanism(1)]);
+            let response: m::AlterUserScramCredentialsResponse = ask(api, key, &request, version).await;
+            response.results.into_iter().map(|result| result.error_code).collect()
+        }
+        _ if ANSWERED_ANYWHERE.contains(&key) => Vec::new(),
         other => panic!("{other:?} must decide what it says where another node leads"),
     }
 }
@@ -439,6 +462,8 @@ async fn whoever_does_not_lead_refuses_in_the_words_that_make_clients_ask_the_le
                 | ApiKey::AlterConfigs
                 | ApiKey::IncrementalAlterConfigs
                 | ApiKey::AlterPartitionReassignments
+                | ApiKey::AlterClientQuotas
+                | ApiKey::AlterUserScramCredentials
                 | ApiKey::ElectLeaders => NOT_CONTROLLER,
                 // Clients ask every node: one that follows has none to list.
                 ApiKey::ListTransactions if leader == Some(2) => 0,
@@ -453,24 +478,7 @@ async fn whoever_does_not_lead_refuses_in_the_words_that_make_clients_ask_the_le
             };
             for version in row.served_from..=row.max {
                 let codes = codes(&api, row.key, version).await;
-                let anywhere = matches!(
-                    row.key,
-                    ApiKey::Metadata
-                        | ApiKey::ApiVersions
-                        | ApiKey::FindCoordinator
-                        | ApiKey::DescribeAcls
-                        | ApiKey::CreateAcls
-                        | ApiKey::DeleteAcls
-                        | ApiKey::DescribeConfigs
-                        | ApiKey::DescribeLogDirs
-                        | ApiKey::DescribeCluster
-                        | ApiKey::DescribeTopicPartitions
-                        | ApiKey::ListPartitionReassignments
-                        | ApiKey::ListConfigResources
-                        | ApiKey::AddRaftVoter
-                        | ApiKey::RemoveRaftVoter
-                );
-                assert_eq!(codes.is_empty(), anywhere, "{} v{version}", row.name);
+                assert_eq!(codes.is_empty(), ANSWERED_ANYWHERE.contains(&row.key), "{} v{version}", row.name);
                 let wrong: Vec<i16> = codes.into_iter().filter(|code| *code != expected).collect();
                 assert_eq!(wrong, [0i16; 0], "{} v{version}, {who}", row.name);
             }

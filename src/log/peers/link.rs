@@ -126,7 +126,8 @@ impl Link {
     }
 }
 
-/// Opens a connection without TLS for a node that has no log yet. If `hello` names a cluster, the peer must belong to it.
+/// Opens a connection without TLS for a node that has no log yet. If `hello` names a cluster, the peer must belong to
+/// it.
 ///
 /// # Errors
 /// If the peer cannot be reached in time or refuses. The error then carries the peer's reason.

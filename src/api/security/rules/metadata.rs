@@ -36,7 +36,8 @@ pub fn metadata(request: &mut m::MetadataRequest, access: &Access, _: &Api) -> D
         let name = |of: &MetadataResponseTopic| of.name.clone();
         response.topics.retain(|of| !none_left && (!all || name(of).is_some_and(|name| is_visible(&access, &name))));
         for of in &mut response.topics {
-            let Some(name) = name(of) else { continue };
+            // Before version 12, a request by id is refused with empty names.
+            let Some(name) = name(of).filter(|name| !(by_id && name.is_empty())) else { continue };
             match by_id.then(|| access.denies(Describe, topic(&name))).flatten() {
                 Some(code) => {
                     *of = MetadataResponseTopic::default()

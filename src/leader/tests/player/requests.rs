@@ -158,7 +158,7 @@ impl Player {
         let transactional_id = Some(words[0]).filter(|id| *id != "-").map(Arc::from);
         let producer = if words[1] == "-" { (-1, -1) } else { (pair(words[1]).producer_id, pair(words[1]).epoch) };
         let transactional = (transactional_id.is_some() || words.contains(&"txn")) && !words.contains(&"plain");
-        let batches = words[2..].iter().filter(|word| word.contains(':'));
+        let batches = words[2..].iter().filter(|word| word.contains(':') && !word.starts_with("principal="));
         let mut batches: Vec<_> = batches.map(|word| self.batch(word, producer, transactional)).collect();
         if let Some(later) = line.option("later") {
             let later_ms = later.parse().expect("milliseconds");
