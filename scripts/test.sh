@@ -29,6 +29,8 @@ need go "your Go toolchain, 1.26 or later"
 need python3 "apt-get install python3 python3-venv"
 need node "your Node.js, 20 or later"
 need npm "it comes with Node.js"
+need openssl "apt-get install openssl"
+need cargo-deny "cargo install --locked cargo-deny"
 need shellcheck "apt-get install shellcheck"
 [ -z "$full" ] || need strace "apt-get install strace"
 [ -z "$full" ] || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
@@ -72,6 +74,9 @@ stage "real faults, 90 s"    scripts/faults.sh --seconds 90 --seed "${CRASH_SEED
 stage "fan-out worker, 30 s" timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "${CRASH_SEED:-1}"
 stage "compat cases"         compat-tests/run.sh all
 stage "compat, three nodes"  compat-tests/run.sh all --nodes 3 --failover
+stage "security, the manual" compat-tests/security/operations/run.sh manual
+stage "security, ACL matrix" compat-tests/security/matrix/run.sh
+stage "security, clients"    compat-tests/security/clients/run.sh
 stage "Flink, planned restarts" compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
 stage "Flink, kills before commits" compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
 stage "Kafka Streams, restarts" compat-tests/apps/run.sh streams --restarts 2
@@ -100,6 +105,10 @@ stage "Spring, 10 restarts"      compat-tests/apps/run.sh spring --restarts 10
 stage "Quix Streams, 10 restarts" compat-tests/apps/run.sh quix --restarts 10
 stage "fan-out worker, 10 restarts" compat-tests/apps/run.sh fanout --restarts 10
 stage "applications on Kafka" compat-tests/apps/run.sh all --target kafka --restarts 2
+stage "ACL matrix, three nodes"  compat-tests/security/matrix/run.sh --nodes 3
+stage "ACL matrix on Kafka"      compat-tests/security/matrix/run.sh --target kafka
+stage "secured clients, all cases" compat-tests/security/clients/run.sh --full
+stage "switching security on"    compat-tests/security/operations/run.sh rollout
 stage "full disk"                scripts/full_disk.sh
 stage "a transaction of 4 GiB"   scripts/large_transaction.sh
 stage "little memory"            scripts/low_memory.sh
@@ -119,4 +128,5 @@ stage "a node joins"             scripts/join.sh
 # Only that every run gives figures: what they must be holds for a quiet machine, and takes hours.
 stage "benchmark, quick form"    scripts/bench.sh --quick
 stage "benchmark, quick form, three nodes" scripts/bench.sh --nodes 3 --quick
+stage "benchmark, security"      scripts/security_bench.sh --rounds 1
 end

@@ -22,8 +22,10 @@ from upgrade import compared, one_by_one
 EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
-# This day has no outbox workers and no deduplicated topics. promtool's tests alone show these.
-NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted"}
+# This day has no outbox workers, no deduplicated topics and no security. promtool's tests alone show these.
+NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted",
+             "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
+             "KatomicCertificateReloadFailed"}
 
 began = time.monotonic()
 
