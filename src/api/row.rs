@@ -12,7 +12,7 @@ use super::{Api, Frame};
 /// The synchronous half of a handler. Anything that waits goes into [`Reply::Later`].
 pub type Handler = fn(Call<'_>) -> Result<Reply, Malformed>;
 
-/// One row of [`APIS`].
+/// One row of [`APIS`](super::table::APIS).
 pub struct ApiRow {
     /// Kafka's API key.
     pub key: ApiKey,

@@ -109,7 +109,7 @@ impl Admission {
     }
 
     /// Returns false if the batch must be retried because it could become the producer's first in the partition while
-    /// an earlier batch was, or may still be, refused. See [`beginnings`].
+    /// an earlier batch was, or may still be, refused. See `transactions::begin`.
     pub fn may_begin(&mut self, machine: &Machine, now_ms: u64, at: TopicPartition, batch: &RecordBatch) -> bool {
         let key = (batch.producer_id(), at);
         if machine.producers().at(key.0, at).is_none() && self.in_flight.get(&key).is_some_and(|front| front.is_cut) {

@@ -133,7 +133,7 @@ impl CheckpointScheduler {
         drop(tokio::task::unconstrained(write.into_future()).now_or_never());
     }
 
-    /// Takes a checkpoint, and purges the entries in it that no other member needs ([`retain`]).
+    /// Takes a checkpoint, and purges the entries in it that no other member needs ([`purge`]).
     ///
     /// # Errors
     /// If the checkpoint cannot be written. Nothing is purged then.

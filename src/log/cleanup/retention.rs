@@ -81,7 +81,7 @@ pub fn partitions_where(replica: &Replica, is_so: impl Fn(&TopicSettings) -> boo
 }
 
 impl Log {
-    /// Reports, for each committed offset, how much longer retention keeps the records after it ([`windows`]). Returns
+    /// Reports, for each committed offset, how much longer retention keeps the records after it. Returns
     /// the time of the calculation. Returns None unless this node is the leader, whose settings and clock retention
     /// uses.
     ///

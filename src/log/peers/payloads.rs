@@ -36,7 +36,7 @@ pub enum Change {
         /// Its new addresses.
         node: Node,
     },
-    /// Start or end a node's [`maintenance`](super::maintenance).
+    /// Start or end a node's [`maintenance`](crate::log::cluster::maintenance).
     Maintain {
         /// The node's id.
         id: u64,
