@@ -19,7 +19,6 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::features::check_supported;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::BatchKeys;
 use crate::types::record_batch::HEADER_BYTES;
@@ -257,6 +256,11 @@ pub fn concat(pieces: &[Bytes]) -> Bytes {
     let mut out = BytesMut::with_capacity(pieces.iter().map(Bytes::len).sum());
     pieces.iter().for_each(|piece| out.put_slice(piece));
     out.freeze()
+}
+
+/// Checks that this build can read a log or checkpoint of `level`.
+pub(in crate::log) fn check_supported(level: FeatureLevel) -> Result<(), EntryError> {
+    if level > FeatureLevel::LATEST { Err(EntryError::FeatureLevel(level)) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@ use bytes::Bytes;
 
 use super::Segments;
 use super::compaction::jobs::Pending;
+use super::partition::staged_run::StagedRun;
 use super::partition::{Partition, TailBatch, TailItem};
-use super::reader::staged::{HIDDEN_ROLL, StagedRun, hidden_name};
+use super::reader::staged::{HIDDEN_ROLL, hidden_name};
 use super::writer::queue::Job;
 use crate::state::command::{Appended, Effects};
 use crate::state::stage_storage::stage_of;

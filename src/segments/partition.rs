@@ -9,6 +9,8 @@
 //! and readers clone references. Under `files`, the writer publishes what it has written, and readers copy a segment's
 //! metadata.
 
+pub(super) mod staged_run;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,11 +20,11 @@ use parking_lot::Mutex;
 
 use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
-use super::reader::staged::{StagedRun, is_hidden};
 use super::{Bounds, ReadBatches};
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
+use staged_run::{StagedRun, is_hidden};
 
 /// A consumer that keeps up reads one of the last few batches, so this many are scanned before a binary search. They
 /// are in the CPU cache, and the batches that the search visits are not.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::format::segment::{Kind, file_name, folder, set_aside};
 use super::format::walk::{Rules, Walk};
-use super::reader::staged::is_hidden;
+use super::partition::staged_run::is_hidden;
 use super::{SegmentError, manifest};
 use crate::disk::Disk;
 use crate::types::LogIndex;

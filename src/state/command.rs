@@ -17,7 +17,7 @@ pub use super::stage_storage::StageEffects;
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 pub use batch::Batch;
 pub use feature_level::FeatureLevel;
-pub use step::{MemberOffsets, StagingMember, StampedStep, TxnStep};
+pub use step::{MemberOffsets, StagingMember, StampedStep, TxnStep, chunks_crc};
 
 /// A command with the leader's time. Replicas apply it without any other input.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

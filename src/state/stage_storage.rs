@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::{Appended, Batch};
 use super::ordered::ordered;
-use super::stages::ReplicatedStage;
+use super::stages::stage::ReplicatedStage;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 

@@ -10,48 +10,24 @@
 //!
 //! `Run` records the terms whose leaders acknowledged nothing from memory without a grant or a begin marker.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod apply;
+pub(super) mod stage;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::At;
 pub use super::command::TxnStep;
-use super::command::{Batch, Chunks, FeatureLevel, GroupOffsets, OffsetWrite, StagedOffsets};
-use super::command::{StagingMember, StampedStep};
+use super::command::{Batch, StagingMember};
 use super::ordered::ordered;
 use super::producers::{Producers, sequences_between};
 use super::stage_storage::{Location, StageStorage};
-use super::transactions::{Transactions, chunks_crc};
-use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term, TopicPartition};
+use crate::types::{LogIndex, ProducerIdAndEpoch, Term};
+pub use stage::ReplicatedStage;
 
-/// An open transaction that is stored in the log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicatedStage {
-    /// Index of its first step.
-    pub stage_id: LogIndex,
-    /// The producer id and epoch of the transaction.
-    pub producer: ProducerIdAndEpoch,
-    /// When it began, by the wall clock.
-    pub started_ms: i64,
-    /// The transaction is abort-only, and its data has been dropped.
-    pub doomed: bool,
-    /// Steps applied so far.
-    pub count: u32,
-    /// CRC-32C over their batches so far.
-    pub crc: u32,
-    /// Partitions added by AddPartitionsToTxn.
-    pub partitions: BTreeSet<TopicPartition>,
-    /// Groups added by AddOffsetsToTxn.
-    pub groups: BTreeSet<String>,
-    /// The latest offset for each group and partition, with its stamp. A [`TxnStep`] uses its own index as the stamp.
-    pub offsets: Vec<StagedOffsets>,
-    /// Batches, in the order in which they came. A small stage has their records here and in the checkpoint. A large
-    /// one has only their headers, and the records are on disk.
-    pub batches: Vec<Batch>,
-}
-
-/// What [`StampedStep`]s add to a stage. It is kept apart because state format 5 has no place for it.
+/// What [`StampedStep`](super::command::StampedStep)s add to a stage. It is kept apart because state format 5 has no
+/// place for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StageDetails {
     /// The last step was partial: the leader's memory holds the rest.
@@ -85,59 +61,6 @@ pub struct Stages {
     run: Option<Run>,
     #[serde(skip)]
     pub(super) extension: StagesExtension,
-}
-
-impl ReplicatedStage {
-    fn begin(at: At, producer: ProducerIdAndEpoch) -> Self {
-        Self {
-            stage_id: at.index,
-            producer,
-            started_ms: at.now_ms,
-            doomed: false,
-            count: 0,
-            crc: 0,
-            partitions: BTreeSet::new(),
-            groups: BTreeSet::new(),
-            offsets: Vec::new(),
-            batches: Vec::new(),
-        }
-    }
-
-    /// Returns the stage id, step count and CRC that the stage's commit must name.
-    pub fn named(&self) -> Chunks {
-        Chunks { stage_id: self.stage_id, count: self.count, crc: self.crc }
-    }
-
-    fn take(&mut self, at: At, step: &TxnStep) {
-        self.count += 1;
-        self.crc = chunks_crc(self.crc, &step.batches);
-        if step.doomed {
-            return self.abort();
-        }
-        self.partitions.extend(&step.partitions);
-        self.groups.extend(step.groups.iter().cloned());
-        for GroupOffsets { group, offsets } in &step.offsets {
-            self.replace_offsets(group, at.index, offsets);
-        }
-        self.batches.extend(step.batches.iter().cloned());
-    }
-
-    fn abort(&mut self) {
-        self.doomed = true;
-        self.partitions.clear();
-        self.groups.clear();
-        (self.offsets, self.batches) = (Vec::new(), Vec::new());
-    }
-
-    fn replace_offsets(&mut self, group: &str, staged_at: LogIndex, offsets: &[OffsetWrite]) {
-        let newest: BTreeMap<TopicPartition, &OffsetWrite> = offsets.iter().map(|write| (write.of, write)).collect();
-        for older in self.offsets.iter_mut().filter(|older| older.group == *group) {
-            older.offsets.retain(|write| !newest.contains_key(&write.of));
-        }
-        self.offsets.retain(|older| !older.offsets.is_empty());
-        let offsets = newest.into_values().cloned().collect();
-        self.offsets.push(StagedOffsets { group: group.to_owned(), staged_at, offsets });
-    }
 }
 
 impl Stages {
@@ -197,105 +120,5 @@ impl Stages {
     /// Returns whether the log holds only part of the stage's acknowledged data.
     pub(super) fn is_partial(&self, transactional_id: &str) -> bool {
         self.extension.details.get(transactional_id).is_some_and(|details| details.partial)
-    }
-}
-
-impl Transactions {
-    /// Returns the replicated stage of an id, if it has one.
-    pub fn replicated_stage(&self, transactional_id: &str) -> Option<&Arc<ReplicatedStage>> {
-        self.stages.by_id.get(transactional_id)
-    }
-
-    /// Returns all replicated stages, ordered by transactional id.
-    pub fn replicated_stages(&self) -> impl Iterator<Item = (&str, &ReplicatedStage)> {
-        self.stages.by_id.iter().map(|(id, stage)| (id.as_str(), &**stage))
-    }
-
-    /// Returns the member that staged the offsets with this stamp, if the log names it.
-    pub(crate) fn staging_member(&self, transactional_id: &str, stamp: LogIndex) -> Option<&StagingMember> {
-        self.stages.extension.details.get(transactional_id)?.members.get(&stamp)
-    }
-
-    /// Returns whether the log promises that every transaction is logged, or else has a grant or a begin marker. A
-    /// leader with `memory` staging withdraws the promise before it stages anything.
-    pub fn staging_is_replicated(&self) -> bool {
-        self.stages.run.is_some_and(|run| !run.ends)
-    }
-
-    pub(super) fn apply_staging(&mut self, at: At, replicated: bool) {
-        match &mut self.stages.run {
-            // Switching back does not revive the run: what was staged in memory meanwhile is lost with this term.
-            Some(run) => run.ends |= !replicated,
-            run => *run = replicated.then_some(Run { since: at.term, ends: false }),
-        }
-    }
-
-    /// Applies a step of feature level 0, which cannot continue a transaction that began in memory.
-    pub(super) fn apply_step(&mut self, at: At, step: &TxnStep) -> Result<(), Refusal> {
-        let known = self.current(&step.transactional_id, step.producer)?;
-        let may_begin = known.open_begin.is_none();
-        self.append_step(at, step, may_begin, false).map(drop)
-    }
-
-    /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
-    pub(super) fn apply_stamped_step(
-        &mut self,
-        at: At,
-        stamped: &StampedStep,
-        level: FeatureLevel,
-    ) -> Result<(), Refusal> {
-        let StampedStep { step, offsets, partial } = stamped;
-        let id = &step.transactional_id;
-        let known = self.current(id, step.producer)?;
-        let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
-        let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
-        let stage = self.append_step(at, step, may_begin, level >= FeatureLevel::RESTARTS)?;
-        for newer in offsets.iter().filter(|_| !step.doomed) {
-            stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
-        }
-        let stamps: BTreeSet<LogIndex> = stage.offsets.iter().map(|staged| staged.staged_at).collect();
-        let partial = *partial && !step.doomed;
-        if partial || !stamps.is_empty() {
-            let details = Arc::make_mut(self.stages.extension.details.entry(id.clone()).or_default());
-            details.partial = partial;
-            details.members.extend(offsets.iter().map(|newer| (newer.staged.staged_at, newer.member.clone())));
-            details.members.retain(|stamp, _| stamps.contains(stamp));
-        } else {
-            self.stages.extension.details.remove(id);
-        }
-        if !partial {
-            self.grants.remove(id);
-            self.edit(id, |state| state.open_begin = None);
-        }
-        Ok(())
-    }
-
-    /// Adds the next step to its stage. Refuses one that does not continue the stage.
-    fn append_step(
-        &mut self,
-        at: At,
-        step: &TxnStep,
-        may_begin: bool,
-        may_spill: bool,
-    ) -> Result<&mut ReplicatedStage, Refusal> {
-        let fits = match self.stages.by_id.get(&step.transactional_id) {
-            Some(stage) => Some(stage.stage_id) == step.stage_id && stage.count == step.number && !stage.doomed,
-            None => step.stage_id.is_none() && step.number == 0 && may_begin,
-        };
-        if !fits {
-            return Err(Refusal::InvalidTxnState);
-        }
-        self.edit(&step.transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
-        let begun = || Arc::new(ReplicatedStage::begin(at, step.producer));
-        // Update in place: a stage has many steps, and is copied only while a checkpoint shares it.
-        let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
-        stage.take(at, step);
-        let storage = &mut self.stages.extension.storage;
-        if step.doomed {
-            storage.release(stage.stage_id);
-        } else {
-            storage.store(stage, step.batches.len(), may_spill);
-        }
-        Ok(stage)
     }
 }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::At;
+pub use super::command::chunks_crc;
 use super::command::{Batch, InitProducerId, TxnBegin, TxnChunk};
 use super::ordered::ordered;
 use super::producers::Producers;
 use super::stages::Stages;
-use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, Term};
 
 /// The highest epoch that a producer id gets. The next bump allocates a new id at epoch 0. Kafka reserves 32,767 in the
@@ -146,11 +146,6 @@ pub struct Transactions {
     /// The bytes of the names in `by_id` and `by_producer_id`. Recomputed when a checkpoint is loaded.
     #[serde(skip)]
     name_bytes: usize,
-}
-
-/// Extends the running checksum `crc` of a stage with the bytes of `batches`. The checksum of no batches is 0.
-pub fn chunks_crc(crc: u32, batches: &[Batch]) -> u32 {
-    crc32c_append(crc, batches.iter().map(|batch| &batch.records))
 }
 
 impl Transactions {

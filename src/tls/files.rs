@@ -14,8 +14,8 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use zeroize::Zeroizing;
 
+use super::any_host::AnyHost;
 use super::explain;
-use super::peers::AnyHost;
 use crate::config::security::{ClientAuth, TlsSettings};
 
 /// The largest file that is read.
@@ -127,7 +127,7 @@ impl Contents {
                 ClientAuth::Required => builder.build(),
             }
             .map_err(in_file(truststore))?;
-            let any_host = Arc::new(AnyHost::new(roots, revoked).map_err(in_file(truststore))?);
+            let any_host = Arc::new(AnyHost::new(roots, revoked, provider()).map_err(in_file(truststore))?);
             let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&versions);
             let config = builder.and_then(|builder| {
                 let builder = builder.dangerous().with_custom_certificate_verifier(any_host);

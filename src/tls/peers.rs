@@ -6,14 +6,10 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
-use super::{ReadHalf, Tls, WriteHalf, explain, files};
+use super::{ReadHalf, Tls, WriteHalf, explain};
 use crate::config::security::{PeerSettings, PeerTls};
 
 /// The first bytes of a TLS connection. A plain one starts with the length of a hello, which is far below 0x0316.
@@ -94,61 +90,5 @@ impl PeerTransport {
             connecting.await.map_err(|error| io::Error::new(error.kind(), format!("TLS: {}", explain(&error))))?;
         secured.admit(secured.tls.principal(stream.get_ref().1.peer_certificates())?)?;
         Ok(split(stream))
-    }
-}
-
-/// Verifies a server's certificate except for its host name.
-#[derive(Debug)]
-pub(super) struct AnyHost(Arc<WebPkiServerVerifier>);
-
-impl AnyHost {
-    pub fn new(
-        roots: Arc<RootCertStore>,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-    ) -> Result<Self, VerifierBuilderError> {
-        let builder = WebPkiServerVerifier::builder_with_provider(roots, files::provider());
-        builder.with_crls(revoked).allow_unknown_revocation_status().build().map(Self)
-    }
-}
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        // rustls checks the name last. The tests fail if it should ever check it before the chain.
-        match self.0.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-                Ok(ServerCertVerified::assertion())
-            }
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
     }
 }

@@ -40,7 +40,7 @@ pub struct ReplayProgress {
 pub fn load(checkpoint: Option<Checkpoint>) -> Result<Option<(Machine, StoredMembership)>, LogError> {
     let Some(checkpoint) = checkpoint else { return Ok(None) };
     let machine = Machine::from_bytes(&checkpoint.state)?;
-    crate::log::cluster::features::check_supported(machine.feature_level())?;
+    crate::log::entry::check_supported(machine.feature_level())?;
     if machine.applied() != checkpoint.applied {
         return Err(LogError::CheckpointContradicts { state: machine.applied(), manifest: checkpoint.applied });
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::membership::{Membership, MembershipError, TEND_EVERY};
 use crate::log::Log;
-use crate::log::entry::{EntryError, Node};
+use crate::log::entry::{Node, check_supported};
 use crate::log::fatal::Fatal;
 use crate::log::peers::handshake::{Capabilities, VERSION_MAX};
 use crate::log::peers::link::Link;
@@ -84,11 +84,6 @@ impl Features {
             tracing::info!(%previous, %level, "the feature level is raised");
         }
     }
-}
-
-/// Checks that this build can read a log or checkpoint of `level`.
-pub(in crate::log) fn check_supported(level: FeatureLevel) -> Result<(), EntryError> {
-    if level > FeatureLevel::LATEST { Err(EntryError::FeatureLevel(level)) } else { Ok(()) }
 }
 
 /// The highest level that the members allow.

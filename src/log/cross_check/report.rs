@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::log::peers::message::Id;
+use crate::log::peers::payloads::Id;
 use crate::log::raft::log_hash::Mark;
 
 /// The state of one node at one moment.

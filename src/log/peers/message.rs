@@ -15,6 +15,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::super::entry::{EntryError, Node};
+pub use super::payloads::Id;
 use super::payloads::{Change, Changed, Offered, Overview};
 use crate::log::cluster::membership::error::MembershipError;
 use crate::log::cross_check::report::Report;
@@ -77,9 +78,6 @@ pub struct Hello {
     /// The callee's expected directory id, or zero if unknown.
     pub directory: [u8; 16],
 }
-
-/// A log id in small messages: (term, index).
-pub type Id = (u64, u64);
 
 /// A candidate's vote request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

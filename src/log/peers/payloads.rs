@@ -107,3 +107,6 @@ pub struct MemberView {
     /// The progress of its checkpoint transfer: bytes done, and total bytes (0 while unknown).
     pub pulling: Option<(u64, u64)>,
 }
+
+/// A log id in small messages: (term, index).
+pub type Id = (u64, u64);

@@ -1,9 +1,9 @@
 //! Finds records by timestamp, in a partition at a visible index. It searches the segments first and then the tail, and
 //! returns the exact record.
 
-use super::staged::StagedRun;
 use super::{Reading, timestamps};
 use crate::segments::format::segment::{Kind, SegmentName};
+use crate::segments::partition::staged_run::StagedRun;
 use crate::segments::partition::{Partition, TailItem};
 use crate::segments::{SegmentError, Segments};
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use super::evict::Written;
 use super::{SPACE_INTERVAL, Stop, Writer};
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
+use crate::segments::partition::staged_run::{StagedRun, is_hidden};
 use crate::segments::partition::{TailBatch, TailItem};
-use crate::segments::reader::staged::{StagedRun, is_hidden};
 use crate::state::stage_storage::hidden_partition;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Batch, GroupOffsets, StagedOffsets};
+use crate::types::checksum::crc32c_append;
 use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
 /// The data that was added to a stage since the previous step.
@@ -57,4 +58,9 @@ pub struct StagingMember {
     pub member_id: String,
     /// Its generation or member epoch, −1 for none.
     pub generation: i32,
+}
+
+/// Extends the running checksum `crc` of a stage with the bytes of `batches`. The checksum of no batches is 0.
+pub fn chunks_crc(crc: u32, batches: &[Batch]) -> u32 {
+    crc32c_append(crc, batches.iter().map(|batch| &batch.records))
 }

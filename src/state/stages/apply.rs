@@ -1,0 +1,110 @@
+//! Applies steps and staging declarations, and answers queries about the logged transactions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::{ReplicatedStage, Run};
+use crate::state::At;
+use crate::state::command::{FeatureLevel, StagingMember, StampedStep, TxnStep};
+use crate::state::transactions::Transactions;
+use crate::types::{LogIndex, Refusal};
+
+impl Transactions {
+    /// Returns the replicated stage of an id, if it has one.
+    pub fn replicated_stage(&self, transactional_id: &str) -> Option<&Arc<ReplicatedStage>> {
+        self.stages.by_id.get(transactional_id)
+    }
+
+    /// Returns all replicated stages, ordered by transactional id.
+    pub fn replicated_stages(&self) -> impl Iterator<Item = (&str, &ReplicatedStage)> {
+        self.stages.by_id.iter().map(|(id, stage)| (id.as_str(), &**stage))
+    }
+
+    /// Returns the member that staged the offsets with this stamp, if the log names it.
+    pub(crate) fn staging_member(&self, transactional_id: &str, stamp: LogIndex) -> Option<&StagingMember> {
+        self.stages.extension.details.get(transactional_id)?.members.get(&stamp)
+    }
+
+    /// Returns whether the log promises that every transaction is logged, or else has a grant or a begin marker. A
+    /// leader with `memory` staging withdraws the promise before it stages anything.
+    pub fn staging_is_replicated(&self) -> bool {
+        self.stages.run.is_some_and(|run| !run.ends)
+    }
+
+    pub(in crate::state) fn apply_staging(&mut self, at: At, replicated: bool) {
+        match &mut self.stages.run {
+            // Switching back does not revive the run: what was staged in memory meanwhile is lost with this term.
+            Some(run) => run.ends |= !replicated,
+            run => *run = replicated.then_some(Run { since: at.term, ends: false }),
+        }
+    }
+
+    /// Applies a step of feature level 0, which cannot continue a transaction that began in memory.
+    pub(in crate::state) fn apply_step(&mut self, at: At, step: &TxnStep) -> Result<(), Refusal> {
+        let known = self.current(&step.transactional_id, step.producer)?;
+        let may_begin = known.open_begin.is_none();
+        self.append_step(at, step, may_begin, false).map(drop)
+    }
+
+    /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
+    pub(in crate::state) fn apply_stamped_step(
+        &mut self,
+        at: At,
+        stamped: &StampedStep,
+        level: FeatureLevel,
+    ) -> Result<(), Refusal> {
+        let StampedStep { step, offsets, partial } = stamped;
+        let id = &step.transactional_id;
+        let known = self.current(id, step.producer)?;
+        let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
+        let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
+        let stage = self.append_step(at, step, may_begin, level >= FeatureLevel::RESTARTS)?;
+        for newer in offsets.iter().filter(|_| !step.doomed) {
+            stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
+        }
+        let stamps: BTreeSet<LogIndex> = stage.offsets.iter().map(|staged| staged.staged_at).collect();
+        let partial = *partial && !step.doomed;
+        if partial || !stamps.is_empty() {
+            let details = Arc::make_mut(self.stages.extension.details.entry(id.clone()).or_default());
+            details.partial = partial;
+            details.members.extend(offsets.iter().map(|newer| (newer.staged.staged_at, newer.member.clone())));
+            details.members.retain(|stamp, _| stamps.contains(stamp));
+        } else {
+            self.stages.extension.details.remove(id);
+        }
+        if !partial {
+            self.grants.remove(id);
+            self.edit(id, |state| state.open_begin = None);
+        }
+        Ok(())
+    }
+
+    /// Adds the next step to its stage. Refuses one that does not continue the stage.
+    fn append_step(
+        &mut self,
+        at: At,
+        step: &TxnStep,
+        may_begin: bool,
+        may_spill: bool,
+    ) -> Result<&mut ReplicatedStage, Refusal> {
+        let fits = match self.stages.by_id.get(&step.transactional_id) {
+            Some(stage) => Some(stage.stage_id) == step.stage_id && stage.count == step.number && !stage.doomed,
+            None => step.stage_id.is_none() && step.number == 0 && may_begin,
+        };
+        if !fits {
+            return Err(Refusal::InvalidTxnState);
+        }
+        self.edit(&step.transactional_id, |id| id.last_used_ms = id.last_used_ms.max(at.now_ms));
+        let begun = || Arc::new(ReplicatedStage::begin(at, step.producer));
+        // Update in place: a stage has many steps, and is copied only while a checkpoint shares it.
+        let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
+        stage.take(at, step);
+        let storage = &mut self.stages.extension.storage;
+        if step.doomed {
+            storage.release(stage.stage_id);
+        } else {
+            storage.store(stage, step.batches.len(), may_spill);
+        }
+        Ok(stage)
+    }
+}
