@@ -3,6 +3,7 @@
 //! Doc comments on clap items are the `--help` texts.
 
 pub mod bench;
+mod broker;
 mod client;
 pub mod cluster;
 pub mod group;
@@ -20,7 +21,8 @@ pub mod top;
 pub mod topic;
 pub mod txn;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use broker::Broker;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 /// A Kafka-wire-compatible broker: every write of a cluster is an entry of one Raft log.
 #[derive(Debug, Parser)]
@@ -75,17 +77,6 @@ enum CommandLine {
     Recover(recover::RecoverCommand),
     #[command(flatten)]
     Security(security::SecurityCommand),
-}
-
-/// Which brokers to ask, and how to answer.
-#[derive(Debug, Args)]
-struct Broker {
-    /// Any node's Kafka address, or several, separated by commas.
-    #[arg(long, global = true, env = "KATOMIC_BOOTSTRAP", default_value = "127.0.0.1:9092")]
-    bootstrap: String,
-    /// Answers as JSON.
-    #[arg(long, global = true)]
-    json: bool,
 }
 
 fn command_line() -> clap::Command {

@@ -164,6 +164,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// This node's id.
     pub node_id: u64,
+    /// Whether a source gave `node_id`. If none did, it is 0 until the data directory or the cluster provides one.
+    pub is_node_id_given: bool,
     /// The Kafka listeners. There is at least one.
     pub listeners: Vec<Listener>,
     /// Where other nodes connect.
@@ -234,6 +236,7 @@ impl Config {
         let config = Self {
             data_dir: last(sources, |s| &s.data_dir).unwrap_or_else(|| PathBuf::from("katomic-data")),
             node_id,
+            is_node_id_given: sources.iter().any(|source| source.node_id.is_some()),
             listeners,
             rpc_addr,
             listens_for_peers: rpc_given || !seeds.is_empty(),
@@ -291,6 +294,7 @@ impl Config {
         let Self {
             data_dir,
             node_id,
+            is_node_id_given: _,
             listeners,
             rpc_addr,
             listens_for_peers,
