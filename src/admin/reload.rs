@@ -3,14 +3,20 @@
 //! On 200, the settings in `changed` were applied and those in `needs_restart` were not. On 400, the configuration is
 //! invalid and nothing changed. On 503, the node is still starting.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use super::AdminState;
 use super::cluster::refused;
 use crate::config::reload::{ReloadError, Reloaded};
+
+/// Returns the routes that read or change the configuration.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new().route("/v1/config/reload", post(reload))
+}
 
 /// `POST /v1/config/reload`
 pub async fn reload(State(state): State<AdminState>) -> (StatusCode, Json<Value>) {
