@@ -166,6 +166,8 @@ pub struct Config {
     pub node_id: u64,
     /// Whether a source gave `node_id`. If none did, it is 0 until the data directory or the cluster provides one.
     pub is_node_id_given: bool,
+    /// Whether the process was started with one of Redpanda's command lines. It then logs Redpanda's readiness lines.
+    pub is_redpanda_start: bool,
     /// The Kafka listeners. There is at least one.
     pub listeners: Vec<Listener>,
     /// Where other nodes connect.
@@ -237,6 +239,7 @@ impl Config {
             data_dir: last(sources, |s| &s.data_dir).unwrap_or_else(|| PathBuf::from("katomic-data")),
             node_id,
             is_node_id_given: sources.iter().any(|source| source.node_id.is_some()),
+            is_redpanda_start: false,
             listeners,
             rpc_addr,
             listens_for_peers: rpc_given || !seeds.is_empty(),
@@ -295,6 +298,7 @@ impl Config {
             data_dir,
             node_id,
             is_node_id_given: _,
+            is_redpanda_start: _,
             listeners,
             rpc_addr,
             listens_for_peers,
