@@ -13,7 +13,8 @@ use serde_json::json;
 
 use super::client::{Client, check, topic_name};
 use super::output::{Output, end};
-use super::{Broker, records, topic};
+use super::records::batch::{Builder, Content, Origin};
+use super::{Broker, topic};
 
 /// What to write, and for how long.
 #[derive(Debug, Args)]
@@ -48,8 +49,9 @@ pub fn run(args: &BenchArgs) -> ExitCode {
 }
 
 fn measure(args: &BenchArgs) -> Result<Output, String> {
-    let line = vec![b'x'; args.size as usize];
-    let batch = records::batch(vec![line; args.records as usize], None)?;
+    let (value, mut builder) = (vec![b'x'; args.size as usize], Builder::default());
+    (0..args.records).for_each(|_| builder.push(Content::of_value(&value)));
+    let batch = builder.finish(Origin::anonymous())?.bytes().clone();
     let began = Instant::now();
     let until = began + Duration::from_secs(args.seconds);
     let mut took = std::thread::scope(|threads| {

@@ -1,4 +1,4 @@
-//! A small Kafka client for the CLI, with one connection and one request at a time.
+//! A small Kafka client for the CLI, with one blocking connection.
 
 mod secure;
 
@@ -7,24 +7,28 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
-    RequestHeader,
+    RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer};
 
-use super::output::write_stderr;
+use super::output::warn;
+use crate::config::address::Address;
 
+/// The default Kafka port.
+const PORT: u16 = 9092;
 /// How long a broker may take to accept the connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout of a response. A request on a topic with thousands of partitions takes a few seconds.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 /// How long to keep retrying while the cluster has no leader.
-const LEADER_WITHIN: Duration = Duration::from_secs(30);
-const RETRY_AFTER: Duration = Duration::from_millis(200);
+pub const LEADER_WITHIN: Duration = Duration::from_secs(30);
+/// The pause between two attempts.
+pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Delay before the reason for the retries is printed. A normal election ends sooner.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 /// Size limit of a response, larger than any that the CLI expects.
@@ -39,7 +43,26 @@ pub struct Client {
     address: String,
     /// Lowest and highest version of each API that the broker serves.
     served: BTreeMap<i16, (i16, i16)>,
+    /// The correlation id of the last request.
     next: i32,
+    /// The correlation id of the last response.
+    answered: i32,
+}
+
+/// A request whose response has not been read.
+#[derive(Clone, Copy, Debug)]
+pub struct Sent {
+    id: i32,
+    version: i16,
+}
+
+/// Returns whether a request that failed with this code may succeed later, or at another node.
+pub fn is_transient(code: i16) -> bool {
+    // Kafka retries these, because a topic may be being created or another replica may be intact. Here the leader
+    // answers about a topic that existed, so they are final.
+    let permanent =
+        [ResponseError::UnknownTopicOrPartition, ResponseError::KafkaStorageError, ResponseError::CorruptMessage];
+    ResponseError::try_from_code(code).is_some_and(|error| error.is_retriable() && !permanent.contains(&error))
 }
 
 /// Formats a Kafka error code and message. Returns `None` for code 0.
@@ -63,7 +86,7 @@ impl Client {
     /// # Errors
     /// If none responds. The message is about the last one.
     pub fn connect(bootstrap: &str) -> Result<Self, String> {
-        let mut last = "no address was given".to_owned();
+        let mut last = format!("address {}: none was given", secure::REFUSED);
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
             match Self::open(address) {
                 Ok(client) => return Ok(client),
@@ -91,7 +114,7 @@ impl Client {
                 && began.elapsed() > REPORT_AFTER
                 && !std::mem::replace(&mut reported, true)
             {
-                write_stderr(&format!("katomic: {error}; asking again for {} s\n", LEADER_WITHIN.as_secs()));
+                warn(&format!("{error}; asking again for {} s", LEADER_WITHIN.as_secs()));
             }
             std::thread::sleep(RETRY_AFTER);
         }
@@ -116,6 +139,9 @@ impl Client {
     }
 
     fn open(address: &str) -> Result<Self, String> {
+        let address = &Address::parse_or(address, Some(PORT))
+            .map_err(|expected| format!("address {}: expected {expected}", secure::REFUSED))?
+            .to_string();
         let mut last = io::Error::new(io::ErrorKind::NotFound, "no such address");
         let targets = address.to_socket_addrs().map_err(|error| error.to_string())?;
         for target in targets {
@@ -131,10 +157,12 @@ impl Client {
         stream
             .set_nodelay(true)
             .and_then(|()| stream.set_read_timeout(Some(RESPONSE_WITHIN)))
+            .and_then(|()| stream.set_write_timeout(Some(RESPONSE_WITHIN)))
             .map_err(|e| e.to_string())?;
         let version = [(ApiKey::ApiVersions as i16, (0, 3))];
         let stream = secure::wrap(stream, address)?;
-        let mut client = Self { stream, renew_at: None, address: address.to_owned(), served: version.into(), next: 0 };
+        let mut client =
+            Self { stream, renew_at: None, address: address.to_owned(), served: version.into(), next: 0, answered: 0 };
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("katomic-cli"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
@@ -164,79 +192,126 @@ impl Client {
         self.request(&request, 12)
     }
 
+    /// Returns the partitions of a topic in order: those in `only`, or all if that is empty.
+    ///
+    /// # Errors
+    /// If there is no such topic or partition.
+    pub fn partitions(&mut self, topic: &str, only: &[i32]) -> Result<Vec<i32>, String> {
+        let metadata = self.metadata(Some(vec![topic]))?;
+        let found = metadata.topics.first().ok_or("the answer names no topic")?;
+        check(found.error_code, Some(topic))?;
+        let mut all: Vec<i32> = found.partitions.iter().map(|partition| partition.partition_index).collect();
+        all.sort_unstable();
+        let last = *all.last().ok_or_else(|| format!("{topic} has no partitions"))?;
+        if let Some(missing) = only.iter().find(|partition| !all.contains(partition)) {
+            return Err(format!("{topic} has no partition {missing}; its partitions are 0 to {last}"));
+        }
+        all.retain(|partition| only.is_empty() || only.contains(partition));
+        Ok(all)
+    }
+
     /// Sends a request in the highest version up to `newest` that the broker supports, and waits for the response.
     ///
     /// # Errors
     /// If the broker does not support the API, closes the connection, or sends a malformed response.
     pub fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
-        if self.renew_at.is_some_and(|at| Instant::now() >= at) {
+        let sent = self.send(request, newest)?;
+        self.receive::<R>(sent)
+    }
+
+    /// Returns whether the login is due to be renewed, which happens once all responses have been read.
+    pub fn is_login_ending(&self) -> bool {
+        self.renew_at.is_some_and(|at| Instant::now() >= at)
+    }
+
+    /// Sends a request like [`Client::request`], but does not wait. Responses must be received in the same order.
+    ///
+    /// # Errors
+    /// If the broker does not support the API, or has closed the connection.
+    pub fn send<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, String> {
+        if self.is_login_ending() && self.answered == self.next {
             // The broker closes an idle connection when its login ends, so the old one may be gone.
             *self = Self::open(&self.address)?;
         }
-        let name = ApiKey::try_from(R::KEY).map_or_else(|()| R::KEY.to_string(), |key| format!("{key:?}"));
+        let name = api_name(R::KEY);
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
         if version < least {
             return Err(format!("{} serves {name} from version {least} on only", self.address));
         }
-        let mut body = BytesMut::new();
-        request.encode(&mut body, version).map_err(|error| format!("{name}: {error}"))?;
-        let response =
-            self.exchange(R::KEY, version, &body).map_err(|error| format!("{name}: {}: {error}", self.address))?;
-        decode::<R>(response, version).map_err(|error| format!("the answer to {name} cannot be read: {error}"))
+        let frame = frame(request, version, self.next + 1).map_err(|error| format!("{name}: {error}"))?;
+        self.next += 1;
+        let written = self.stream.write_all(&frame).and_then(|()| self.stream.flush());
+        written.map_err(|error| format!("{name}: {}: {error}", self.address))?;
+        Ok(Sent { id: self.next, version })
     }
 
-    fn exchange(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
-        self.next += 1;
-        let header = RequestHeader::default()
-            .with_request_api_key(key)
-            .with_request_api_version(version)
-            .with_correlation_id(self.next)
-            .with_client_id(Some(StrBytes::from_static_str("katomic-cli")));
-        let mut frame = BytesMut::from(&[0; 4][..]);
-        encode_request_header_into_buffer(&mut frame, &header).map_err(io::Error::other)?;
-        frame.extend_from_slice(body);
-        let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        self.stream.write_all(&frame).and_then(|()| self.stream.flush())?;
+    /// Waits for the response to the oldest request that has none yet.
+    ///
+    /// # Errors
+    /// If the broker closes the connection, or sends a malformed response.
+    pub fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response, String> {
+        let name = api_name(R::KEY);
+        let mut response = self.read_frame().map_err(|error| format!("{name}: {}: {error}", self.address))?;
+        let unreadable = |error| format!("the answer to {name} cannot be read: {error}");
+        let header = ResponseHeader::decode(&mut response, R::Response::header_version(sent.version));
+        self.answered = header.map_err(unreadable)?.correlation_id;
+        if self.answered != sent.id {
+            return Err(format!("{name}: {}: an answer to request {}, not {}", self.address, self.answered, sent.id));
+        }
+        R::Response::decode(&mut response, sent.version).map_err(unreadable)
+    }
+
+    fn read_frame(&mut self) -> io::Result<Bytes> {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size).map_err(|error| match error.kind() {
             // A listener with TLS or SASL closes the connection at one of the first two requests.
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if self.next <= 2 => {
-                io::Error::other("the connection was closed; if the listener is secured, give --tls or --user")
-            }
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if self.next <= 2 => io::Error::other(
+                "the connection was closed; if the listener is secured, give --tls or --user, and if it is for other \
+                 nodes, give the Kafka port",
+            ),
+            io::ErrorKind::UnexpectedEof => io::Error::other("the connection was closed"),
+            io::ErrorKind::WouldBlock => io::Error::other(format!("no answer within {} s", RESPONSE_WITHIN.as_secs())),
             _ => error,
         })?;
-        if size[..2] == [0x15, 0x03] {
-            return Err(io::Error::other(format!("plaintext {}: this listener needs --tls", secure::REFUSED)));
-        }
-        let size = u32::from_be_bytes(size) as usize;
-        if !(4..=RESPONSE_BYTES_MAX).contains(&size) {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer of {size} bytes")));
-        }
-        let mut response = vec![0; size];
-        self.stream.read_exact(&mut response)?;
-        let mut response = Bytes::from(response);
-        match response.get_i32() {
-            id if id == self.next => Ok(response),
-            id => {
-                Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer to request {id}, not {}", self.next)))
+        let length = u32::from_be_bytes(size) as usize;
+        let wrong_port = |speaks: &str| {
+            let refused = secure::REFUSED;
+            Err(io::Error::other(format!("address {refused}: this port {speaks}; the Kafka port is {PORT} by default")))
+        };
+        match &size {
+            [0x15, 0x03, ..] => {
+                return Err(io::Error::other(format!("plaintext {}: this listener needs --tls", secure::REFUSED)));
             }
+            b"HTTP" => return wrong_port("speaks HTTP, as the admin port does"),
+            _ if (4..=RESPONSE_BYTES_MAX).contains(&length) => {}
+            _ if self.answered == 0 => return wrong_port("does not speak Kafka's protocol"),
+            _ => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer of {length} bytes"))),
         }
+        let mut response = vec![0; length];
+        self.stream.read_exact(&mut response)?;
+        Ok(response.into())
     }
 }
 
-fn decode<R: Request>(mut response: Bytes, version: i16) -> Result<R::Response, String> {
-    use kafka_protocol::messages::ResponseHeader;
-    // The correlation id has been read. Only the tagged fields of a flexible header remain.
-    if R::Response::header_version(version) >= 1 {
-        let mut header = BytesMut::from(&[0; 4][..]);
-        header.extend_from_slice(&response);
-        let mut header = header.freeze();
-        ResponseHeader::decode(&mut header, 1).map_err(|error| error.to_string())?;
-        response = header;
-    }
-    R::Response::decode(&mut response, version).map_err(|error| error.to_string())
+fn api_name(key: i16) -> String {
+    ApiKey::try_from(key).map_or_else(|()| key.to_string(), |key| format!("{key:?}"))
+}
+
+/// Encodes a request with its length and header.
+fn frame<R: Request>(request: &R, version: i16, id: i32) -> Result<BytesMut, Box<dyn std::error::Error>> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(id)
+        .with_client_id(Some(StrBytes::from_static_str("katomic-cli")));
+    let mut frame = BytesMut::from(&[0; 4][..]);
+    encode_request_header_into_buffer(&mut frame, &header)?;
+    frame.reserve(request.compute_size(version)?);
+    request.encode(&mut frame, version)?;
+    let length = u32::try_from(frame.len() - 4)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    Ok(frame)
 }
 
 /// Converts a topic name to the protocol's type.
@@ -271,8 +346,8 @@ pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) ->
     Ok(partitions.iter().map(offset).collect())
 }
 
-/// Returns whether the broker has refused this client's TLS or login, which no retry changes.
+/// Returns whether the broker has refused this client's TLS or login, or the address is wrong. No retry changes that.
 fn is_final(error: &str) -> bool {
-    ["TLS", "login", "plaintext"].iter().any(|what| error.contains(&format!("{what} {}:", secure::REFUSED)))
+    ["TLS", "login", "plaintext", "address"].iter().any(|what| error.contains(&format!("{what} {}:", secure::REFUSED)))
         || error.contains("received fatal alert")
 }

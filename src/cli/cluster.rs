@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::http;
 use super::output::{Output, end, table as aligned, write_stderr};
+use super::{http, login};
 
 /// How often the status is polled while waiting for a change.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -82,22 +82,30 @@ pub enum Maintenance {
 /// Runs the command, and prints any error to standard error.
 pub fn run(args: &ClusterArgs) -> ExitCode {
     let admin = args.admin_addr.as_str();
+    let as_json = login::get().wants_json;
     let result = match &args.command {
-        ClusterCommand::Status { json } => return status(admin, *json),
+        ClusterCommand::Status { json } => return status(admin, *json || as_json),
         ClusterCommand::Add { address, node_id, no_wait } => add(admin, address, *node_id, !no_wait),
-        ClusterCommand::Remove { id } => request(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None)
-            .map(|_| format!("node {id} is not a member\n")),
+        ClusterCommand::Remove { id } => {
+            request(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None).map(|_| done(*id, "is not a member"))
+        }
         ClusterCommand::Maintenance(Maintenance::Enable { id }) => drain(admin, *id),
         ClusterCommand::Maintenance(Maintenance::Disable { id }) => {
-            request(admin, "DELETE", &format!("/v1/brokers/{id}/maintenance"), None)
-                .map(|_| format!("node {id} may lead\n"))
+            request(admin, "DELETE", &format!("/v1/brokers/{id}/maintenance"), None).map(|_| done(*id, "may lead"))
         }
         ClusterCommand::Transfer { to } => {
             request(admin, "POST", "/v1/cluster/transfer_leadership", Some(&json!({ "to": to })))
-                .map(|response| format!("node {} leads\n", response["node_id"]))
+                .map(|response| done(response["node_id"].clone(), "leads"))
         }
     };
-    end(result.map(Output::Text), false)
+    end(result, as_json)
+}
+
+/// Confirms a change of a node.
+fn done(id: impl Into<Value>, state: &str) -> Output {
+    let id = id.into();
+    let message = format!("node {id} {state}");
+    Output::Document(format!("{message}\n"), json!({ "node_id": id, "done": message }))
 }
 
 fn request(admin: &str, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
@@ -147,11 +155,11 @@ pub(super) fn full_disk(disk: &Value) -> String {
     format!("the disk is full: {free} of {total} MiB are free, and {least} MiB must stay free")
 }
 
-fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<String, String> {
+fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<Output, String> {
     let added = request(admin, "POST", "/v1/cluster/nodes", Some(&json!({ "address": address, "node_id": node_id })))?;
     let id = added["node_id"].clone();
     if !wait {
-        return Ok(format!("node {id} follows, and votes when it has caught up\n"));
+        return Ok(done(id, "follows, and votes when it has caught up"));
     }
     let mut without_leader = 0;
     let mut printed = String::new();
@@ -159,7 +167,7 @@ fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<S
         let overview = request(admin, "GET", "/v1/cluster/status", None)?;
         let members = overview["members"].as_array().cloned().unwrap_or_default();
         match members.iter().find(|member| member["node_id"] == id) {
-            Some(member) if member["voter"] == true => return Ok(format!("node {id} votes\n")),
+            Some(member) if member["voter"] == true => return Ok(done(id, "votes")),
             Some(member) => {
                 let now = format!("node {id} catches up: {}\n", progress(member));
                 if now != printed {
@@ -174,11 +182,11 @@ fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<S
     }
 }
 
-fn drain(admin: &str, id: u64) -> Result<String, String> {
+fn drain(admin: &str, id: u64) -> Result<Output, String> {
     request(admin, "PUT", &format!("/v1/brokers/{id}/maintenance"), None)?;
     for _ in 0..DRAIN_POLLS_MAX {
         if request(admin, "GET", &format!("/v1/brokers/{id}"), None)?["maintenance_status"]["finished"] == true {
-            return Ok(format!("node {id} is in maintenance, and another one leads: it can be restarted\n"));
+            return Ok(done(id, "is in maintenance, and another one leads: it can be restarted"));
         }
         std::thread::sleep(POLL_EVERY);
     }

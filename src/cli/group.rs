@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
@@ -15,8 +16,9 @@ use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, refusal, text, topic_name};
-use super::output::{Output, end, write_stderr};
-use super::topic::{EARLIEST, LATEST, offsets};
+use super::output::{Output, end, warn};
+use super::records::position::{Found, Position};
+use super::topic::{LATEST, Outcome, distinct, offsets, summary};
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -32,76 +34,85 @@ pub struct GroupArgs {
 enum GroupCommand {
     /// Shows all groups.
     List,
-    /// Shows what a group has committed, how far behind it is, and who reads what.
-    Describe { group: String },
-    /// Moves what a group has committed in a topic; it must have no members.
-    Reset {
-        group: String,
-        #[arg(long, short)]
-        topic: String,
-        /// Only this partition.
-        #[arg(long, short)]
-        partition: Option<i32>,
-        /// Where to: earliest, latest, an offset, or @MILLISECONDS for the first record from that time on.
-        #[arg(long, value_parser = place)]
-        to: Place,
-        /// Does it; without this it only shows what would be done.
-        #[arg(long)]
-        execute: bool,
+    /// Shows what groups have committed, how far behind they are, and who reads what.
+    Describe {
+        /// The groups.
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
     },
-    /// Deletes a group without members, and what it has committed.
-    Delete { group: String },
+    /// Moves what a group has committed; it must have no members.
+    Reset(ResetArgs),
+    /// Deletes groups without members, and what they have committed.
+    Delete {
+        /// The groups.
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
+    },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    Offset(i64),
-    /// A ListOffsets timestamp: a time, `EARLIEST` or `LATEST`.
-    Found(i64),
-}
-
-fn place(typed: &str) -> Result<Place, String> {
-    let number = |digits: &str| digits.parse().ok().filter(|number: &i64| *number >= 0);
-    let found = match (typed, typed.strip_prefix('@')) {
-        ("earliest", _) => Some(Place::Found(EARLIEST)),
-        ("latest", _) => Some(Place::Found(LATEST)),
-        (_, Some(time)) => number(time).map(Place::Found),
-        (offset, None) => number(offset).map(Place::Offset),
-    };
-    found.ok_or("earliest, latest, an offset, or @MILLISECONDS".to_owned())
+/// The arguments of `group reset`.
+#[derive(Debug, Args)]
+pub(super) struct ResetArgs {
+    /// The group.
+    pub group: String,
+    /// The topics, separated by commas.
+    #[arg(long, short, visible_alias = "topics", value_delimiter = ',', required_unless_present = "all_topics")]
+    pub topic: Vec<String>,
+    /// All topics in which the group has committed offsets.
+    #[arg(long, conflicts_with = "topic")]
+    pub all_topics: bool,
+    /// Only these partitions, separated by commas.
+    #[arg(long, short, visible_alias = "partitions", value_delimiter = ',')]
+    pub partition: Vec<i32>,
+    /// Where to: start (earliest), end (latest), an offset, +N after the start, -N before the end, or the first record
+    /// from a time on: a date such as 2030-01-31T08:00:00+01:00 (UTC if it has no zone), @MILLISECONDS, or @-90m.
+    #[arg(long, value_name = "POSITION", value_parser = Position::parse, allow_hyphen_values = true)]
+    pub to: Position,
+    /// Creates the group if it does not exist.
+    #[arg(long)]
+    pub create: bool,
+    /// Does it; without this it only shows what would be done.
+    #[arg(long)]
+    pub execute: bool,
 }
 
 /// Runs the command, and prints any error to standard error.
 pub fn run(args: &GroupArgs) -> ExitCode {
-    let at = args.broker.bootstrap.as_str();
-    let result = match &args.command {
-        GroupCommand::List => list(at),
-        GroupCommand::Describe { group } => describe(at, group),
-        GroupCommand::Reset { group, topic, partition, to, execute } => {
-            reset(at, group, (topic, *partition), *to, *execute)
+    let result = Client::leader(&args.broker.bootstrap).and_then(|mut client| match &args.command {
+        GroupCommand::List => Ok(Output::Rows(&["group", "state", "type"], list(&mut client)?)),
+        GroupCommand::Describe { groups } => describe(&mut client, groups),
+        GroupCommand::Reset(args) => {
+            Ok(Output::Rows(&["topic", "partition", "before", "after", "done"], reset(&mut client, args)?))
         }
-        GroupCommand::Delete { group } => delete(at, group),
-    };
+        GroupCommand::Delete { groups } => summary(distinct(groups).map(|group| {
+            delete_one(&mut client, group)?.check(group)?;
+            Ok(format!("group {group} is deleted"))
+        })),
+    });
     end(result, args.broker.json)
 }
 
-fn list(at: &str) -> Result<Output, String> {
-    let response = Client::leader(at)?.request(&ListGroupsRequest::default(), 5)?;
+/// Returns a row for each group, by name.
+pub(super) fn list(client: &mut Client) -> Result<Vec<Value>, String> {
+    let response = client.request(&ListGroupsRequest::default(), 5)?;
     check(response.error_code, None)?;
     let mut groups = response.groups;
     groups.sort_by(|one, other| one.group_id.cmp(&other.group_id));
-    let row = |group: &kafka_protocol::messages::list_groups_response::ListedGroup| json!({ "group": group.group_id.to_string(), "state": group.group_state.to_string(), "type": group.group_type.to_string() });
-    Ok(Output::Rows(&["group", "state", "type"], groups.iter().map(row).collect()))
+    let rows = groups
+        .iter()
+        .map(|group| json!({ "group": &**group.group_id, "state": &*group.group_state, "type": &*group.group_type }));
+    Ok(rows.collect())
 }
 
 /// Committed offsets by topic and partition.
-type Committed = BTreeMap<(String, i32), i64>;
+pub(super) type Committed = BTreeMap<(String, i32), i64>;
 
-fn committed(client: &mut Client, group: &str) -> Result<Committed, String> {
+/// Fetches the committed offsets of a group.
+pub(super) fn committed(client: &mut Client, group: &str) -> Result<Committed, String> {
     // Version 7 takes one group, and a null topic list means all topics.
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
     let response = client.request(&request, 7)?;
-    check(response.error_code, None)?;
+    check(response.error_code, Some(group))?;
     let mut found = Committed::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
@@ -112,10 +123,10 @@ fn committed(client: &mut Client, group: &str) -> Result<Committed, String> {
 }
 
 /// The group's state, and the member assigned to each partition.
-type Readers = (String, BTreeMap<(String, i32), String>);
+pub(super) type Readers = (String, BTreeMap<(String, i32), String>);
 
 /// Fetches the state and assignments of a group, whichever protocol it uses.
-fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
+pub(super) fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
     let newer = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
     let mut readers = BTreeMap::new();
     if let Some(group) = client.request(&newer, 0)?.groups.into_iter().next().filter(|group| group.error_code == 0) {
@@ -149,111 +160,123 @@ fn assignment(mut bytes: Bytes) -> Vec<(String, i32)> {
     assigned.assigned_partitions.iter().flat_map(of).collect()
 }
 
-fn describe(at: &str, group: &str) -> Result<Output, String> {
-    let mut client = Client::leader(at)?;
-    let (state, readers) = readers(&mut client, group)?;
-    let committed = committed(&mut client, group)?;
+fn no_such_group(group: &str) -> String {
+    format!("there is no group {group}; `katomic group list` shows the groups")
+}
+
+fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
+    const COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "log_end", "lag", "reader", "state"];
+    let mut rows = Vec::new();
+    for group in distinct(groups) {
+        rows.extend(partition_rows(client, group)?);
+    }
+    Ok(Output::Rows(if groups.len() > 1 { COLUMNS } else { &COLUMNS[1..] }, rows))
+}
+
+/// Returns a row for each partition that a group reads or has an offset in.
+pub(super) fn partition_rows(client: &mut Client, group: &str) -> Result<Vec<Value>, String> {
+    let (state, readers) = readers(client, group)?;
+    let committed = committed(client, group)?;
     if state == "Dead" && committed.is_empty() {
-        return Err(format!("there is no group {group}"));
+        return Err(no_such_group(group));
     }
     let mut places: Vec<&(String, i32)> = committed.keys().chain(readers.keys()).collect();
     places.sort_unstable();
     places.dedup();
     let mut rows = Vec::new();
     for place in places {
-        let log_end = offsets(&mut client, &place.0, &[place.1], LATEST)?.remove(0);
+        let log_end = offsets(client, &place.0, &[place.1], LATEST)?.remove(0);
         let committed = committed.get(place).copied();
         let lag = committed.zip(log_end.ok()).map(|(committed, end)| (end - committed).max(0));
         let log_end = log_end.map_or_else(|code| json!(refusal(code, None)), |end| json!(end));
         rows.push(json!({
-            "topic": place.0, "partition": place.1, "committed": committed, "log_end": log_end, "lag": lag,
-            "reader": readers.get(place), "state": state,
+            "group": group, "topic": place.0, "partition": place.1, "committed": committed, "log_end": log_end,
+            "lag": lag, "reader": readers.get(place), "state": state,
         }));
     }
-    Ok(Output::Rows(&["topic", "partition", "committed", "log_end", "lag", "reader", "state"], rows))
+    Ok(rows)
 }
 
-fn reset(at: &str, group: &str, of: (&str, Option<i32>), to: Place, execute: bool) -> Result<Output, String> {
-    let (topic, only) = of;
-    let mut client = Client::leader(at)?;
-    let metadata = client.metadata(Some(vec![topic]))?;
-    let found = metadata.topics.first().ok_or("the answer names no topic")?;
-    check(found.error_code, Some(topic))?;
-    let mut partitions: Vec<i32> = found.partitions.iter().map(|partition| partition.partition_index).collect();
-    partitions.retain(|partition| only.is_none_or(|only| only == *partition));
-    partitions.sort_unstable();
-    if let Some(only) = only.filter(|_| partitions.is_empty()) {
-        return Err(format!("{topic} has no partition {only}"));
+/// Fails if the group has members, whose offsets cannot be committed from outside.
+pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(), String> {
+    match readers(client, group)?.0.as_str() {
+        "Dead" | "Empty" => Ok(()),
+        state => Err(format!("group {group} has members (it is {state}); stop them first")),
     }
-    let before = committed(&mut client, group)?;
-    let wanted = match to {
-        Place::Offset(offset) => vec![Ok(offset); partitions.len()],
-        Place::Found(what) => offsets(&mut client, topic, &partitions, what)?,
-    };
-    // Fetch the bounds last, because the log end keeps advancing.
-    let (begins, ends) =
-        (offsets(&mut client, topic, &partitions, EARLIEST)?, offsets(&mut client, topic, &partitions, LATEST)?);
-    let mut moves = Vec::new();
-    for (partition, (wanted, (begin, end))) in
-        partitions.iter().zip(wanted.into_iter().zip(begins.into_iter().zip(ends)))
-    {
-        let message = |code: i16| refusal(code, Some(topic)).unwrap_or_default();
-        let (wanted, begin, end) = (wanted.map_err(message)?, begin.map_err(message)?, end.map_err(message)?);
-        // No record is at or after that time, so use the log end.
-        let wanted = if wanted < 0 { end } else { wanted };
-        let there = wanted.clamp(begin, end.max(begin));
-        if there != wanted {
-            write_stderr(&format!(
-                "katomic: {topic}-{partition} has offsets from {begin} to {end}: {there} is taken for {wanted}\n"
-            ));
+}
+
+/// Finds the new offsets of a group, and commits them if the arguments say so. Returns a row for each partition.
+pub(super) fn reset(client: &mut Client, args: &ResetArgs) -> Result<Vec<Value>, String> {
+    let group = &args.group;
+    let before = committed(client, group)?;
+    if !args.create && before.is_empty() && readers(client, group)?.0 == "Dead" {
+        return Err(format!("{}, and --create makes a new one", no_such_group(group)));
+    }
+    let topics =
+        if args.all_topics { before.keys().map(|place| place.0.clone()).collect() } else { args.topic.clone() };
+    if topics.is_empty() {
+        return Err(format!("group {group} has no committed offsets; name the topics with --topic"));
+    }
+    args.to.warn_of_seconds();
+    let mut after = Committed::new();
+    for topic in distinct(&topics) {
+        let partitions = client.partitions(topic, &args.partition)?;
+        for (partition, found) in partitions.iter().zip(args.to.find(client, topic, &partitions)?) {
+            let Found { offset: wanted, log_start: start, log_end: end } = found;
+            let there = wanted.clamp(start, end.max(start));
+            if there != wanted {
+                warn(&format!("{topic}-{partition} has offsets from {start} to {end}: {there} is taken for {wanted}"));
+            }
+            after.insert((topic.clone(), *partition), there);
         }
-        moves.push((*partition, there));
     }
-    if execute {
-        commit(&mut client, group, topic, &moves)?;
+    if args.execute {
+        commit(client, group, &after)?;
     }
-    let row = |(partition, offset): &(i32, i64)| -> Value {
-        let before = before.get(&(topic.to_owned(), *partition));
-        json!({ "topic": topic, "partition": partition, "before": before, "after": offset, "done": execute })
-    };
-    Ok(Output::Rows(&["topic", "partition", "before", "after", "done"], moves.iter().map(row).collect()))
+    let rows = after.iter().map(|(place, offset)| {
+        let before = before.get(place);
+        json!({ "topic": place.0, "partition": place.1, "before": before, "after": offset, "done": args.execute })
+    });
+    Ok(rows.collect())
 }
 
-fn commit(client: &mut Client, group: &str, topic: &str, moves: &[(i32, i64)]) -> Result<(), String> {
-    let partition = |(partition, offset): &(i32, i64)| {
-        OffsetCommitRequestPartition::default().with_partition_index(*partition).with_committed_offset(*offset)
-    };
-    let topic = OffsetCommitRequestTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(moves.iter().map(partition).collect());
+/// Commits offsets from outside a group, which succeeds only if the group has no members.
+pub(super) fn commit(client: &mut Client, group: &str, offsets: &Committed) -> Result<(), String> {
+    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+    for ((topic, partition), offset) in offsets {
+        let partition = OffsetCommitRequestPartition::default().with_partition_index(*partition);
+        topics.entry(topic).or_default().push(partition.with_committed_offset(*offset));
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
+    });
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic]);
-    let response = client.request(&request, 8)?;
-    let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    // A commit from outside the group succeeds only if the group has no members.
-    results.try_for_each(|result| check(result.error_code, Some("does the group still have members?")))
+        .with_topics(topics.collect());
+    for topic in client.request(&request, 8)?.topics {
+        for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
+            let about = if result.error_code == ResponseError::UnknownMemberId.code() {
+                format!("group {group} still has members; stop them first")
+            } else {
+                format!("group {group}, partition {}-{}", topic.name.as_str(), result.partition_index)
+            };
+            check(result.error_code, Some(&about))?;
+        }
+    }
+    Ok(())
 }
 
-fn delete(at: &str, group: &str) -> Result<Output, String> {
+/// Deletes a group.
+pub(super) fn delete_one(client: &mut Client, group: &str) -> Result<Outcome, String> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let response = Client::leader(at)?.request(&request, 2)?;
-    response.results.iter().try_for_each(|result| check(result.error_code, Some(group)))?;
-    Ok(Output::Done(format!("group {group} is deleted")))
+    let response = client.request(&request, 2)?;
+    Ok(Outcome::new(response.results.first().ok_or("the answer names no group")?.error_code, None))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_place_is_an_end_an_offset_or_a_time() {
-        assert_eq!(place("earliest"), Ok(Place::Found(-2)));
-        assert_eq!(place("12"), Ok(Place::Offset(12)));
-        assert_eq!(place("@1700000000000"), Ok(Place::Found(1_700_000_000_000)));
-        assert!(place("-1").is_err() && place("@x").is_err() && place("first").is_err());
-    }
 
     #[test]
     fn what_is_no_assignment_is_none() {

@@ -1,11 +1,12 @@
 //! `katomic health`: reports a node's readiness as an exit code, for health checks in containers without a shell.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 
-use super::http;
+use super::output::{Output, write_stdout};
+use super::{http, login};
 
 /// Whom to ask.
 #[derive(Debug, Args)]
@@ -17,19 +18,20 @@ pub struct HealthArgs {
 
 /// Queries `/v1/status/ready`. Succeeds if the node has caught up and knows a leader, and otherwise prints the reason.
 pub fn run(args: &HealthArgs) -> ExitCode {
-    let (code, message) = match http::look(&args.admin_addr, "/v1/status/ready") {
+    let (is_ready, message) = match http::look(&args.admin_addr, "/v1/status/ready") {
         // A node with a full disk still serves reads and deletions, so it stays ready.
         Ok((200, response)) if response["disk"]["is_full"] == true => {
-            (ExitCode::SUCCESS, format!("ready, but {}", super::cluster::full_disk(&response["disk"])))
+            (true, format!("ready, but {}", super::cluster::full_disk(&response["disk"])))
         }
-        Ok((200, _)) => (ExitCode::SUCCESS, "ready".to_owned()),
+        Ok((200, _)) => (true, "ready".to_owned()),
         Ok((status, response)) => {
             let why = response["status"].as_str().map_or_else(|| status.to_string(), str::to_owned);
-            (ExitCode::FAILURE, format!("not ready: {why}"))
+            (false, format!("not ready: {why}"))
         }
-        Err(error) => (ExitCode::FAILURE, format!("not reached at {}: {error}", args.admin_addr)),
+        Err(error) => (false, format!("not reached at {}: {error}", args.admin_addr)),
     };
-    // A failed write cannot be reported anywhere.
-    let _ = writeln!(std::io::stdout(), "{message}");
-    code
+    let shown = Output::Document(format!("{message}\n"), json!({ "ready": is_ready, "message": message }));
+    // The exit code tells of the node, so a failed write does not change it.
+    let _ = write_stdout(shown.render(login::get().wants_json));
+    if is_ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

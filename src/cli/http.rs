@@ -80,6 +80,11 @@ fn text_within(
             io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", within.as_secs()))
         }
         ureq::Error::Protocol(error) => bad(&format!("is not HTTP: {error}")),
+        ureq::Error::Io(error)
+            if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
+        {
+            io::Error::new(error.kind(), format!("{error}; is this the admin port, which is {PORT} by default?"))
+        }
         error => error.into_io(),
     };
     let mut request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}"));

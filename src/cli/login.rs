@@ -1,9 +1,12 @@
 //! The login and TLS flags of the commands that talk to a node. They hold for the whole process.
+//!
+//! `--json` of the commands that use the admin port is added here too: a further field in their public argument types
+//! would break the code that constructs them.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
 use crate::config::boolean;
 use crate::config::security::Mechanism;
@@ -53,6 +56,9 @@ pub(super) struct Login {
     /// admin port.
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
     options: Vec<String>,
+    /// Whether a command of the admin port has `--json`.
+    #[arg(skip)]
+    pub wants_json: bool,
 }
 
 /// Accepts the empty path of a variable that is set to nothing.
@@ -72,7 +78,8 @@ pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
     for name in ADMIN_COMMANDS {
         let own_variable = |command: clap::Command, (flag, variable)| command.mut_arg(flag, |flag| flag.env(variable));
         line = line.mut_subcommand(name, |command| {
-            ADMIN_VARIABLES.into_iter().fold(Login::augment_args(command), own_variable)
+            let json = Arg::new("json").long("json").global(true).action(ArgAction::SetTrue).help("Answers as JSON");
+            ADMIN_VARIABLES.into_iter().fold(Login::augment_args(command.arg(json)), own_variable)
         });
     }
     line
@@ -89,6 +96,11 @@ pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
     for option in std::mem::take(&mut login.options) {
         login.apply(&option, is_admin)?;
     }
+    if is_admin {
+        login.wants_json = matches.get_flag("json");
+    } else if matches.get_one::<String>("bootstrap").is_some_and(|addresses| asks_for_tls(addresses)) {
+        login.tls.get_or_insert(true);
+    }
     for text in [&mut login.user, &mut login.password, &mut login.sasl_mechanism] {
         text.take_if(|text| text.is_empty());
     }
@@ -100,6 +112,12 @@ pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
     }
     login.mechanism()?;
     LOGIN.set(login).map_err(|_| "the login flags were read twice".to_owned())
+}
+
+/// Returns whether an address in the list has one of Kafka's protocols with TLS in front.
+fn asks_for_tls(addresses: &str) -> bool {
+    let mut schemes = addresses.split(',').filter_map(|address| Some(address.trim().split_once("://")?.0));
+    schemes.any(|scheme| ["SSL", "SASL_SSL"].iter().any(|secure| scheme.eq_ignore_ascii_case(secure)))
 }
 
 /// Returns the flags of this process.
@@ -121,6 +139,7 @@ impl Login {
             "tls.ca" => self.tls_ca = Some(value.into()),
             "tls.cert" => self.tls_cert = Some(value.into()),
             "tls.key" => self.tls_key = Some(value.into()),
+            "brokers" | "bootstrap.servers" => return Err(format!("-X {key} is not supported; use --brokers")),
             _ => return Err(format!("-X {key} is not supported; see --help")),
         }
         Ok(())

@@ -32,12 +32,38 @@ pub struct CheckArgs {
 pub struct DumpArgs {
     /// A `.wal` file; it may be one of a node that runs.
     file: PathBuf,
+    /// Answers as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Prints the frames of a log file.
 pub fn dump(args: &DumpArgs) -> ExitCode {
     let dump = wal::dump(&RealDisk { read_only: true, ..RealDisk::default() }, &args.file);
-    end(dump.map(|dump| Output::Text(dump.to_string())).map_err(|error| error.to_string()), false)
+    let shown = dump.map(|dump| if args.json { format!("{:#}\n", dump_as_json(&dump)) } else { dump.to_string() });
+    end(shown.map(Output::Text).map_err(|error| error.to_string()), false)
+}
+
+fn dump_as_json(dump: &wal::Dump) -> Value {
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let frames = dump.frames.iter().map(|frame| {
+        json!({
+            "position": frame.position, "kind": format!("{:?}", frame.header.kind).to_lowercase(),
+            "index": frame.header.index.0, "term": frame.header.term.0, "synced_to": frame.header.synced_to,
+            "len": frame.header.len, "payload_start": hex(&frame.payload_start),
+        })
+    });
+    let (header, carried) = (&dump.header, &dump.header.carried);
+    json!({
+        "file": header.sequence, "cluster": hex(&header.cluster_id), "salt": format!("{:016x}", header.salt),
+        "first_index": header.first_index.0,
+        "previous": header.previous.map(|(index, term)| json!({ "index": index.0, "term": term.0 })),
+        "previous_end": header.previous_end, "previous_crc": format!("{:08x}", header.previous_crc),
+        "vote": carried.vote.as_deref().map(hex), "committed": carried.committed.as_deref().map(hex),
+        "purged": carried.purged.as_ref().map(|(index, id)| json!({ "index": index.0, "id": hex(id) })),
+        "frames": frames.collect::<Vec<_>>(), "end": dump.end, "is_damaged": dump.is_damaged,
+        "torn": dump.torn.map(|(bytes, why)| json!({ "bytes": bytes, "why": why })),
+    })
 }
 
 /// Checks the identity, the log and the partitions of a node. Writes nothing.

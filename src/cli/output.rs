@@ -21,6 +21,8 @@ pub enum Output {
     Rows(&'static [&'static str], Vec<Value>),
     /// A confirmation message.
     Done(String),
+    /// One result, as lines of text and as JSON.
+    Document(String, Value),
     /// Lines of text.
     Text(String),
     /// Nothing more, because the command printed its output as it ran.
@@ -32,7 +34,8 @@ impl Output {
     pub fn render(&self, json: bool) -> String {
         match (self, json) {
             (Output::Nothing, _) => String::new(),
-            (Output::Text(text), _) => escape::lines(text),
+            (Output::Text(text), _) | (Output::Document(text, _), false) => escape::lines(text),
+            (Output::Document(_, value), true) => escape::lines(&format!("{value:#}\n")),
             (Output::Rows(_, rows), true) => escape::lines(&format!("{:#}\n", Value::from(rows.clone()))),
             (Output::Done(message), true) => escape::lines(&format!("{:#}\n", serde_json::json!({ "done": message }))),
             (Output::Done(message), false) => format!("{}\n", escape::message(message)),
@@ -93,7 +96,7 @@ pub fn end(result: Result<Output, String>, json: bool) -> ExitCode {
             Err(error) => end(Err(format!("the answer cannot be written: {error}")), json),
         },
         Err(error) => {
-            write_stderr(&format!("katomic: {}\n", escape::message(&error)));
+            warn(&error);
             ExitCode::FAILURE
         }
     }
@@ -111,6 +114,11 @@ pub fn write_stdout(text: impl AsRef<[u8]>) -> io::Result<()> {
 /// Writes to standard error. A failure is ignored, because it cannot be reported anywhere.
 pub fn write_stderr(text: &str) {
     let _ = io::stderr().write_all(escape::lines(text).as_bytes());
+}
+
+/// Writes a warning or a note on progress to standard error.
+pub fn warn(message: &str) {
+    write_stderr(&format!("katomic: {}\n", escape::message(message)));
 }
 
 #[cfg(test)]

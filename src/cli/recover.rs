@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
+use serde_json::json;
 
 use super::offline::{PROGRESS_EVERY, lock_if_used};
 use super::output::{Output, end, write_stderr, write_stdout};
@@ -40,15 +41,18 @@ pub(super) struct RecoverArgs {
     /// Makes the change. It cannot be undone.
     #[arg(long)]
     execute: bool,
+    /// Answers as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 /// Runs the command.
 pub(super) fn run(command: &RecoverCommand) -> ExitCode {
     let (RecoverCommand::UnsafeRecover(args) | RecoverCommand::Fork(args)) = command;
-    end(recover(command, args).map(Output::Text).map_err(|error| error.to_string()), false)
+    end(recover(command, args).map_err(|error| error.to_string()), args.json)
 }
 
-fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<dyn std::error::Error>> {
+fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<Output, Box<dyn std::error::Error>> {
     let in_directory = |error| format!("{}: {error}", args.directory.display());
     let path = args.directory.canonicalize().map_err(in_directory)?;
     let read_only = RealDisk { read_only: true, ..RealDisk::default() };
@@ -57,7 +61,15 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<d
     let _lock = if args.execute { lock_dir(&path).map(Some) } else { lock_if_used(&path) }.map_err(in_directory)?;
     write_stderr("reading the log\n");
     let dir = DataDir::read(&read_only, &path, &path.join("topics"))?;
-    write_stdout(plan(command, &dir))?;
+    let mut facts = json!({
+        "node_id": dir.node.node_id, "cluster_id": dir.node.kafka_cluster_id(), "members": dir.members,
+        "last_index": dir.last_index(), "last_term": dir.last_term(), "commit_index": dir.commit_index,
+        "checkpoint": dir.checkpoint_index(), "new_cluster_id": null,
+    });
+    // JSON is one document, so with --execute it waits for the result.
+    if !args.json || !args.execute {
+        write_stdout(Output::Document(plan(command, &dir), facts.clone()).render(args.json))?;
+    }
     if !args.execute {
         return Err("nothing was changed; add --execute to make this change".into());
     }
@@ -70,7 +82,8 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<String, Box<d
         }
     });
     let node = node.map_err(|error| format!("{error}. No data was removed; fix the cause and run this again"))?;
-    Ok(next_steps(&node, &args.directory))
+    facts["new_cluster_id"] = json!(node.kafka_cluster_id());
+    Ok(Output::Document(next_steps(&node, &args.directory), facts))
 }
 
 /// Describes the directory, what is kept and what may be lost.

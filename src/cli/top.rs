@@ -1,15 +1,15 @@
 //! `katomic top`: shows the activity of one node and the status of its cluster, refreshed periodically.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use serde_json::{Value, json};
 
 use super::cluster::table;
-use super::http;
 use super::output::write_stdout;
+use super::{http, login};
 use crate::config::escape;
 
 /// Clears a terminal and goes to its first line.
@@ -47,45 +47,58 @@ fn sums(page: &str) -> Sums {
     sums
 }
 
-/// Formats the rates between two scrapes, and the current gauges.
-fn activity(before: &Sums, now: &Sums, seconds: f64) -> String {
+/// Returns the rates between two scrapes, and the current gauges.
+fn figures(before: &Sums, now: &Sums, seconds: f64) -> Value {
     let value = |sums: &Sums, name: &str| sums.get(name).copied().unwrap_or(0.0);
     // A restart resets the counters, which must not give a negative rate.
     let rate = |name: &str| (value(now, name) - value(before, name)).max(0.0) / seconds;
-    let mib = |name: &str| rate(name) / f64::from(1 << 20);
-    let mut out = String::new();
-    let _ = writeln!(
-        out,
-        "produced {:.0} records/s, {:.1} MiB/s   fetched {:.0} records/s, {:.1} MiB/s   clients {:.0}",
-        rate("redpanda_kafka_records_produced_total"),
-        mib("redpanda_kafka_request_bytes_total produce"),
-        rate("redpanda_kafka_records_fetched_total"),
-        mib("redpanda_kafka_request_bytes_total consume"),
-        value(now, "redpanda_rpc_active_connections kafka"),
-    );
-    let _ = writeln!(
-        out,
-        "transactions {:.0} committed/s, {:.0} aborted/s, {:.0} open   groups behind {:.0} records",
-        rate("katomic_txn_total committed"),
-        rate("katomic_txn_total aborted"),
-        value(now, "katomic_txn_open"),
-        value(now, "redpanda_kafka_consumer_group_lag_sum"),
-    );
-    let count = rate("katomic_raft_fsync_latency_seconds_count");
-    let mean = if count > 0.0 { 1000.0 * rate("katomic_raft_fsync_latency_seconds_sum") / count } else { 0.0 };
-    let free = value(now, "redpanda_storage_disk_free_bytes") / f64::from(1 << 30);
-    let _ = writeln!(out, "syncs {count:.0}/s of {mean:.2} ms   disk {free:.1} GiB free");
-    out
+    let syncs = rate("katomic_raft_fsync_latency_seconds_count");
+    json!({
+        "produced_records_per_s": rate("redpanda_kafka_records_produced_total"),
+        "produced_bytes_per_s": rate("redpanda_kafka_request_bytes_total produce"),
+        "fetched_records_per_s": rate("redpanda_kafka_records_fetched_total"),
+        "fetched_bytes_per_s": rate("redpanda_kafka_request_bytes_total consume"),
+        "clients": value(now, "redpanda_rpc_active_connections kafka") as u64,
+        "commits_per_s": rate("katomic_txn_total committed"),
+        "aborts_per_s": rate("katomic_txn_total aborted"),
+        "open_transactions": value(now, "katomic_txn_open") as u64,
+        "group_lag": value(now, "redpanda_kafka_consumer_group_lag_sum") as u64,
+        "syncs_per_s": syncs,
+        "sync_ms": if syncs > 0.0 { 1000.0 * rate("katomic_raft_fsync_latency_seconds_sum") / syncs } else { 0.0 },
+        "disk_free_bytes": value(now, "redpanda_storage_disk_free_bytes") as u64,
+    })
 }
 
-fn poll(args: &TopArgs) -> Result<(String, Sums), String> {
+/// Formats the result of [`figures`].
+fn activity(figures: &Value) -> String {
+    let of = |name: &str| figures[name].as_f64().unwrap_or(0.0);
+    format!(
+        "produced {:.0} records/s, {:.1} MiB/s   fetched {:.0} records/s, {:.1} MiB/s   clients {:.0}\n\
+         transactions {:.0} committed/s, {:.0} aborted/s, {:.0} open   groups behind {:.0} records\n\
+         syncs {:.0}/s of {:.2} ms   disk {:.1} GiB free\n",
+        of("produced_records_per_s"),
+        of("produced_bytes_per_s") / f64::from(1 << 20),
+        of("fetched_records_per_s"),
+        of("fetched_bytes_per_s") / f64::from(1 << 20),
+        of("clients"),
+        of("commits_per_s"),
+        of("aborts_per_s"),
+        of("open_transactions"),
+        of("group_lag"),
+        of("syncs_per_s"),
+        of("sync_ms"),
+        of("disk_free_bytes") / f64::from(1 << 30),
+    )
+}
+
+fn poll(args: &TopArgs) -> Result<(Value, Sums), String> {
     let error = |error: std::io::Error| format!("the node at {} (admin): {error}", args.admin_addr);
     let (status, overview) = http::ask(&args.admin_addr, "GET", "/v1/cluster/status", None).map_err(error)?;
     if status != 200 {
         return Err(overview["message"].as_str().map_or_else(|| format!("the answer is {status}"), str::to_owned));
     }
     let (_, page) = http::text(&args.admin_addr, "GET", "/metrics", None).map_err(error)?;
-    Ok((table(&overview), sums(&page)))
+    Ok((overview, sums(&page)))
 }
 
 /// Refreshes the display until it is interrupted or has reached `--count`. Keeps polling a node that does not respond.
@@ -93,16 +106,19 @@ pub fn run(args: &TopArgs) -> ExitCode {
     let mut before: Option<(Instant, Sums)> = None;
     let mut polls = 0;
     loop {
-        let shown = match poll(args) {
-            Err(error) => error + "\n",
-            Ok((members, now)) => {
+        let (text, value) = match poll(args) {
+            Err(error) => (format!("{error}\n"), json!({ "error": error })),
+            Ok((overview, now)) => {
                 let at = Instant::now();
                 let (since, last) = before.replace((at, now.clone())).unwrap_or((at, now.clone()));
                 let seconds = at.duration_since(since).as_secs_f64().max(0.001);
-                format!("{members}\n{}", activity(&last, &now, seconds))
+                let figures = figures(&last, &now, seconds);
+                let text = format!("{}\n{}", table(&overview), activity(&figures));
+                (text, json!({ "cluster": overview, "activity": figures }))
             }
         };
-        if write_stdout(format!("{CLEAR}{}", escape::lines(&shown))).is_err() {
+        let (clear, shown) = if login::get().wants_json { ("", format!("{value}\n")) } else { (CLEAR, text) };
+        if write_stdout(format!("{clear}{}", escape::lines(&shown))).is_err() {
             return ExitCode::SUCCESS;
         }
         polls += 1;
@@ -128,10 +144,13 @@ mod tests {
             )
         };
         let (before, now) = (sums(&page(100, 10)), sums(&page(300, 50)));
-        let shown = activity(&before, &now, 2.0);
+        let shown = activity(&figures(&before, &now, 2.0));
         assert!(shown.contains("produced 200 records/s"), "{shown}");
         assert!(shown.contains("clients 4\n"), "{shown}");
         assert!(shown.contains("20 committed/s, 0 aborted/s, 3 open"), "{shown}");
-        assert!(activity(&now, &before, 2.0).contains("produced 0 records/s"), "a restart is no negative rate");
+        assert!(
+            activity(&figures(&now, &before, 2.0)).contains("produced 0 records/s"),
+            "a restart is no negative rate"
+        );
     }
 }

@@ -31,9 +31,15 @@ enum TxnCommand {
         open_for: Option<i64>,
     },
     /// Shows one transactional id and what its open transaction writes to.
-    Describe { transactional_id: String },
+    Describe {
+        /// The transactional id.
+        transactional_id: String,
+    },
     /// Aborts an open transaction. Its producer is fenced: the application has to begin a new one.
-    Abort { transactional_id: String },
+    Abort {
+        /// The transactional id.
+        transactional_id: String,
+    },
 }
 
 /// Runs the command, and prints any error to standard error.

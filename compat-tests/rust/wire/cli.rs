@@ -1,6 +1,11 @@
 //! The command line: `katomic topic`, `group`, `txn` and `bench` against a running node, and `check` and `dump` on the
 //! data of a stopped one.
 
+mod output;
+mod piping;
+mod reading;
+mod refusals;
+
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -10,20 +15,34 @@ use serde_json::{Value, json};
 
 use super::client::{Broker, Writer, batch, fresh, until};
 
-/// Runs a command with this input: exit code, standard output, standard error.
-fn katomic(broker: &Broker, args: &[&str], input: &str) -> (bool, String, String) {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_katomic"))
-        .args(args)
-        .env("KATOMIC_BOOTSTRAP", broker.addr())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary was built with this test");
-    child.stdin.take().expect("it is piped").write_all(input.as_bytes()).expect("it reads");
+/// Returns a command whose three streams are pipes.
+fn command(bootstrap: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
+    command.args(args).env("KATOMIC_BOOTSTRAP", bootstrap);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// Runs a command with this input. Returns whether it succeeded, its standard output and its standard error.
+fn piped(broker: &Broker, args: &[&str], input: &[u8]) -> (bool, Vec<u8>, String) {
+    let mut child = command(broker.addr(), args).spawn().expect("the binary was built with this test");
+    // A command that fails does not read all of its input.
+    let _ = child.stdin.take().expect("it is piped").write_all(input);
     let output = child.wait_with_output().expect("it ends");
-    let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (output.status.success(), text(output.stdout), text(output.stderr))
+    (output.status.success(), output.stdout, String::from_utf8(output.stderr).expect("text"))
+}
+
+/// The same for text.
+fn katomic(broker: &Broker, args: &[&str], input: &str) -> (bool, String, String) {
+    let (ok, out, err) = piped(broker, args, input.as_bytes());
+    (ok, String::from_utf8(out).expect("text"), err)
+}
+
+/// Runs a command that must fail, and returns its standard error.
+fn refused(broker: &Broker, args: &[&str], input: &str) -> String {
+    let (ok, out, err) = katomic(broker, args, input);
+    assert!(!ok, "{args:?}: {out}");
+    err
 }
 
 fn rows(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -91,7 +110,8 @@ fn a_refusal_by_one_partition_says_what_the_others_stored() {
     let topic = broker.topic_with(6, &[("max.message.bytes", "1000")]);
     let input = format!("bob:{}\nalice:small\n", "x".repeat(2_000));
     let (ok, _, err) = katomic(&broker, &["topic", "produce", topic.as_str(), "-k", ":"], &input);
-    assert!(!ok && err.contains("MessageTooLarge") && err.contains("of the last 2, 1 were written"), "{err}");
+    assert!(!ok && err.contains("line 1 exceeds max.message.bytes") && err.contains("MessageTooLarge"), "{err}");
+    assert!(err.contains("the 0 records before line 1, and 1 later ones in other partitions"), "{err}");
     assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "small\n");
 }
 
@@ -153,7 +173,7 @@ fn a_group_is_shown_and_moved() {
     done(&broker, &["topic", "create", &name, "--partitions", "1"], "");
     done(&broker, &["topic", "produce", &name], "a\nb\nc\nd\n");
     let group = fresh("cli").to_string();
-    let reset = ["group", "reset", &group, "--topic", &name, "--to"];
+    let reset = ["group", "reset", &group, "--create", "--topic", &name, "--to"];
     let would = rows(&broker, &[&reset[..], &["3"]].concat());
     assert_eq!((&would[0]["after"], &would[0]["done"]), (&json!(3), &json!(false)));
     let (ok, _, err) = katomic(&broker, &["group", "describe", &group], "");
@@ -240,6 +260,10 @@ fn the_data_of_a_stopped_node_is_checked_and_damage_is_found() {
     let wal = wal.filter(|path| path.extension().is_some_and(|kind| kind == "wal")).min().expect("a log has a file");
     let dumped = done(&broker, &["dump", wal.to_str().expect("text")], "");
     assert!(dumped.starts_with("file 1 cluster ") && dumped.contains("entry "), "{dumped}");
+
+    let frames = &output::document(&broker, &["dump", wal.to_str().expect("text")])["frames"];
+    assert_eq!(frames.as_array().expect("a list").len(), dumped.lines().count() - 2);
+    assert!(frames.as_array().expect("a list").iter().any(|frame| frame["kind"] == "entry"), "{frames}");
 
     let segment = dir.join("topics").join(format!("{name}-0")).join(format!("{:020}.log", 0));
     let mut bytes = std::fs::read(&segment).expect("it is there");

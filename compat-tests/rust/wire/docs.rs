@@ -38,7 +38,7 @@ const OPTIONAL_PROGRAMS: [&str; 2] = ["curl", "jq"];
 
 /// A command, and one that runs before it to give it something to show.
 const BEFORE: &[(&str, &str)] =
-    &[("katomic group describe billing", "katomic group reset billing --topic orders --to latest --execute")];
+    &[("katomic group describe billing", "katomic group reset billing --topic orders --to latest --create --execute")];
 
 /// Commands that run until they are interrupted. The test ends them after their first output.
 const ENDLESS: &[&str] = &["katomic topic consume orders --follow", "katomic top"];

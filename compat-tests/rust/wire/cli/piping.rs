@@ -1,0 +1,157 @@
+//! `topic produce`: files as people save them, long lines, and order under load and failures.
+
+use std::io::{BufRead, BufReader};
+
+use super::*;
+use crate::cluster::Cluster;
+
+/// Pipes the input into a new topic. Returns what the topic then holds as `key=value;`, and the standard error.
+fn stored(broker: &Broker, flags: &[&str], input: &[u8]) -> (bool, Vec<u8>, String) {
+    let topic = broker.topic(1);
+    let (ok, _, err) = piped(broker, &[&["topic", "produce", topic.as_str()], flags].concat(), input);
+    (ok, piped(broker, &["topic", "consume", topic.as_str(), "-F", "%k=%v;"], b"").1, err)
+}
+
+fn utf16(text: &str, bytes_of: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(bytes_of).collect()
+}
+
+fn numbered(numbers: std::ops::Range<usize>) -> String {
+    numbers.map(|number| format!("k{}:{number:0>100}\n", number % 7)).collect()
+}
+
+#[test]
+fn a_text_file_gives_the_same_records_however_it_was_saved() {
+    let broker = Broker::start();
+    let windows = "\u{feff}a:Zoë\r\nb:\u{10a}😀\r\n";
+    for input in [
+        "a:Zoë\nb:\u{10a}😀\n".into(),
+        "a:Zoë\nb:\u{10a}😀".into(),
+        "\u{feff}a:Zoë\n\u{feff}b:\u{10a}😀\n".into(),
+        windows.into(),
+        utf16(windows, u16::to_le_bytes),
+        utf16(windows.trim_end(), u16::to_be_bytes),
+        windows.chars().flat_map(|character| u32::from(character).to_le_bytes()).collect(),
+    ] {
+        let expected = (true, "a=Zoë;b=\u{10a}😀;".into(), String::new());
+        assert_eq!(stored(&broker, &["-k", ":"], &input), expected, "{input:?}");
+    }
+    assert_eq!(stored(&broker, &[], "\u{feff}".as_bytes()), (true, Vec::new(), String::new()));
+}
+
+#[test]
+fn a_raw_mode_keeps_the_bytes() {
+    let broker = Broker::start();
+    let input = b"\xff\xfea\0\r\n\xef\xbb\xbf\x80";
+    assert_eq!(stored(&broker, &["--raw"], input), (true, b"=\xff\xfea\0\r;=\xef\xbb\xbf\x80;".into(), String::new()));
+    assert_eq!(stored(&broker, &["--whole"], input), (true, [b"=", &input[..], b";"].concat(), String::new()));
+    assert_eq!(stored(&broker, &["-D", r"\0"], b"a\0b\0c\n\0"), (true, b"=a;=b;=c\n;".into(), String::new()));
+}
+
+#[test]
+fn doubtful_input_gets_a_message_with_the_line_and_the_cause() {
+    let broker = Broker::start();
+    let check = |flags: &[&str], input: &[u8], (succeeds, records): (bool, &[u8]), words: &[&str]| {
+        let (ok, found, err) = stored(&broker, flags, input);
+        assert!(ok == succeeds && found == records, "{input:?}: {found:?} {err}");
+        assert!(words.iter().all(|words| err.contains(words)), "{input:?}: {err}");
+    };
+    check(&["-k", ":"], b"a:1\nb\nc\n", (true, b"a=1;=b;=c;"), &["line 2 has no key separator", "2 lines in all"]);
+    check(&[], b"a\nZo\xeb\n", (true, b"=a;=Zo\xeb;"), &["line 2 is not UTF-8", "--raw"]);
+    check(&[], b"a\rb\r", (true, b"=a\rb;"), &["line 1 contains a carriage return", "--delimiter"]);
+    check(&[], &utf16("ab\ncd\n", u16::to_le_bytes), (false, b""), &["UTF-16 without a byte order mark"]);
+    check(&[], b"\xff\xfea\0\n\0b\0\x00\xdc\n\0", (false, b"=a;"), &["line 2: the input begins as UTF-16"]);
+    check(&[], b"\xff\xfea\0\n\0b", (false, b"=a;"), &["line 2: the input begins as UTF-16"]);
+}
+
+#[test]
+fn an_endless_line_is_refused_without_being_read() {
+    let broker = Broker::start();
+    // With compression the topic's limit does not apply to the line, but that of a request does.
+    for (codec, mib_max, cause) in [("none", 16, "max.message.bytes"), ("lz4", 116, "fits a request")] {
+        let topic = broker.topic(1);
+        let mut child = command(broker.addr(), &["topic", "produce", topic.as_str(), "-z", codec]).spawn().unwrap();
+        let (mut input, mib) = (child.stdin.take().unwrap(), vec![b'x'; 1 << 20]);
+        input.write_all(b"first\n").unwrap();
+        let taken = (0..200).take_while(|_| input.write_all(&mib).is_ok()).count();
+        drop(input);
+        let output = child.wait_with_output().unwrap();
+        let err = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && err.contains("line 2: it has more than") && err.contains(cause), "{err}");
+        assert!(taken <= mib_max, "{taken} MiB were read");
+        assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "first\n");
+    }
+}
+
+#[test]
+fn a_long_line_is_stored_if_the_topic_takes_it() {
+    let broker = Broker::start();
+    let topic = broker.topic_with(1, &[("max.message.bytes", "4000000")]);
+    let input = format!("a\n{}\nb\n", "x".repeat(3_000_000));
+    done(&broker, &["topic", "produce", topic.as_str()], &input);
+    assert!(done(&broker, &["topic", "consume", topic.as_str()], "") == input);
+}
+
+#[test]
+fn batches_shrink_to_the_limit_of_the_topic_and_nothing_is_stored_after_a_refused_line() {
+    let broker = Broker::start();
+    let topic = broker.topic_with(1, &[("max.message.bytes", "50000")]);
+    let before = numbered(0..20_000);
+    let input = format!("{before}{}\n{}", "x".repeat(60_000), numbered(0..20_000));
+    let err = refused(&broker, &["topic", "produce", topic.as_str()], &input);
+    assert!(err.contains("line 20001 exceeds") && err.contains("the 20000 records before line 20001)"), "{err}");
+    assert!(done(&broker, &["topic", "consume", topic.as_str()], "") == before);
+}
+
+#[test]
+fn a_typed_line_is_sent_at_once() {
+    let broker = Broker::start();
+    let topic = broker.topic(1);
+    let mut child = command(broker.addr(), &["topic", "produce", topic.as_str(), "-o", r"%o %v\n"]).spawn().unwrap();
+    let (mut input, mut output) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()).lines());
+    for (typed, all, receipt) in [("a\n", "a\n", "0 a"), ("b\nunfinished", "a\nb\n", "1 b")] {
+        input.write_all(typed.as_bytes()).unwrap();
+        until("the line is stored", || done(&broker, &["topic", "consume", topic.as_str()], "") == all);
+        assert_eq!(output.next().unwrap().unwrap(), receipt);
+    }
+    drop(input);
+    assert_eq!(output.next().unwrap().unwrap(), "2 unfinished");
+    assert!(child.wait().unwrap().success());
+}
+
+#[test]
+fn every_line_is_stored_once_and_in_order_when_the_leader_is_killed() {
+    let Some(mut cluster) = Cluster::start(&[]) else { return };
+    let (topic, all) = (cluster.topic_by(1), cluster.addrs.join(","));
+    let mut child = command(&all, &["topic", "produce", topic.as_str(), "-k", ":", "-p", "0"]).spawn().unwrap();
+    let mut input = child.stdin.take().unwrap();
+    // More than the command reads ahead, so that requests are in flight when the write returns.
+    let (first, second) = (numbered(0..130_000), numbered(130_000..140_000));
+    input.write_all(first.as_bytes()).unwrap();
+    cluster.kill(cluster.await_leader());
+    input.write_all(second.as_bytes()).unwrap();
+    drop(input);
+    let output = child.wait_with_output().unwrap();
+    let err = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && err.contains("sending again"), "{err}");
+    let read = command(&all, &["topic", "consume", topic.as_str(), "-F", r"%k:%v\n"]).output().unwrap();
+    assert!(read.stdout == (first + &second).as_bytes(), "{} bytes", read.stdout.len());
+}
+
+#[test]
+fn keys_headers_tombstones_and_codecs_are_written() {
+    let broker = Broker::start();
+    for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+        let topic = broker.topic(1);
+        let flags = ["--key", "fixed", "-K", r"\t", "-H", "a=x:y", "-H", "a:YQ==", "-H", "null", "-Z", "-z", codec];
+        let said = katomic(&broker, &[&["topic", "produce", topic.as_str()], &flags[..]].concat(), "one\nown\t\n");
+        assert_eq!((said.0, said.2.as_str()), (true, ""));
+        let read = done(&broker, &["topic", "consume", topic.as_str(), "-F", r"%k %v %S %h\n"], "");
+        assert_eq!(read, "fixed one 3 a=x:y,a=YQ==,null=NULL\nown  -1 a=x:y,a=YQ==,null=NULL\n");
+        let fetched = broker.connect().ask(&crate::fetching::request(&topic, &[(0, 0)]), 12).unwrap();
+        let mut records = fetched.responses[0].partitions[0].records.clone().unwrap();
+        let set = kafka_protocol::records::RecordBatchDecoder::decode(&mut records).unwrap();
+        assert_eq!(format!("{:?}", set.compression).to_lowercase(), codec);
+        assert_eq!(set.records[0].key.as_deref(), Some(&b"fixed"[..]));
+    }
+}

@@ -1,0 +1,268 @@
+//! `katomic topic consume`: prints committed records, in offset order within each partition.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use clap::Args;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+
+use super::batch::{Record, each_record, take_batch};
+use super::format::{Format, print};
+use super::position::{Position, Range};
+use crate::cli::client::{Client, RETRY_AFTER, check, is_transient, topic_name};
+use crate::cli::group::{self, Committed};
+use crate::cli::output::{Output, warn};
+use crate::cli::topic::distinct;
+
+const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_WAIT_MS: i32 = 500;
+const READ_COMMITTED: i8 = 1;
+
+/// The arguments of `topic consume`.
+#[derive(Debug, Args)]
+pub struct ConsumeArgs {
+    /// The topics.
+    #[arg(required = true, value_name = "NAME")]
+    names: Vec<String>,
+    /// Only these partitions, separated by commas.
+    #[arg(long, short, visible_alias = "partitions", value_delimiter = ',')]
+    partition: Vec<i32>,
+    /// Where to begin, or FROM:UNTIL [default: earliest]
+    ///
+    /// A position is start (earliest), end (latest), an offset, +N after the start, -N before the end, a date such as
+    /// 2030-01-31 or 2030-01-31T08:00:00+01:00 (UTC if it has no zone), @MILLISECONDS since 1970, or a time ago such as
+    /// @-90m. UNTIL is not included. kcat's `-o s@TIME -o e@TIME` works too.
+    #[arg(long, short, value_name = "POSITION", value_parser = Range::parse, allow_hyphen_values = true)]
+    offset: Vec<Range>,
+    /// End after so many records.
+    #[arg(long, short = 'n', short_alias = 'c', visible_alias = "num")]
+    count: Option<u64>,
+    /// Wait for more at the end.
+    #[arg(long, short)]
+    follow: bool,
+    /// End at the end of the topic, which is the default.
+    #[arg(long, short, conflicts_with = "follow")]
+    exit: bool,
+    /// What to print of each record, such as '%k %v\n', or json [default: '%v\n']
+    ///
+    /// %t topic, %p partition, %o offset, %k key, %v or %s value, %K and %V their lengths, %S the value's length or -1
+    /// for null, %d or %T timestamp, %h headers, %H their number, %e leader epoch, %x producer id, %y producer epoch,
+    /// %i records so far, and %%, %{, %}, \n, \r, \t, \xNN. Modifiers follow in braces: %v{hex}, %k{base64}, %d{date},
+    /// %V{big32}, and for each header %h{%k=%v;}.
+    #[arg(long, short = 'F', value_parser = Format::parse, allow_hyphen_values = true)]
+    format: Option<Format>,
+    /// Begins at this group's committed offsets, or at --offset where it has none, and commits what was printed. The
+    /// group must have no members, because the command does not join it.
+    #[arg(long, short)]
+    group: Option<String>,
+}
+
+impl ConsumeArgs {
+    /// Joins the values of `--offset`.
+    fn range(&self) -> Result<Range, String> {
+        let mut all = Range::default();
+        for range in &self.offset {
+            if all.from.and(range.from).or(all.until.and(range.until)).is_some() {
+                return Err("--offset gives more than one beginning or end".to_owned());
+            }
+            all = Range { from: all.from.or(range.from), until: all.until.or(range.until) };
+        }
+        [all.from, all.until].into_iter().flatten().for_each(Position::warn_of_seconds);
+        match (all.from, all.until) {
+            (Some(Position::Offset(from)), Some(Position::Offset(until)))
+            | (Some(Position::Time(from)), Some(Position::Time(until)))
+                if until < from =>
+            {
+                Err("--offset ends before it begins".to_owned())
+            }
+            _ => Ok(all),
+        }
+    }
+}
+
+/// The read position in one partition, and the offset at which reading ends.
+struct Cursor {
+    next: i64,
+    end: i64,
+}
+
+/// The cursors by topic and partition.
+type Cursors = BTreeMap<(String, i32), Cursor>;
+
+/// Prints records in the format that the arguments choose.
+pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Output, String> {
+    let format = match (&args.format, as_json) {
+        (None | Some(Format::Json), true) => Format::Json,
+        (Some(_), true) => return Err("--json and --format exclude each other".to_owned()),
+        (Some(format), false) => format.clone(),
+        (None, false) => Format::parse("%v\n")?,
+    };
+    consume_with(at, args, &mut |record, number, out| format.write(record, number, out))
+}
+
+/// Appends the text of a record, which has this number in the output, counted from 1.
+pub type Render<'a> = dyn FnMut(&Record<'_>, u64, &mut Vec<u8>) + 'a;
+
+/// Prints what `render` makes of each record.
+pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Result<Output, String> {
+    if let Some(name) = args.names.iter().find(|name| name.contains('%')) {
+        return Err(format!("{name} is no topic name; a format follows --format or -F, because -f is --follow"));
+    }
+    let range = args.range()?;
+    let mut client = Client::leader(at)?;
+    let mut unreadable = Vec::new();
+    let mut cursors = cursors(&mut client, args, range, &mut unreadable)?;
+    let mut printer = Printer { render, count: 0, count_max: args.count.unwrap_or(u64::MAX), is_open: true };
+    // With --follow the command would never end, so an unreadable partition ends it.
+    while printer.wants_more() && (unreadable.is_empty() || !args.follow) {
+        cursors.retain(|_, cursor| cursor.next < cursor.end);
+        if cursors.is_empty() {
+            break;
+        }
+        let (mut moved, mut is_leader_gone) = (Committed::new(), true);
+        if let Ok(response) = client.request(&fetch_request(&cursors), 12) {
+            is_leader_gone = response.error_code != 0;
+            for (topic, data) in response.responses.iter().flat_map(|of| of.partitions.iter().map(move |it| (of, it))) {
+                let place = (topic.topic.to_string(), data.partition_index);
+                let Some(cursor) = cursors.get_mut(&place) else { continue };
+                if is_transient(data.error_code) {
+                    is_leader_gone = true;
+                    continue;
+                }
+                let (before, mut out) = (cursor.next, Vec::new());
+                let records = data.records.clone().unwrap_or_default();
+                let read = check(data.error_code, None).and_then(|()| printer.read(&place, cursor, records, &mut out));
+                printer.is_open &= out.is_empty() || print(&out)?;
+                if let Err(error) = read {
+                    unreadable.push(format!("{}-{} from offset {}: {error}", place.0, place.1, cursor.next));
+                    cursor.end = cursor.next;
+                }
+                if printer.is_open && cursor.next != before {
+                    moved.insert(place, cursor.next);
+                }
+            }
+        }
+        if is_leader_gone {
+            std::thread::sleep(RETRY_AFTER);
+            client = Client::leader(at)?;
+        }
+        if let Some(group) = args.group.as_deref().filter(|_| !moved.is_empty()) {
+            // The leader may have changed since the fetch.
+            group::commit(&mut client, group, &moved).or_else(|_| {
+                client = Client::leader(at)?;
+                group::commit(&mut client, group, &moved)
+            })?;
+        }
+    }
+    if unreadable.is_empty() { Ok(Output::Nothing) } else { Err(unreadable.join("; ")) }
+}
+
+/// Finds where reading begins and ends in each partition. Adds those that lack the first offset to `unreadable`.
+fn cursors(
+    client: &mut Client,
+    args: &ConsumeArgs,
+    range: Range,
+    unreadable: &mut Vec<String>,
+) -> Result<Cursors, String> {
+    let committed = match &args.group {
+        Some(group) => group::check_has_no_members(client, group).and_then(|_| group::committed(client, group))?,
+        None => Committed::new(),
+    };
+    let (mut cursors, mut too_short) = (Cursors::new(), Vec::new());
+    for topic in distinct(&args.names) {
+        let partitions = client.partitions(topic, &args.partition)?;
+        let firsts = range.from.unwrap_or(Position::AfterStart(0)).find(client, topic, &partitions)?;
+        let lasts = range.until.map(|until| until.find(client, topic, &partitions)).transpose()?;
+        for (at, (partition, first)) in partitions.into_iter().zip(firsts).enumerate() {
+            let (place, start, end) = ((topic.clone(), partition), first.log_start, first.log_end);
+            let mut next = first.offset;
+            if let Some(&offset) = committed.get(&place).filter(|offset| **offset >= 0) {
+                next = offset.clamp(start, end.max(start));
+                if next != offset {
+                    warn(&format!(
+                        "{topic}-{partition} no longer has the committed offset {offset}; reading from {next}"
+                    ));
+                }
+            }
+            if next > end {
+                too_short.push(format!("offset {next} is past the end of {topic}-{partition}, which is at {end}"));
+            } else if next < start {
+                unreadable
+                    .push(format!("offset {next} is before the start of {topic}-{partition}, which is at {start}"));
+            } else {
+                let until = lasts.as_ref().map_or(i64::MAX, |lasts| lasts[at].offset);
+                cursors.insert(place, Cursor { next, end: if args.follow { until } else { until.min(end) } });
+            }
+        }
+    }
+    if let Some(first) = too_short.first() {
+        let others = format!(", and of {} more partitions", too_short.len() - 1);
+        let message = format!("{first}{}", if too_short.len() > 1 { &others } else { "" });
+        if cursors.is_empty() || args.follow {
+            return Err(message);
+        }
+        warn(&message);
+    }
+    Ok(cursors)
+}
+
+fn fetch_request(cursors: &Cursors) -> FetchRequest {
+    let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
+    for ((topic, partition), cursor) in cursors {
+        let wanted = FetchPartition::default().with_partition(*partition).with_fetch_offset(cursor.next);
+        topics.entry(topic).or_default().push(wanted.with_partition_max_bytes(FETCH_BYTES));
+    }
+    let topic = |(name, partitions)| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions);
+    FetchRequest::default()
+        .with_max_wait_ms(FETCH_WAIT_MS)
+        .with_min_bytes(1)
+        .with_max_bytes(8 * FETCH_BYTES)
+        .with_isolation_level(READ_COMMITTED)
+        .with_session_epoch(-1)
+        .with_topics(topics.into_iter().map(topic).collect())
+}
+
+struct Printer<'a, 'b> {
+    render: &'a mut Render<'b>,
+    count: u64,
+    count_max: u64,
+    /// Whether standard output still has a reader.
+    is_open: bool,
+}
+
+impl Printer<'_, '_> {
+    fn wants_more(&self) -> bool {
+        self.is_open && self.count < self.count_max
+    }
+
+    /// Renders the wanted records of one partition's fetch, and moves its cursor past them.
+    fn read(
+        &mut self,
+        place: &(String, i32),
+        cursor: &mut Cursor,
+        mut records: Bytes,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        while self.wants_more()
+            && cursor.next < cursor.end
+            && let Some(batch) = take_batch(&mut records)?
+        {
+            if !batch.is_control() && batch.record_count() > 0 {
+                each_record((&place.0, place.1), &batch, batch.base_offset(), |record| {
+                    // A batch is returned whole, so it may start before the requested offset.
+                    if self.wants_more() && (cursor.next..cursor.end).contains(&record.offset) {
+                        (self.count, cursor.next) = (self.count + 1, record.offset + 1);
+                        (self.render)(record, self.count, out);
+                    }
+                })?;
+            }
+            if self.wants_more() {
+                // Compaction may have removed the last records of the batch.
+                let end = batch.base_offset().saturating_add(i64::from(batch.last_offset_delta()) + 1);
+                cursor.next = cursor.next.max(end.min(cursor.end));
+            }
+        }
+        Ok(())
+    }
+}

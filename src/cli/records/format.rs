@@ -1,0 +1,262 @@
+//! Prints records as JSON, or by a format string with the escapes of rpk and kcat.
+//!
+//! The two disagree on `%T`, which is kcat's timestamp here, and on `%K` of a null key, which is rpk's 0.
+
+use std::io::{ErrorKind, IsTerminal, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD as BASE64_RAW};
+use serde_json::{Map, Value, json};
+
+use super::batch::{Content, Record};
+use super::position::date;
+use crate::cli::output::write_stdout;
+use crate::config::escape;
+
+/// How records are printed.
+#[derive(Clone, Debug)]
+pub enum Format {
+    /// One object on a line.
+    Json,
+    Pieces(Vec<Piece>),
+}
+
+/// A part of a format string.
+#[derive(Clone, Debug)]
+pub enum Piece {
+    Literal(Vec<u8>),
+    Text(for<'a> fn(&Record<'a>) -> Option<&'a [u8]>, TextStyle),
+    /// The function also gets the number of the record in the output.
+    Number(fn(&Record<'_>, u64) -> i64, NumberStyle),
+    /// Prints each header as if it were a record's key and value.
+    EachHeader(Vec<Piece>),
+    /// `name=value`, separated by commas.
+    Headers,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum TextStyle {
+    Plain,
+    Hex,
+    Base64,
+    Base64Raw,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum NumberStyle {
+    Decimal,
+    Date,
+    /// This many bytes.
+    BigEndian(usize),
+    LittleEndian(usize),
+}
+
+impl Format {
+    /// Parses a format string, or the word `json`.
+    ///
+    /// # Errors
+    /// Names the escape that is unknown.
+    pub fn parse(typed: &str) -> Result<Self, String> {
+        if typed == "json" { Ok(Self::Json) } else { pieces(typed, false).map(Self::Pieces) }
+    }
+
+    /// Appends a record, which is the `number`th of the output.
+    pub fn write(&self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) {
+        match self {
+            Self::Json => out.extend_from_slice(format!("{}\n", as_json(record)).as_bytes()),
+            Self::Pieces(pieces) => pieces.iter().for_each(|piece| piece.write(record, number, out)),
+        }
+    }
+}
+
+fn pieces(mut rest: &str, is_in_headers: bool) -> Result<Vec<Piece>, String> {
+    let mut found = Vec::new();
+    while let Some((literal, after)) = rest.split_once('%') {
+        found.push(Piece::Literal(unescape(literal)?));
+        let mut after = after.chars();
+        let letter = after.next().ok_or("it ends with %; write %% for a percent sign")?;
+        rest = after.as_str();
+        if "%{}".contains(letter) {
+            found.push(Piece::Literal(vec![letter as u8]));
+            continue;
+        }
+        if letter == 'h' && is_in_headers {
+            return Err("%h cannot be used inside %h".to_owned());
+        }
+        let mut modifier = None;
+        if let Some(inside) = rest.strip_prefix('{') {
+            let end =
+                closing_brace(inside).ok_or_else(|| format!("%{letter}{{ is not closed; write %{{ for a brace"))?;
+            (modifier, rest) = (Some(&inside[..end]), &inside[end + 1..]);
+        }
+        found.push(piece(letter, modifier)?);
+    }
+    found.push(Piece::Literal(unescape(rest)?));
+    Ok(found)
+}
+
+fn closing_brace(inside: &str) -> Option<usize> {
+    let (mut depth, mut bytes) = (0, inside.bytes().enumerate());
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'%' => _ = bytes.next(),
+            b'{' => depth += 1,
+            b'}' if depth == 0 => return Some(at),
+            b'}' => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
+fn piece(letter: char, modifier: Option<&str>) -> Result<Piece, String> {
+    let unknown = |known: &str| format!("%{letter} takes {known} in braces, not {}", modifier.unwrap_or_default());
+    let text = || match modifier {
+        None => Ok(TextStyle::Plain),
+        Some("hex") => Ok(TextStyle::Hex),
+        Some("base64") => Ok(TextStyle::Base64),
+        Some("base64raw") => Ok(TextStyle::Base64Raw),
+        Some(_) => Err(unknown("hex, base64 or base64raw")),
+    };
+    let number = || match modifier {
+        None | Some("ascii") => Ok(NumberStyle::Decimal),
+        Some("date") if "dT".contains(letter) => Ok(NumberStyle::Date),
+        Some("byte" | "big8" | "little8") => Ok(NumberStyle::BigEndian(1)),
+        Some("big16") => Ok(NumberStyle::BigEndian(2)),
+        Some("big32") => Ok(NumberStyle::BigEndian(4)),
+        Some("big64") => Ok(NumberStyle::BigEndian(8)),
+        Some("little16") => Ok(NumberStyle::LittleEndian(2)),
+        Some("little32") => Ok(NumberStyle::LittleEndian(4)),
+        Some("little64") => Ok(NumberStyle::LittleEndian(8)),
+        Some(_) => Err(unknown("ascii, byte, big16, big32, big64, the same with little, or for a timestamp date")),
+    };
+    fn length(bytes: Option<&[u8]>, of_null: i64) -> i64 {
+        bytes.map_or(of_null, |bytes| bytes.len() as i64)
+    }
+    Ok(match letter {
+        't' => Piece::Text(|record| Some(record.topic.as_bytes()), text()?),
+        'k' => Piece::Text(|record| record.content.key, text()?),
+        'v' | 's' => Piece::Text(|record| record.content.value, text()?),
+        'K' => Piece::Number(|record, _| length(record.content.key, 0), number()?),
+        'V' => Piece::Number(|record, _| length(record.content.value, 0), number()?),
+        'S' => Piece::Number(|record, _| length(record.content.value, -1), number()?),
+        'H' => Piece::Number(|record, _| record.content.headers().count() as i64, number()?),
+        'p' => Piece::Number(|record, _| record.partition.into(), number()?),
+        'o' => Piece::Number(|record, _| record.offset, number()?),
+        'd' | 'T' => Piece::Number(|record, _| record.timestamp, number()?),
+        'e' => Piece::Number(|record, _| record.batch.leader_epoch().into(), number()?),
+        'x' => Piece::Number(|record, _| record.batch.producer_id(), number()?),
+        'y' => Piece::Number(|record, _| record.batch.producer_epoch().into(), number()?),
+        'i' => Piece::Number(|_, number| number as i64, number()?),
+        'h' => modifier.map_or(Ok(Piece::Headers), |each| pieces(each, true).map(Piece::EachHeader))?,
+        _ => return Err(format!("%{letter} is not supported; --help lists the escapes")),
+    })
+}
+
+impl Piece {
+    fn write(&self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) {
+        // Writing to a vector cannot fail.
+        match self {
+            Self::Literal(bytes) => out.extend_from_slice(bytes),
+            Self::Text(field, style) => match (field(record).unwrap_or_default(), style) {
+                (bytes, TextStyle::Plain) => out.extend_from_slice(bytes),
+                (bytes, TextStyle::Hex) => bytes.iter().for_each(|byte| drop(write!(out, "{byte:02x}"))),
+                (bytes, TextStyle::Base64) => out.extend_from_slice(BASE64.encode(bytes).as_bytes()),
+                (bytes, TextStyle::Base64Raw) => out.extend_from_slice(BASE64_RAW.encode(bytes).as_bytes()),
+            },
+            Self::Number(field, style) => match (field(record, number), *style) {
+                (value, NumberStyle::Decimal) => drop(write!(out, "{value}")),
+                (value, NumberStyle::Date) => out.extend_from_slice(date(value).as_bytes()),
+                (value, NumberStyle::BigEndian(bytes)) => out.extend_from_slice(&value.to_be_bytes()[8 - bytes..]),
+                (value, NumberStyle::LittleEndian(bytes)) => out.extend_from_slice(&value.to_le_bytes()[..bytes]),
+            },
+            Self::EachHeader(pieces) => {
+                for (name, value) in record.content.headers() {
+                    let header = Record { content: Content { key: Some(name), value, ..record.content }, ..*record };
+                    pieces.iter().for_each(|piece| piece.write(&header, number, out));
+                }
+            }
+            Self::Headers => {
+                for (at, (name, value)) in record.content.headers().enumerate() {
+                    out.extend([if at > 0 { b"," } else { &b""[..] }, name, b"=", value.unwrap_or(b"NULL")].concat());
+                }
+            }
+        }
+    }
+}
+
+/// Replaces `\n`, `\r`, `\t`, `\0`, `\\` and `\xNN`.
+pub(super) fn unescape(mut rest: &str) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    while let Some((plain, escape)) = rest.split_once('\\') {
+        out.extend_from_slice(plain.as_bytes());
+        let hex = escape.get(1..3).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+        let (byte, length) = match (escape.bytes().next(), hex.and_then(|hex| u8::from_str_radix(hex, 16).ok())) {
+            (Some(b'n'), _) => (b'\n', 1),
+            (Some(b'r'), _) => (b'\r', 1),
+            (Some(b't'), _) => (b'\t', 1),
+            (Some(b'0'), _) => (0, 1),
+            (Some(b'\\'), _) => (b'\\', 1),
+            (Some(b'x'), Some(byte)) => (byte, 3),
+            _ => return Err(r"a backslash must begin \n, \r, \t, \0, \\ or \xNN".to_owned()),
+        };
+        out.push(byte);
+        rest = &escape[length..];
+    }
+    out.extend_from_slice(rest.as_bytes());
+    Ok(out)
+}
+
+/// Returns a record as JSON. `header_list` and the `…_base64` fields hold what `headers` and the strings cannot.
+fn as_json(record: &Record<'_>) -> Value {
+    fn pair(key: Option<&[u8]>, value: Option<&[u8]>) -> Value {
+        let mut pair = json!({});
+        for (name, bytes) in [("key", key), ("value", value)] {
+            pair[name] = json!(bytes.map(String::from_utf8_lossy));
+            if let Some(bytes) = bytes.filter(|bytes| std::str::from_utf8(bytes).is_err()) {
+                pair[format!("{name}_base64")] = BASE64.encode(bytes).into();
+            }
+        }
+        pair
+    }
+    let by_name = record
+        .content
+        .headers()
+        .map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), json!(value.map(String::from_utf8_lossy))));
+    let mut shown = pair(record.content.key, record.content.value);
+    shown["topic"] = record.topic.into();
+    shown["partition"] = record.partition.into();
+    shown["offset"] = record.offset.into();
+    shown["timestamp"] = record.timestamp.into();
+    shown["headers"] = by_name.collect::<Map<_, _>>().into();
+    shown["header_list"] = record.content.headers().map(|(name, value)| pair(Some(name), value)).collect();
+    shown
+}
+
+/// Writes formatted records to standard output. Returns false if the reader has closed the pipe.
+pub(super) fn print(bytes: &[u8]) -> Result<bool, String> {
+    let written = if std::io::stdout().is_terminal() { write_stdout(for_terminal(bytes)) } else { write_stdout(bytes) };
+    match written {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(format!("a record cannot be written: {error}")),
+    }
+}
+
+/// Escapes control characters and bytes that are not UTF-8. A pipe or a file gets the bytes unchanged.
+fn for_terminal(bytes: &[u8]) -> String {
+    bytes
+        .utf8_chunks()
+        .map(|chunk| escape::lines(chunk.valid()) + &chunk.invalid().escape_ascii().to_string())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_no_control_characters_from_a_record() {
+        assert_eq!(for_terminal(b"a\x1b]0;x\x07\xff\x9b\t\xc3\xa9\n"), "a\\u001b]0;x\\u0007\\xff\\x9b\té\n");
+    }
+}
