@@ -5,7 +5,7 @@
 #   grafana/test.sh [--quick] [--keep] [--pictures DIR]     (KATOMIC_BIN=path does not build)
 #
 #   --quick      without servers
-#   --pictures   draws each dashboard as it looks after a minute and a half of work, in which leadership moves once
+#   --pictures   instead of testing, draws each dashboard after a minute and a half of light work; fails if an alert fires
 #
 # What the servers wrote is kept with --keep, and if a check fails.
 # The last line is `N passed, N failed`.
@@ -67,11 +67,13 @@ every_alert_is_tested() {
   return $untested
 }
 
-try "the dashboards are what dashboards.py writes" python3 -B dashboards.py --check
-try "the dashboards fit Grafana's schema" fits_schema
-try "promtool check rules" promtool check rules alerts/*.yaml
-try "promtool test rules" promtool test rules tests/alerts.yaml
-try "every alert has a test in which it fires" every_alert_is_tested
+by_themselves() {
+  try "the dashboards are what dashboards.py writes" python3 -B dashboards.py --check
+  try "the dashboards fit Grafana's schema" fits_schema
+  try "promtool check rules" promtool check rules alerts/*.yaml
+  try "promtool test rules" promtool test rules tests/alerts.yaml
+  try "every alert has a test in which it fires" every_alert_is_tested
+}
 
 # ---- with three nodes ------------------------------------------------------------------------------------------------
 
@@ -90,29 +92,35 @@ page_is_clean() {
   return 1
 }
 
-# Clients at work for a while. For pictures it is long enough to see lines, something happens, and they are drawn while it goes on.
-work() {
-  local seconds=15 load
-  [ -z "$pictures" ] || seconds=100
-  "$python" -B tests/load.py "$bootstrap" "$seconds" 2>"$dir/load.log" &
-  load=$!
-  if [ -n "$pictures" ]; then
-    sleep 50
-    "$cluster" --dir "$dir" transfer >/dev/null
-    sleep 40
-    try "the dashboards can be drawn" "$python" -B tests/pictures.py "$prometheus" 90 "$pictures"
-  fi
-  wait "$load" || die "the load has failed: $(tail -3 "$dir/load.log")"
-}
-
-with_nodes() {
-  local python leader others bootstrap program
+# start_nodes OPTION...: three nodes and their Prometheus. Sets $python and $bootstrap.
+start_nodes() {
+  local program
   python=$(python_venv)
   program=$(katomic_bin)
   bootstrap=$(KATOMIC_BIN=$program "$cluster" --dir "$dir" up --no-clock --set katomic.checkpoint.interval.ms=2000 \
-    --set outbox.fused.enabled=true)
+    --set outbox.fused.enabled=true "$@")
   start_prometheus
-  work
+}
+
+# work SECONDS [healthy]: runs the clients.
+work() { "$python" -B tests/load.py "$bootstrap" "$@" 2>"$dir/load.log" || die "the load has failed: $(tail -3 "$dir/load.log")"; }
+
+# The nodes share the disk of $dir, because their own small ones would be nearly full. The pictures leave out the first
+# seconds, in which the cluster and its clients start.
+draw() {
+  local load
+  start_nodes --no-disks
+  work 135 healthy &
+  load=$!
+  sleep 125
+  try "the dashboards of a healthy cluster can be drawn" "$python" -B tests/pictures.py "$prometheus" 90 "$pictures"
+  wait "$load"
+}
+
+with_nodes() {
+  local leader others
+  start_nodes
+  work 15
   leader=$("$cluster" --dir "$dir" leader)
   others=($(seq 3 | grep -v "$leader"))
 
@@ -136,7 +144,12 @@ with_nodes() {
   live firing KatomicNoLeader=job:katomic KatomicPartitionsUnavailable=job:katomic
 }
 
-[ -n "$quick" ] || with_nodes
+if [ -n "$pictures" ]; then
+  draw
+else
+  by_themselves
+  [ -n "$quick" ] || with_nodes
+fi
 passed=$(grep -c '^ok' "$dir/results" || true) failed=$(grep -c '^FAIL' "$dir/results" || true)
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

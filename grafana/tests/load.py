@@ -1,4 +1,7 @@
-"""Clients for every panel to show something: load.py BOOTSTRAP SECONDS. Small rates, so that a busy machine keeps up."""
+"""Clients for every panel to show something: load.py BOOTSTRAP SECONDS [healthy]. Small rates, so that a busy machine keeps up.
+
+With `healthy`, no group is left behind, and the producers pause for longer.
+"""
 
 import sys
 import threading
@@ -9,6 +12,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 TOPICS = ("orders", "invoices")
+HEALTHY = sys.argv[3:] == ["healthy"]
+PAUSE = 0.1 if HEALTHY else 0
 
 
 def transactions(bootstrap, over):
@@ -43,7 +48,7 @@ def transactions(bootstrap, over):
                 raise
             producer.abort_transaction(60)
         n += 1
-        time.sleep(0.02)
+        time.sleep(0.02 + PAUSE)
 
 
 def produce(bootstrap, over):
@@ -52,6 +57,7 @@ def produce(bootstrap, over):
         for _ in range(20):
             producer.produce("orders", b"y" * 500)
         producer.poll(0.05)
+        time.sleep(PAUSE)
     producer.flush(60)
 
 
@@ -95,10 +101,11 @@ def main():
     dedupe = {"invoices": {"katomic.dedupe.header": "id"}}
     for future in admin.create_topics([NewTopic(topic, 2, -1, config=dedupe.get(topic, {})) for topic in TOPICS]).values():
         future.result(30)
-    # A group that has stopped at the beginning.
-    stopped = Consumer({"bootstrap.servers": bootstrap, "group.id": "stopped", "enable.auto.commit": False})
-    stopped.commit(offsets=[TopicPartition("orders", partition, 0) for partition in (0, 1)], asynchronous=False)
-    stopped.close()
+    if not HEALTHY:
+        # A group that has stopped at the beginning.
+        stopped = Consumer({"bootstrap.servers": bootstrap, "group.id": "stopped", "enable.auto.commit": False})
+        stopped.commit(offsets=[TopicPartition("orders", partition, 0) for partition in (0, 1)], asynchronous=False)
+        stopped.close()
     over = threading.Event()
     with ThreadPoolExecutor(4) as threads:
         clients = [threads.submit(work, bootstrap, over) for work in (transactions, produce, consume, outbox)]

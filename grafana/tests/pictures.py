@@ -1,6 +1,8 @@
 """Draws each dashboard as Grafana lays it out, with what Prometheus knows of the last seconds. See ../test.sh.
 
 pictures.py PROMETHEUS SECONDS DIR     writes DIR/<dashboard>.png; prints one line a dashboard, and exits with 1 if a panel is empty
+
+If an alert has fired in those seconds, it writes nothing, names the alerts and exits with 1.
 """
 
 import datetime
@@ -175,6 +177,10 @@ class Picture:
 
 def main():
     prometheus, seconds, folder = Prometheus(sys.argv[1]), float(sys.argv[2]), pathlib.Path(sys.argv[3])
+    fired = {one["metric"]["alertname"] for one in prometheus.series('ALERTS{alertstate="firing"}', seconds)}
+    fired |= {alert["labels"]["alertname"] for alert in prometheus.firing()}
+    if fired:
+        sys.exit(f"the cluster is not healthy, so nothing is drawn: {', '.join(sorted(fired))} fired")
     folder.mkdir(parents=True, exist_ok=True)
     failed = False
     for name, dashboard in dashboards().items():
