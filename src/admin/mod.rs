@@ -8,8 +8,8 @@
 //! | `/v1/status/live` | 200 while the process runs |
 //! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership` | see [`cluster`] |
 //! | `/v1/brokers/{id}/decommission`, `/v1/brokers/{id}/maintenance` | see [`cluster`] |
-//! | `/` | a status page: nodes, topics, groups with their lag, and open transactions; see [`page`] |
-//! | `/v1/overview` | that page's data as JSON |
+//! | `/` | a status page: nodes, topics, groups, open transactions and the latest entries; see [`page`] |
+//! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,entries}` | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
@@ -93,8 +93,6 @@ pub(crate) async fn serve_secured(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
     let router = Router::new()
-        .route("/", get(page::html))
-        .route("/v1/overview", get(page::overview))
         .route("/v1/config/log_level", get(loggers::filter))
         .route("/v1/config/log_level/{module}", put(loggers::set))
         .route("/metrics", get(metrics::page))
@@ -116,6 +114,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/security/users/{name}", put(users::update).delete(users::delete))
         .route("/v1/node_config", get(users::node_config))
         .route("/v1/partitions/redpanda/controller/0", get(users::controller))
+        .merge(page::routes())
         .merge(reload::routes())
         .layer(axum::middleware::from_fn_with_state((state.clone(), security.clone()), auth::require_login))
         .layer(axum::middleware::from_fn(programs_only))

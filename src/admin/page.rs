@@ -1,140 +1,120 @@
-//! A read-only status page at `/`, and its data as JSON at `/v1/overview`.
+//! A read-only status page at `/`, and its data as JSON.
 //!
-//! It lists up to 100 each of the largest topics, the groups with the most lag and the oldest open transactions, with
-//! their total counts. Only the leader knows the open transactions.
+//! | path | returns |
+//! |---|---|
+//! | `/v1/overview/nodes` | this node, and the cluster's members with their disks |
+//! | `/v1/overview/search?q=TEXT` | the topics, groups and open transactions whose names contain the text |
+//! | `/v1/overview` | both of these for all names, which it does not shorten |
+//! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
+//! | `/v1/overview/group?name=NAME&skip=N` | a group's members, and its lag in each partition |
+//! | `/v1/overview/entries?q=TEXT&before=INDEX` | the latest entries of the Raft log |
+//!
+//! A list is `{"count": N, "rows": [...]}`, with a bounded number of rows. Names are query parameters, because a group
+//! can be named `..`. No route returns records, offset metadata, credentials or the values of unknown settings.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+mod entries;
+mod group;
+mod lists;
+mod names;
+mod topic;
 
-use axum::Json;
-use axum::extract::State;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
+use axum::routing::get;
+use axum::{Json, Router};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::cluster::{self, refused, starting};
-use super::metrics::{bytes_by_topic, lag};
 use super::{AdminState, Modules};
-use crate::leader::request::{Caller, Request, Response};
-use crate::state::Machine;
-use crate::state::transactions::Phase;
-use crate::types::TopicId;
 
 /// The number of rows in each list.
 const ROWS_MAX: usize = 100;
 
-/// A leader that has lost its quorum delays its replies, and the page must not wait for them.
-const LEADER_WITHIN: Duration = Duration::from_secs(1);
+/// Limits how many requests read the state or the log at once, and so the memory and CPU that open pages can take.
+static READERS: Semaphore = Semaphore::const_new(2);
 
 /// The Content-Security-Policy: only the page's inline script and style run, and it connects only to this node.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
 
+const PAGE: &str = concat!(include_str!("page.html"), "<script>\n", include_str!("page/script.js"), "</script>\n");
+
+type Reply = (StatusCode, Json<Value>);
+type Params<T> = Result<Query<T>, QueryRejection>;
+
+/// The parameters that select a topic or a group.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Named {
+    name: String,
+    /// How many rows of the list of partitions to leave out.
+    #[serde(default)]
+    skip: usize,
+}
+
+/// Returns the routes of the page and its data.
+pub(super) fn routes() -> Router<AdminState> {
+    Router::new()
+        .route("/", get(html))
+        .route("/v1/overview", get(overview))
+        .route("/v1/overview/nodes", get(nodes))
+        .route("/v1/overview/search", get(lists::search))
+        .route("/v1/overview/topic", get(topic::topic))
+        .route("/v1/overview/group", get(group::group))
+        .route("/v1/overview/entries", get(entries::entries))
+}
+
 /// `GET /`
 pub async fn html() -> impl IntoResponse {
-    let headers = [(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CONTENT_SECURITY_POLICY, POLICY)];
-    (headers, include_str!("page.html"))
+    ([(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CONTENT_SECURITY_POLICY, POLICY)], PAGE)
 }
 
 /// `GET /v1/overview`
 pub async fn overview(State(state): State<AdminState>) -> (StatusCode, Json<Value>) {
-    let Some(rooms) = state.rooms.get() else { return starting() };
-    let (cluster, transactions) = (cluster::overview(rooms).await, transactions(rooms).await);
-    let clients = (state.connections)();
-    let node_id = rooms.log.status().node_id;
-    let counted = tokio::task::spawn_blocking(move || {
-        let rooms = state.rooms.get()?;
-        let machine = rooms.log.read(Clone::clone);
-        let status = rooms.log.status();
-        let counts = || rooms.log.group_counts().into_iter().map(|of| (of.id, of.members)).collect();
-        let members: Option<BTreeMap<Arc<str>, usize>> = (status.leader == Some(status.node_id)).then(counts);
-        Some((topics(&machine, &bytes_by_topic(&rooms.reader)), groups(&machine, members.as_ref())))
-    });
-    let Ok(Some((topics, groups))) = counted.await else {
-        return refused(StatusCode::INTERNAL_SERVER_ERROR, "the state cannot be read");
-    };
-    let answer = json!({
-        "node_id": node_id, "version": env!("CARGO_PKG_VERSION"), "clients": clients, "cluster": cluster,
-        "topics": topics, "groups": groups, "transactions": transactions,
-    });
-    (StatusCode::OK, Json(answer))
-}
-
-/// Returns the first rows by `order`, and the total count.
-fn first<K: Ord>(mut rows: Vec<Value>, order: impl Fn(&Value) -> K) -> Value {
-    let count = rows.len();
-    rows.sort_by_key(order);
-    rows.truncate(ROWS_MAX);
-    json!({ "count": count, "rows": rows })
-}
-
-fn number(row: &Value, name: &str) -> i64 {
-    row[name].as_i64().unwrap_or(0)
-}
-
-fn topics(machine: &Machine, bytes: &BTreeMap<TopicId, u64>) -> Value {
-    let rows = machine.topics().iter().map(|topic| {
-        let records: i64 = topic.partitions.iter().map(|part| part.next_offset.0 - part.log_start_offset.0).sum();
-        let bytes = bytes.get(&topic.id).copied().unwrap_or(0);
-        json!({ "topic": topic.name, "partitions": topic.partitions.len(), "records": records, "bytes": bytes })
-    });
-    first(rows.collect(), |row| (-number(row, "bytes"), row["topic"].to_string()))
-}
-
-/// Lists groups by lag. Member counts are null unless this node is the leader.
-fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>) -> Value {
-    let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect();
-    for (group, state) in machine.group_offsets().iter() {
-        let lag = state.offsets.iter().filter_map(|(of, committed)| lag(machine, *of, committed.offset));
-        *lags.entry(group).or_default() += lag.sum::<i64>();
+    let parts = tokio::join!(nodes(State(state.clone())), lists::lists(state, lists::Selection::default()));
+    let mut fields = serde_json::Map::new();
+    for part in [parts.0, parts.1] {
+        match part {
+            (StatusCode::OK, Json(Value::Object(more))) => fields.extend(more),
+            failure => return failure,
+        }
     }
-    let of = |group| members.map(|members| members.get(group).copied().unwrap_or(0));
-    let rows = lags.into_iter().map(|(group, lag)| json!({ "group": group, "members": of(group), "lag": lag }));
-    first(rows.collect(), |row| (-number(row, "lag"), row["group"].to_string()))
+    (StatusCode::OK, Json(fields.into()))
 }
 
-/// Returns the open transactions, or null if this node is not the leader.
-async fn transactions(rooms: &Modules) -> Value {
-    let answer = rooms.log.submit(Arc::new(Caller::this_node()), Request::ListTransactions);
-    let answer = tokio::time::timeout(LEADER_WITHIN, answer).await;
-    let Ok(Ok(Response::Transactions(listed))) = answer else { return Value::Null };
-    let open = listed.iter().filter(|(_, status)| status.phase == Phase::Ongoing);
-    let rows = open.map(|(id, status)| {
-        let producer = status.producer;
-        json!({ "transactional_id": id, "producer_id": producer.producer_id, "epoch": producer.epoch, "since_ms": status.since_ms })
+/// `GET /v1/overview/nodes`. It waits for nodes that do not answer, so the page requests it apart from the rest.
+async fn nodes(State(state): State<AdminState>) -> Reply {
+    let Some(modules) = state.rooms.get() else { return starting() };
+    let cluster = cluster::overview(modules).await;
+    let (node_id, version, clients) = (modules.log.status().node_id, env!("CARGO_PKG_VERSION"), (state.connections)());
+    (StatusCode::OK, Json(json!({ "node_id": node_id, "version": version, "clients": clients, "cluster": cluster })))
+}
+
+/// Turns invalid parameters into an error in the format of the other routes.
+fn params<T>(query: Params<T>) -> Result<Query<T>, Reply> {
+    query.map_err(|rejection| refused(StatusCode::BAD_REQUEST, &rejection.body_text()))
+}
+
+/// Builds a reply on the blocking pool.
+async fn read_blocking(state: AdminState, read: impl FnOnce(&Modules) -> Reply + Send + 'static) -> Reply {
+    let permit = READERS.acquire().await;
+    let task = tokio::task::spawn_blocking(move || {
+        // The task outlives a request whose client has gone, so it holds the permit.
+        let _permit = permit;
+        state.rooms.get().map_or_else(starting, read)
     });
-    first(rows.collect(), |row| (number(row, "since_ms"), row["transactional_id"].to_string()))
+    task.await.unwrap_or_else(|_| refused(StatusCode::INTERNAL_SERVER_ERROR, "the state cannot be read"))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::state::command::{Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
-    use crate::types::{LogIndex, Offset, Term, TopicPartition};
-
-    #[test]
-    fn the_largest_topics_and_the_groups_furthest_behind_come_first_and_all_are_counted() {
-        let mut machine = Machine::default();
-        let id = |number: u8| TopicId([number; 16]);
-        let new = |number: u8| NewTopic { id: id(number), name: format!("t{number}"), partitions: 1, configs: vec![] };
-        let create = Command::CreateTopics((1..=130).map(new).collect());
-        machine.apply(LogIndex(1), Term(1), &Entry { now_ms: 0, command: create });
-        let shown = topics(&machine, &[(id(7), 70), (id(9), 90)].into());
-        assert_eq!((&shown["count"], shown["rows"].as_array().map(Vec::len)), (&json!(130), Some(ROWS_MAX)));
-        assert_eq!((&shown["rows"][0]["topic"], &shown["rows"][1]["topic"]), (&json!("t9"), &json!("t7")));
-        let of = TopicPartition { topic: id(1), partition: 0 };
-        let write = OffsetWrite { of, offset: Offset(0), leader_epoch: -1, metadata: String::new() };
-        let commit = Command::OffsetCommit(GroupOffsets { group: "idle".into(), offsets: vec![write] });
-        machine.apply(LogIndex(2), Term(1), &Entry { now_ms: 0, command: commit });
-        let shown = groups(&machine, Some(&[("busy".into(), 3)].into()));
-        let expected =
-            [json!({ "group": "busy", "members": 3, "lag": 0 }), json!({ "group": "idle", "members": 0, "lag": 0 })];
-        assert_eq!(shown["rows"], json!(expected), "also those that never committed");
-        let shown = groups(&machine, None);
-        assert_eq!(
-            shown["rows"],
-            json!([{ "group": "idle", "members": null, "lag": 0 }]),
-            "only the leader knows them"
-        );
-    }
+/// Returns the number of items, and up to [`ROWS_MAX`] rows after the first `skip`.
+fn list<T>(
+    items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
+    skip: usize,
+    row: impl FnMut(T) -> Value,
+) -> Value {
+    let items = items.into_iter();
+    json!({ "count": items.len(), "rows": items.skip(skip).take(ROWS_MAX).map(row).collect::<Vec<_>>() })
 }

@@ -1,5 +1,8 @@
 //! The admin port's status page and log levels, and the events that a node logs.
 
+mod details;
+mod entries;
+
 use std::process::{Command, Stdio};
 
 use kafka_protocol::messages as m;
@@ -15,6 +18,22 @@ fn json_of(broker: &Broker, path: &str) -> Value {
     let (code, body) = broker.page(path).expect("ours");
     assert_eq!(code, 200, "{body}");
     serde_json::from_str(&body).expect("JSON")
+}
+
+/// Starts a node, unless the tests run against another broker.
+fn own_broker(settings: &[&str]) -> Option<Broker> {
+    std::env::var("BOOTSTRAP").is_err().then(|| Broker::start_with(settings))
+}
+
+/// Encodes text as the value of a query parameter.
+fn encoded(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// Returns the given fields of each row of a list.
+fn columns(list: &Value, fields: &[&str]) -> Value {
+    let rows = list["rows"].as_array().unwrap_or_else(|| panic!("no rows in {list}"));
+    rows.iter().map(|row| fields.iter().map(|field| row[field].clone()).collect::<Value>()).collect()
 }
 
 fn put(broker: &Broker, path: &str) -> (u16, String) {

@@ -6,6 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::listeners;
 use super::membership::Membership;
+use crate::leader::RetentionLimits;
 use crate::log::entry::Node;
 use crate::log::peers::addresses::AddressOverrides;
 use crate::log::peers::link::Link;
@@ -128,6 +129,11 @@ impl Log {
             None => None,
         };
         there.unwrap_or_else(|| membership.overview_here())
+    }
+
+    /// Returns this node's retention limits for topics that set none.
+    pub(crate) fn default_retention(&self) -> RetentionLimits {
+        self.node.sequencer.kept()
     }
 
     /// Returns the id and the lag in entries of each other member. Empty unless this node is the leader.

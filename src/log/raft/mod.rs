@@ -7,6 +7,7 @@ pub(super) mod executor;
 pub mod lease;
 pub(super) mod log_hash;
 pub mod log_store;
+pub(crate) mod recent;
 pub mod replica;
 pub mod state_machine;
 pub mod types;

@@ -1,0 +1,150 @@
+//! The status page's list of the latest log entries.
+
+use kafka_protocol::messages as m;
+use m::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use serde_json::{Value, json};
+
+use super::{columns, json_of, own_broker};
+use crate::client::{Broker, NOBODY, batch, until};
+use crate::data_dir::katomic;
+use crate::transactions::{Producer, transactional_id};
+use crate::{members, producing};
+
+/// A checkpoint would purge the log.
+const NO_CHECKPOINT: &str = "katomic.checkpoint.interval.ms=3600000";
+const WRITTEN: [&str; 4] = ["topic", "records", "first_offset", "last_offset"];
+
+fn entries(broker: &Broker, query: &str) -> Value {
+    json_of(broker, &format!("/v1/overview/entries?{query}"))
+}
+
+fn stage_offset(producer: &mut Producer, group: &m::GroupId, topic: &m::TopicName, offset: i64) {
+    let (id, epoch) = (m::ProducerId(producer.writer.id), producer.writer.epoch);
+    let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(producer.id.clone());
+    let add = add.with_producer_id(id).with_producer_epoch(epoch).with_group_id(group.clone());
+    assert_eq!(producer.client.ask(&add, 3).expect("an answer").error_code, 0);
+    let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let part = part.with_committed_metadata(Some("secret note".into()));
+    let topics = vec![TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part])];
+    let request = m::TxnOffsetCommitRequest::default().with_transactional_id(producer.id.clone());
+    let request = request.with_producer_id(id).with_producer_epoch(epoch).with_group_id(group.clone());
+    assert_eq!(producer.commit_offsets(&request.with_generation_id(-1).with_topics(topics), 3), 0);
+}
+
+#[test]
+fn a_transaction_is_one_entry_with_its_topics_and_offsets_wherever_it_was_staged() {
+    for staging in ["memory", "replicated", "auto"] {
+        let Some(broker) = own_broker(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
+        let mut topics = [broker.topic(1), broker.topic(1)];
+        topics.sort();
+        let ([first, second], group) = (&topics, members::group());
+        let mut producer = Producer::new(&broker, "librdkafka", &transactional_id());
+        let by_id = format!("q={}", producer.id.as_str());
+        for (round, commits) in (0..).zip([true, true, false]) {
+            assert_eq!(producer.add(&[first, second], 3), [0, 0]);
+            for (topic, sequence) in [(first, 4 * round), (second, 2 * round), (first, 4 * round + 2)] {
+                assert_eq!(producer.produce(topic, batch(producer.writer, sequence, &["secret"; 2]), 11).0, 0);
+            }
+            // This record is written before the transaction's, though it is sent after them.
+            producing::produce(&mut broker.connect(), second, vec![(0, batch(NOBODY, -1, &["secret"]))], 9);
+            stage_offset(&mut producer, &group, first, 7 + i64::from(round));
+            assert_eq!(producer.end(commits, 3).error_code, 0);
+        }
+        let seen = entries(&broker, &by_id);
+        let kinds = json!([["transaction_abort"], ["transaction"], ["transaction"], ["init_producer_id"]]);
+        assert_eq!(columns(&seen, &["kind"]), kinds, "{staging}");
+        let (commit, first, second) = (&seen["rows"][1], first.as_str(), second.as_str());
+        assert_eq!(columns(&commit["partitions"], &WRITTEN), json!([[first, 4, 4, 7], [second, 2, 4, 5]]), "{staging}");
+        let offsets = columns(&commit["group_offsets"], &["group", "topic", "partition", "offset"]);
+        assert_eq!(offsets, json!([[group.as_str(), first, 0, 8]]), "{staging}");
+        assert_eq!(commit["steps_missing"], 0);
+        assert!(staging == "auto" || (commit["steps"] == 0) == (staging == "memory"), "{staging}: {commit}");
+        let of_second = entries(&broker, &format!("q={second}"));
+        assert_eq!(of_second["rows"][1], *commit, "the search finds a topic that only the steps name");
+        assert!(!entries(&broker, "").to_string().contains("secret"));
+    }
+}
+
+#[test]
+fn older_pages_list_every_entry_once_and_a_request_reads_a_bounded_number_of_bytes() {
+    let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
+    let (topic, mut client) = (broker.topic(1), broker.connect());
+    let mut producer = Producer::new(&broker, "librdkafka", &transactional_id());
+    assert_eq!(producer.add(&[&topic], 3), [0]);
+    let large = "x".repeat(1_000_000);
+    for sequence in 0..20 {
+        assert_eq!(producer.produce(&topic, batch(producer.writer, sequence, &[&large]), 11).0, 0);
+    }
+    let other = broker.topic(1);
+    for _ in 0..120 {
+        producing::produce(&mut client, &other, vec![(0, batch(NOBODY, -1, &["a"]))], 9);
+    }
+    assert_eq!(producer.end(true, 3).error_code, 0);
+    let mut page = entries(&broker, "");
+    let commit = page["rows"][0].clone();
+    assert!(commit["steps_missing"].as_u64() > Some(0), "{commit}");
+    assert_eq!(columns(&commit["partitions"], &["first_offset", "last_offset"]), json!([[null, 19]]));
+    let mut offsets = Vec::new();
+    loop {
+        let rows = page["rows"].as_array().expect("rows");
+        assert!(rows.len() <= 50);
+        let produced = rows.iter().filter(|row| row["kind"] == "produce");
+        offsets.extend(produced.map(|row| row["partitions"]["rows"][0]["first_offset"].as_i64().expect("an offset")));
+        let Some(older) = page["older"].as_u64() else { break };
+        page = entries(&broker, &format!("before={older}"));
+    }
+    assert_eq!(offsets, (0..120).rev().collect::<Vec<_>>());
+}
+
+#[test]
+fn offsets_that_have_left_memory_are_null_and_never_wrong() {
+    let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
+    let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(100_000));
+    let (other, mut producer) = (broker.topic(1), Producer::new(&broker, "librdkafka", &transactional_id()));
+    for round in 0..2 {
+        assert_eq!(producer.add(&[&other], 3), [0]);
+        for sequence in 8 * round..8 * round + 8 {
+            assert_eq!(producer.produce(&other, batch(producer.writer, sequence, &["a"]), 11).0, 0);
+        }
+        assert_eq!(producer.end(true, 3).error_code, 0);
+    }
+    for _ in 0..30 {
+        producing::produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &[&value]))], 9);
+    }
+    until("the oldest batch has left the tail", || {
+        let seen = entries(&broker, &format!("q={}", topic.as_str()));
+        let written = |row: usize| columns(&seen["rows"][row]["partitions"], &WRITTEN[1..]);
+        for row in 0..30 {
+            let (known, unknown) = (json!([[1, 29 - row, 29 - row]]), json!([[1, null, null]]));
+            assert!([known, unknown].contains(&written(row)), "{row}: {}", written(row));
+        }
+        written(29) == json!([[1, null, null]])
+    });
+    let seen = entries(&broker, "q=transaction");
+    let written = [0, 1].map(|row| columns(&seen["rows"][row]["partitions"], &WRITTEN[1..]));
+    assert_eq!(written, [json!([[8, 8, 15]]), json!([[8, null, null]])], "the producer's state has the last one");
+}
+
+#[test]
+fn entries_show_no_users_no_values_of_settings_and_survive_a_deleted_topic() {
+    let Some(broker) = own_broker(&[NO_CHECKPOINT]) else { return };
+    let (topic, mut client) = (broker.topic_with(1, &[("redpanda.token", "hunter2")]), broker.connect());
+    use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let config = AlterableConfig::default().with_name("redpanda.token".into()).with_value(Some("hunter3".into()));
+    let resource = AlterConfigsResource::default().with_resource_type(2).with_resource_name(topic.0.clone());
+    let alter = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
+    assert_eq!(client.ask(&alter, 1).expect("an answer").responses[0].error_code, 0);
+    let user = m::alter_user_scram_credentials_request::ScramCredentialUpsertion::default().with_name("hunter".into());
+    let user = user.with_mechanism(1).with_iterations(4096).with_salt(vec![1; 16].into());
+    let users = vec![user.with_salted_password(vec![2; 32].into())];
+    let response = client.ask(&m::AlterUserScramCredentialsRequest::default().with_upsertions(users), 0);
+    assert_eq!(response.expect("an answer").results[0].error_code, 0);
+    producing::produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["hunter4"]))], 9);
+    assert!(katomic(&["topic", "delete", &topic, "--bootstrap", broker.addr()]).0);
+    let seen = entries(&broker, "");
+    let kinds: Vec<_> = (0..5).map(|row| seen["rows"][row]["kind"].clone()).collect();
+    assert_eq!(kinds, ["delete_topics", "produce", "users", "alter_configs", "create_topics"]);
+    assert_eq!(columns(&seen["rows"][1]["partitions"], &["topic", "records"]), json!([[null, 1]]));
+    assert_eq!(seen["rows"][3]["names"]["rows"], json!(["redpanda.token"]));
+    assert!(!seen.to_string().contains("hunter"), "{seen}");
+}

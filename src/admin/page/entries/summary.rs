@@ -1,0 +1,197 @@
+//! Reduces a log entry to what the status page may show: its kind, names, record counts and group offsets.
+//!
+//! A summary holds no records, no offset metadata, no values of settings, and nothing about users or ACLs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::admin::page::names::Search;
+use crate::log::entry::Stored;
+use crate::log::raft::recent::AppliedEntry;
+use crate::state::Machine;
+use crate::state::command::{Batch, Command, ConfigResource, Fused, OffsetWrite, StampedStep, TxnCommit};
+use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
+use crate::state::security::SecurityChange;
+use crate::types::{LogIndex, Offset, RecordBatch, Term, TopicId, TopicPartition};
+
+/// The batches of an entry for one partition.
+#[derive(Default)]
+pub(super) struct Sent {
+    pub records: i64,
+    /// The offsets that they take. Records that deduplication dropped from a batch leave gaps.
+    pub offsets: i64,
+    /// The first sequence number of the oldest batch.
+    pub first_sequence: i32,
+    /// The header of the last batch in sequence, as the producer sent it.
+    pub newest: Option<RecordBatch>,
+}
+
+/// One row of the latest entries.
+#[derive(Default)]
+pub(super) struct Summary {
+    pub index: LogIndex,
+    pub term: Term,
+    /// The leader's time. Only commands have one.
+    pub time_ms: Option<i64>,
+    pub kind: &'static str,
+    /// The size of the entry and its steps.
+    pub bytes: usize,
+    pub transactional_id: Option<String>,
+    /// The number of earlier entries that hold this commit's batches, and how many of them were not read.
+    pub steps: u32,
+    pub steps_missing: u32,
+    /// The groups, settings, nodes, outbox workers or new topics that the entry is about.
+    pub names: BTreeSet<String>,
+    pub batches: BTreeMap<TopicPartition, Sent>,
+    pub group_offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+    topics: BTreeSet<TopicId>,
+}
+
+/// Returns the transactional id and the batches of a step, or of an earlier release's chunk.
+pub(super) fn staged(command: &Command) -> Option<(&str, &[Batch])> {
+    match command {
+        Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => {
+            Some((&step.transactional_id, &step.batches))
+        }
+        Command::TxnChunk(chunk) => Some((&chunk.transactional_id, &chunk.batches)),
+        _ => None,
+    }
+}
+
+impl Summary {
+    /// Summarizes an entry. Returns `None` for a part of a transaction that comes before its end.
+    pub fn of(entry: &AppliedEntry) -> Option<Self> {
+        let mut summary = Self { index: entry.index, term: entry.term, bytes: entry.bytes, ..Self::default() };
+        summary.kind = match &entry.content {
+            Stored::Blank => "new_leader",
+            Stored::Members(members) => summary.named("nodes", members.nodes.keys().map(|id| format!("node {id}"))),
+            Stored::Command(stored) => {
+                let kind = summary.add_command(&stored.command)?;
+                summary.time_ms = Some(stored.now_ms);
+                summary.add_batches(stored.command.batches());
+                kind
+            }
+        };
+        Some(summary)
+    }
+
+    /// Adds a step to the summary of its commit.
+    pub fn add_step(&mut self, step: &AppliedEntry, batches: &[Batch]) {
+        self.add_batches(batches);
+        self.bytes += step.bytes;
+        self.steps_missing -= 1;
+    }
+
+    /// Returns the names of the entry's topics that still exist.
+    pub fn topic_names<'a>(&self, machine: &'a Machine) -> Vec<&'a str> {
+        let mut names: Vec<_> = self.topics.iter().filter_map(|id| Some(&*machine.topics().get(*id)?.name)).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Returns whether the search finds the entry's kind or one of its names.
+    pub fn matches(&self, machine: &Machine, search: &Search) -> bool {
+        let mut names = self.transactional_id.iter().chain(&self.names).chain(self.group_offsets.keys());
+        search.matches(self.kind)
+            || search.matches(&self.kind.replace('_', " "))
+            || names.any(|name| search.matches(name))
+            || self.topic_names(machine).into_iter().any(|name| search.matches(name))
+    }
+
+    /// Adds all but the command's batches, and returns its kind.
+    fn add_command(&mut self, command: &Command) -> Option<&'static str> {
+        Some(match command {
+            Command::TxnBegin(_) | Command::TxnChunk(_) | Command::TxnStep(_) | Command::StampedStep(_) => return None,
+            Command::Produce(_) | Command::ProduceBehind(_) => "produce",
+            Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => self.add_commit(commit),
+            Command::TxnAbort(abort) => {
+                self.transactional_id = Some(abort.transactional_id.clone());
+                "transaction_abort"
+            }
+            Command::InitProducerId(init) => {
+                self.transactional_id.clone_from(&init.transactional_id);
+                "init_producer_id"
+            }
+            Command::OffsetCommit(commit) | Command::StampedOffsetCommit(_, commit) => {
+                self.add_offsets(&commit.group, &commit.offsets);
+                "offset_commit"
+            }
+            Command::Fused(fused) | Command::StampedFused(_, fused) => self.add_fused(fused),
+            Command::FusedArm(arm) => self.named("outbox_arm", [&arm.worker.client_id, &arm.group]),
+            Command::FusedForget(idle) => self.named("outbox_forget", idle.workers.iter().map(|it| &it.client_id)),
+            Command::CreateTopics(topics) => self.named("create_topics", topics.iter().map(|topic| &topic.name)),
+            Command::DeleteTopics(_) => "delete_topics",
+            Command::CreatePartitions(more) => self.about("create_partitions", more.iter().map(|more| more.topic)),
+            Command::TrimPartitions(trims) => self.about("retention", trims.iter().map(|trim| trim.of.topic)),
+            Command::DeleteRecords(trims) => self.about("delete_records", trims.iter().map(|trim| trim.of.topic)),
+            Command::Compact(all) => self.about("compact", all.iter().map(|compact| compact.of.topic)),
+            Command::AlterConfigs(changes) => {
+                self.topics.extend(changes.iter().filter_map(|change| match change.resource {
+                    ConfigResource::Topic(id) => Some(id),
+                    ConfigResource::Broker => None,
+                }));
+                self.named("alter_configs", changes.iter().map(|change| &change.name))
+            }
+            Command::DeleteOffsets(all) => self.named("delete_offsets", all.iter().map(|deleted| &deleted.group)),
+            Command::Group(change) => self.named("group_members", [&change.group]),
+            Command::Expire(_) => "expire",
+            Command::DropStages(_) => "drop_stages",
+            Command::HandOver(_) => "handover",
+            Command::TxnStaging { .. } => "staging_mode",
+            Command::RevokeGrants(ids) => self.named("revoke_grants", ids),
+            Command::RaiseFeatureLevel(level) => self.named("feature_level", [level]),
+            Command::Security(SecurityChange::Users(_) | SecurityChange::FirstUser(_)) => "users",
+            Command::Security(SecurityChange::CreateAcls(_) | SecurityChange::DeleteAcls(_)) => "acls",
+            Command::Security(SecurityChange::Quotas(_)) => "quotas",
+        })
+    }
+
+    fn named(&mut self, kind: &'static str, names: impl IntoIterator<Item: ToString>) -> &'static str {
+        self.names.extend(names.into_iter().map(|name| name.to_string()));
+        kind
+    }
+
+    fn about(&mut self, kind: &'static str, topics: impl Iterator<Item = TopicId>) -> &'static str {
+        self.topics.extend(topics);
+        kind
+    }
+
+    fn add_commit(&mut self, commit: &TxnCommit) -> &'static str {
+        self.transactional_id = Some(commit.transactional_id.clone());
+        self.steps = commit.chunks.map_or(0, |chunks| chunks.count);
+        self.steps_missing = self.steps;
+        commit.offsets.iter().for_each(|staged| self.add_offsets(&staged.group, &staged.offsets));
+        "transaction"
+    }
+
+    fn add_fused(&mut self, fused: &Fused) -> &'static str {
+        fused.offsets.iter().for_each(|commit| self.add_offsets(&commit.group, &commit.offsets));
+        self.named(if fused.offsets.is_some() { "outbox_commit" } else { "outbox_flush" }, [&fused.worker.client_id])
+    }
+
+    fn add_offsets(&mut self, group: &str, offsets: &[OffsetWrite]) {
+        self.topics.extend(offsets.iter().map(|write| write.of.topic));
+        let of_group = self.group_offsets.entry(group.to_owned()).or_default();
+        of_group.extend(offsets.iter().map(|write| (write.of, write.offset)));
+    }
+
+    /// Adds batches that are older than those added so far.
+    fn add_batches(&mut self, batches: &[Batch]) {
+        for batch in batches.iter().rev() {
+            self.topics.insert(batch.to.topic);
+            let (sent, header) = (self.batches.entry(batch.to).or_default(), batch.view());
+            if !header.is_header_only() {
+                sent.records += i64::from(header.record_count());
+                sent.offsets += i64::from(header.offset_count());
+                sent.first_sequence = header.base_sequence();
+                // A retried batch can be logged after its successors, and a commit appends them in sequence.
+                let follows = |other: &RecordBatch| {
+                    sequences_between(other.base_sequence(), header.base_sequence()) < SEQUENCE_WINDOW
+                };
+                if sent.newest.as_ref().is_none_or(follows) {
+                    let original = batch.as_sent();
+                    sent.newest = Some(original.header_as_sent(original.crc(), original.max_timestamp()));
+                }
+            }
+        }
+    }
+}
