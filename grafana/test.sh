@@ -110,7 +110,7 @@ work() { "$python" -B tests/load.py "$bootstrap" "$@" 2>"$dir/load.log" || die "
 draw() {
   local load
   start_nodes --no-disks
-  work 135 healthy &
+  work 165 healthy &
   load=$!
   sleep 125
   try "the dashboards of a healthy cluster can be drawn" "$python" -B tests/pictures.py "$prometheus" 90 "$pictures"
