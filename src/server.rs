@@ -10,6 +10,7 @@
 //! Raft has its own.
 
 mod options;
+mod readiness;
 mod security;
 mod signals;
 
@@ -240,6 +241,9 @@ async fn serve_clients(
         tokio::select! { () = introduced => {}, () = stopped(stopping.clone()) => {} }
     };
     crate::net::hold(&sockets, ready).await;
+    if config.is_redpanda_start {
+        tokio::spawn(readiness::announce(api.log.clone()));
+    }
     let served = config
         .listeners
         .iter()
