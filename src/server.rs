@@ -9,6 +9,7 @@
 //! run of applied entries, and `admin` reads from both. Kafka connections and the admin server share one tokio runtime.
 //! Raft has its own.
 
+mod forming;
 mod options;
 mod readiness;
 mod security;
@@ -34,7 +35,7 @@ use crate::config::reload::{Read, Reload};
 use crate::config::settings::Settings;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
-use crate::log::options::Transport;
+use crate::log::options::{Forming, Transport};
 use crate::log::{Log, LogError, LogOptions, Member};
 use crate::net::{Admission, NetSettings, Sources};
 use crate::read::Reader;
@@ -174,7 +175,8 @@ async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Rea
 
     let opening = {
         let (config, path, transport) = (config.clone(), data_dir.clone(), Transport(security.peers.clone()));
-        tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport)))
+        let forming = forming::of(&config, &security.settings);
+        tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport, forming)))
     };
     let opened = tokio::select! {
         opened = crate::net::hold(&sockets, opening) => opened.map_err(|panic| ServerError::Failed(panic.to_string()))??,
@@ -188,7 +190,8 @@ async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Rea
     enable_reload(&reload, &config.settings, &log, &api);
     let mut kafka = tokio::spawn(serve_clients(config.clone(), sockets, api, security, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
-    tracing::info!(kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
+    let node = log.status().node_id;
+    tracing::info!(node, kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
 
     let outcome = tokio::select! {
         () = signals.stop() => Ok(()),
@@ -231,7 +234,7 @@ async fn serve_clients(
     security: Arc<security::Opened>,
     stopping: watch::Receiver<bool>,
 ) {
-    let settings = NetSettings { tracer: tracer(config.node_id), ..net_settings(&config.settings) };
+    let settings = NetSettings { tracer: tracer(api.log.status().node_id), ..net_settings(&config.settings) };
     let first_user = tokio::spawn(security.clone().create_first_user(api.log.clone()));
     let introduced = async {
         api.log.introduced().await;
@@ -343,7 +346,7 @@ fn open_storage(
     config: &Config,
     data_dir: PathBuf,
     advertised: Vec<(String, Address)>,
-    (listener, transport): (Option<std::net::TcpListener>, Transport),
+    (listener, transport, forming): (Option<std::net::TcpListener>, Transport, Forming),
 ) -> Result<Opened, ServerError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk { bypass_fsync: config.unsafe_bypass_fsync, ..RealDisk::default() });
     let settings = &config.settings;
@@ -363,9 +366,12 @@ fn open_storage(
         rpc: config.advertise_rpc_addr.to_string(),
         ..Member::default()
     };
-    let options = LogOptions { listener, transport, ..options::log_options(config, data_dir, me) };
+    let options = LogOptions { listener, transport, forming, ..options::log_options(config, data_dir, me) };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
+    if !config.listens_for_peers && log.status().members.len() > 1 {
+        tracing::warn!("this node is a member of a cluster, and the others cannot reach it: set --rpc-addr");
+    }
     log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());
     Ok(Opened { log, reader, segments })
 }

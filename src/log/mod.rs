@@ -256,7 +256,12 @@ impl Log {
     ) -> Result<Self, LogError> {
         let runtime = start::runtime(options.raft_threads(), options.runs_first)?;
         let listener = options.listener.take();
+        let (admits, watched) = (options.forming.admits, (disk.clone(), options.data_dir.clone()));
         let node = Self::open_on(RaftRuntime(Some(runtime)), listener, options, disk, segments, checkpoint, wake)?;
+        node.peers.set_admits(admits);
+        if let Some(runtime) = &node.runtime.0 {
+            runtime.spawn(cluster::second_cluster::watch(node.peers.clone(), watched.0, watched.1, node.fatal.clone()));
+        }
         Ok(Self { node: Arc::new(node) })
     }
 
@@ -270,9 +275,9 @@ impl Log {
         wake: Wake,
     ) -> Result<Node, LogError> {
         let runtime = raft_runtime.0.as_ref().expect("taken by its drop only");
-        let me = options.me.clone();
-        let entry = me.addresses();
+        let entry = options.me.addresses();
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
+        let me = Member { node_id: identity.node_id, ..options.me.clone() };
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) =
             (Fatal::default(), Arc::new(LogMetrics::default()), raft::executor::SoleMember::default());

@@ -62,6 +62,32 @@ pub struct LogOptions {
     pub progress: Arc<ReplayProgress>,
     /// How the connections between nodes are secured.
     pub transport: Transport,
+    /// How this node enters a cluster, and whether it lets others in.
+    pub forming: Forming,
+}
+
+/// How a node enters a cluster, and whether it lets others in. By default its id is given, and only an operator adds
+/// nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Forming {
+    /// The id in [`LogOptions::me`] was not given. It comes from the data directory, or from the cluster.
+    pub(crate) is_unnumbered: bool,
+    /// When a node with an empty directory asks an existing cluster to add it.
+    pub(crate) joins: Joins,
+    /// How long it listens for the calls of an existing cluster before it founds one.
+    pub(crate) listen_first: Duration,
+    /// Whether, as the leader, it adds the nodes that ask.
+    pub(crate) admits: bool,
+}
+
+/// When a node asks a cluster to add it. Otherwise it waits for an operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Joins {
+    #[default]
+    Never,
+    /// If one of its seeds is a first node: one that names no other node as a seed.
+    FirstNode,
+    Always,
 }
 
 /// How the connections between nodes are secured. The default uses no TLS.
@@ -95,6 +121,7 @@ impl LogOptions {
             raft_timing: RaftTiming::default(),
             progress: Arc::default(),
             transport: Transport::default(),
+            forming: Forming::default(),
         }
     }
 

@@ -16,8 +16,8 @@ use super::cleanup::{compaction, retention};
 use super::cluster::bootstrap::{self, Seeker};
 use super::cluster::identity::{self, Identity, Role};
 use super::cluster::leader_transfer::Transfer;
-use super::cluster::maintenance;
 use super::cluster::membership::Membership;
+use super::cluster::{maintenance, second_cluster};
 use super::cross_check::{CrossCheck, Local};
 use super::entry::Node;
 use super::fatal::Fatal;
@@ -139,18 +139,21 @@ pub fn identity(
         }
         None => None,
     };
-    let (node_id, data_dir) = (options.me.node_id, options.data_dir.clone());
+    let (forming, data_dir) = (options.forming, options.data_dir.clone());
+    let stored_id = if forming.is_unnumbered { identity::stored_node_id(disk, &data_dir)? } else { None };
+    let node_id = stored_id.unwrap_or(options.me.node_id);
     if let Some(identity) = Identity::read(disk, &data_dir, node_id, options.cluster_id)? {
+        second_cluster::check(disk, &data_dir, &identity)?;
         return Ok((identity, listener));
     }
     match listener {
-        Some(listener) if !options.seeds.is_empty() => {
+        Some(listener) if !options.seeds.is_empty() || !forming.listen_first.is_zero() => {
             let me = Node { directory: identity::draw(), ..me.clone() };
             let (seeds, cluster_id, disk) = (options.seeds.clone(), options.cluster_id, disk.clone());
             let transport = options.transport.0.clone();
             on(runtime, async move {
                 let seeker = Seeker { node_id, me, seeds, cluster_id, data_dir: &data_dir, disk };
-                let identity = seeker.seek_over(&transport, &listener).await?;
+                let identity = seeker.seek_over(&transport, &listener, forming).await?;
                 Ok((identity, Some(listener)))
             })
         }

@@ -2,6 +2,8 @@
 //!
 //! These tests start and kill their own nodes, so they return early if `BOOTSTRAP` is set.
 
+mod forming;
+
 use std::net::TcpStream;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, Command, Stdio};

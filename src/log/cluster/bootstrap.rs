@@ -1,13 +1,15 @@
 //! Bootstrap: how a node with an empty data directory forms or joins a cluster through its seeds.
 //!
-//! - To form a cluster, all seeds must respond, be empty, and have distinct node ids and the same seed list. The seed
-//!   with the lowest id is the founder. It generates the cluster id, stores it, and invites the others. It initializes
-//!   Raft once all of them have stored the id. So an isolated node, or one with a wrong seed list, forms no cluster.
-//! - If a seed already has a cluster, this node stores that cluster's id and waits to be added. First a majority of the
-//!   newest voter set in any response must have responded, including voters that are not seeds. If any of them lists
-//!   this node id as a member, the node has lost the directory that it voted with. It must not vote again and is
-//!   refused. One response is not enough, because it may predate this node's membership. A newer membership cannot have
-//!   been committed without that majority.
+//! - To form a cluster, all seeds must respond, be empty, and have distinct node ids and the same seed list. Seeds
+//!   without an id get the lowest free ones, in the order of their addresses. The seed with the lowest id is the
+//!   founder. It generates the cluster id, stores it, and invites the others. It initializes Raft once all of them have
+//!   stored the id. So an isolated node, or one with a wrong seed list, forms no cluster.
+//! - A node that names no other node founds a cluster alone, unless an existing one calls it (`second_cluster`).
+//! - If a seed already has a cluster, this node asks to join (`joining`), or stores that cluster's id and waits to be
+//!   added. First a majority of the newest voter set in any response must have responded, including voters that are not
+//!   seeds. If any of them lists this node id as a member, the node has lost the directory that it voted with. It must
+//!   not vote again and is refused. One response is not enough, because it may predate this node's membership. A newer
+//!   membership cannot have been committed without that majority.
 //!
 //! `node.json` records the outcome, so a restart continues from there whatever its seeds are.
 
@@ -15,32 +17,39 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use bytes::Bytes;
 
 use super::identity::{Identity, IdentityError, Role};
 use crate::disk::Disk;
 use crate::log::entry::Node;
+use crate::log::options::Forming;
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{
-    self, Answer, Class, ClusterStatus, Discovered, Hello, Invitation, Members, PeerRequest,
+    self, Answer, Class, ClusterStatus, Discovered, Hello, Intent, Invitation, Members, PeerRequest,
 };
-use crate::log::peers::{ANSWER_WITHIN, Peers, frame, link, server};
+use crate::log::peers::{ANSWER_WITHIN, Peers, frame, link};
 use crate::os::Instant;
 use crate::os::net::TcpListener;
-use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
+use crate::tls::PeerTransport;
+use seed_server::SeedServer;
+
+mod joining;
+mod seed_server;
 
 /// How often the seeds are polled.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 /// How often the reason for waiting is logged.
 const LOG_EVERY: Duration = Duration::from_secs(3);
 
-/// The number of connections that are served concurrently while the node has no cluster.
-const CONNECTIONS_MAX: usize = 16;
+/// Stands for the id of a node that has none yet. No node can be configured with it, and it is never sent or stored.
+const UNNUMBERED: u64 = u64::MAX;
+
+/// The responses of one poll, by address.
+type Answers = [(String, io::Result<Discovered>)];
 
 /// A node that looks for its cluster.
 pub struct Seeker<'a> {
@@ -77,7 +86,7 @@ impl Seeker<'_> {
     /// # Errors
     /// If this node must not join, or `node.json` cannot be written.
     pub async fn seek(self, listener: &TcpListener) -> Result<Identity, IdentityError> {
-        self.seek_over(&PeerTransport::default(), listener).await
+        self.seek_over(&PeerTransport::default(), listener, Forming::default()).await
     }
 
     /// Does what [`Seeker::seek`] does, over connections that `transport` secures.
@@ -85,92 +94,160 @@ impl Seeker<'_> {
         mut self,
         transport: &PeerTransport,
         listener: &TcpListener,
+        forming: Forming,
     ) -> Result<Identity, IdentityError> {
         self.seeds.sort();
         self.seeds.dedup();
-        let process = uuid::Uuid::new_v4().into_bytes();
-        let answering = SeedServer {
-            me: Discovered {
-                node_id: self.node_id,
-                process,
-                node: self.me.clone(),
-                seeds: self.seeds.clone(),
-                standing: ClusterStatus::Empty,
-            },
-            cluster_id: self.cluster_id,
-            data_dir: self.data_dir,
-            disk: self.disk.clone(),
-            stored: Mutex::new(None),
-            invited: Notify::new(),
-        };
-        tracing::info!(seeds = ?self.seeds, "this node's directory is empty; asking its seeds for a cluster");
-        tokio::select! {
-            identity = self.ask(transport, process) => identity,
-            identity = answering.invited(transport, listener) => Ok(identity),
+        if forming.is_unnumbered {
+            self.node_id = UNNUMBERED;
         }
+        let asked_with = joining::asked_with(&self.disk, self.data_dir)?;
+        self.me.directory = asked_with.unwrap_or(self.me.directory);
+        let answering = SeedServer::new(&self, asked_with.is_some());
+        if self.seeds.is_empty() {
+            tracing::info!("this node's directory is empty; listening whether a cluster misses a member here");
+        } else {
+            tracing::info!(seeds = ?self.seeds, "this node's directory is empty; asking its seeds for a cluster");
+        }
+        let identity = tokio::select! {
+            identity = self.ask(transport, &answering, forming) => identity?,
+            identity = answering.invited(transport, listener) => identity,
+        };
+        if answering.has_asked.load(Ordering::Relaxed) {
+            self.forget_asking();
+        }
+        Ok(identity)
     }
 
     /// Polls the seeds until their responses allow a decision.
-    async fn ask(&self, transport: &PeerTransport, process: [u8; 16]) -> Result<Identity, IdentityError> {
-        let mut logged = Instant::now();
+    async fn ask(
+        &self,
+        transport: &PeerTransport,
+        answering: &SeedServer<'_>,
+        forming: Forming,
+    ) -> Result<Identity, IdentityError> {
+        let (began, mut logged) = (Instant::now(), Instant::now());
         loop {
-            match self.decide(process, self.ask_all(transport).await) {
-                Verdict::Wait(why) => {
-                    if logged.elapsed() >= LOG_EVERY {
-                        logged = Instant::now();
-                        tracing::info!(why, "waiting for the seeds");
-                    }
-                    tokio::time::sleep(POLL_EVERY).await;
+            let (verdict, node_id) = self.poll(transport, answering, forming).await?;
+            match verdict {
+                Verdict::Wait(why) if logged.elapsed() >= LOG_EVERY => {
+                    logged = Instant::now();
+                    tracing::info!(why, "waiting for the seeds");
                 }
+                Verdict::Wait(_) => {}
                 Verdict::Found(members) => {
-                    let cluster_id = self.cluster_id.unwrap_or_else(|| uuid::Uuid::new_v4().into_bytes());
-                    tracing::info!(members = ?members.keys(), "founding a cluster");
-                    return self.note(cluster_id, Role::Founder(members));
+                    if let Some(claim) = *answering.claim.lock() {
+                        return Err(IdentityError::SecondCluster(claim.explain()));
+                    }
+                    if began.elapsed() >= forming.listen_first {
+                        return self.found(members);
+                    }
                 }
                 Verdict::Join(cluster_id) => {
                     let cluster = uuid::Uuid::from_bytes(cluster_id);
-                    tracing::info!(%cluster, "this node belongs to an existing cluster now, and waits to be added to it");
-                    return self.note(cluster_id, Role::Invited);
+                    tracing::info!(%cluster, node = node_id, "this node belongs to an existing cluster now");
+                    return self.note(cluster_id, node_id, Role::Invited);
                 }
                 Verdict::Refuse(why) => return Err(IdentityError::Refused(why)),
             }
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 
-    fn note(&self, cluster_id: [u8; 16], role: Role) -> Result<Identity, IdentityError> {
-        let identity = Identity { cluster_id, node_id: self.node_id, directory: self.me.directory, role };
+    /// Polls the seeds once, and asks to join if that is due. Also returns the id with which this node joins.
+    async fn poll(
+        &self,
+        transport: &PeerTransport,
+        answering: &SeedServer<'_>,
+        forming: Forming,
+    ) -> Result<(Verdict, u64), IdentityError> {
+        let (answers, has_old_member) = self.ask_all(transport).await;
+        let has_asked = answering.has_asked.load(Ordering::Relaxed);
+        let asks = !has_old_member && (has_asked || self.joins_by_itself(forming.joins, &answers));
+        let node_id = match self.node_id {
+            // The member with this id may be this node itself. The leader knows.
+            _ if asks && has_asked => UNNUMBERED,
+            UNNUMBERED if !asks => 0,
+            given => given,
+        };
+        Ok(match self.existing(node_id, &answers) {
+            Some(Verdict::Join(cluster_id)) if asks => {
+                if !has_asked {
+                    self.note_asking()?;
+                    answering.has_asked.store(true, Ordering::Relaxed);
+                }
+                self.ask_to_join(transport, cluster_id, &answers).await
+            }
+            Some(verdict) => (verdict, node_id),
+            None => (self.decide(answering.me.process, answers), node_id),
+        })
+    }
+
+    /// Stores a new cluster of `members`, of which this node has the lowest id.
+    fn found(&self, members: BTreeMap<u64, Node>) -> Result<Identity, IdentityError> {
+        let cluster_id = self.cluster_id.unwrap_or_else(|| uuid::Uuid::new_v4().into_bytes());
+        let node_id = *members.keys().next().expect("the founder is a member");
+        tracing::info!(members = ?members.keys(), "founding a cluster");
+        self.note(cluster_id, node_id, if self.seeds.is_empty() { Role::Alone } else { Role::Founder(members) })
+    }
+
+    fn note(&self, cluster_id: [u8; 16], node_id: u64, role: Role) -> Result<Identity, IdentityError> {
+        let identity = Identity { cluster_id, node_id, directory: self.me.directory, role };
         Identity::create(&self.disk, self.data_dir, identity)
     }
 
-    async fn ask_all(&self, transport: &PeerTransport) -> Vec<(String, io::Result<Discovered>)> {
-        let ask = |seed: String| async move {
-            let answer = self.discover(transport, &seed).await;
-            (seed, answer)
+    /// Queries the seeds and the members that they list. Also returns whether a member's build knows no joins.
+    async fn ask_all(&self, transport: &PeerTransport) -> (Vec<(String, io::Result<Discovered>)>, bool) {
+        let ask = |address: String| async move {
+            let answer = self.discover(transport, &address).await;
+            let is_old_member = answer.as_ref().is_ok_and(|(discovered, version)| {
+                *version == message::VERSION && matches!(discovered.standing, ClusterStatus::Formed(..))
+            });
+            ((address, answer.map(|(discovered, _)| discovered)), is_old_member)
         };
-        let mut answers = futures_util::future::join_all(self.seeds.iter().cloned().map(ask)).await;
+        let seeds = futures_util::future::join_all(self.seeds.iter().cloned().map(ask)).await;
+        let mut all: (Vec<_>, Vec<bool>) = seeds.into_iter().unzip();
         let mut more: BTreeSet<String> =
-            formed(&answers).flat_map(|(.., members)| members.nodes.values()).cloned().collect();
+            formed(&all.0).flat_map(|(.., members)| members.nodes.values()).cloned().collect();
         more.retain(|address| !self.seeds.contains(address));
-        answers.extend(futures_util::future::join_all(more.into_iter().map(ask)).await);
-        answers
+        all.extend(futures_util::future::join_all(more.into_iter().map(ask)).await);
+        (all.0, all.1.contains(&true))
     }
 
-    async fn discover(&self, transport: &PeerTransport, address: &str) -> io::Result<Discovered> {
-        let (cluster_id, from) = (None, self.node_id);
-        let hello =
-            Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
-        let (mut reader, mut writer, _) = link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
-        frame::write(&mut writer, message::ASK, 1, &message::encode(&PeerRequest::Discover, None)).await?;
-        let answer = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??;
-        let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
-        match message::decode::<Answer>(answer.body).map_err(io::Error::other)?.0 {
-            Answer::Discovered(discovered) => Ok(discovered),
-            other => Err(io::Error::other(format!("{other:?}"))),
+    /// Queries one address. Also returns the version of the connection.
+    async fn discover(&self, transport: &PeerTransport, address: &str) -> io::Result<(Discovered, u16)> {
+        match self.call(transport, address, None, &PeerRequest::Discover, ANSWER_WITHIN).await? {
+            (Answer::Discovered(discovered), attached, version) => {
+                let node_id = if Intent::decode(&attached).is_unnumbered { UNNUMBERED } else { discovered.node_id };
+                Ok((Discovered { node_id, ..discovered }, version))
+            }
+            (other, ..) => Err(io::Error::other(format!("{other:?}"))),
         }
     }
 
+    /// Sends one request over a new connection. Returns the response, its attachment and the connection's version.
+    async fn call(
+        &self,
+        transport: &PeerTransport,
+        address: &str,
+        cluster_id: Option<[u8; 16]>,
+        request: &PeerRequest,
+        within: Duration,
+    ) -> io::Result<(Answer, Bytes, u16)> {
+        let from = if self.node_id == UNNUMBERED { 0 } else { self.node_id };
+        let hello =
+            Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
+        let (mut reader, mut writer, agreed) =
+            link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
+        frame::write(&mut writer, message::ASK, 1, &message::encode(request, None)).await?;
+        let answer = tokio::time::timeout(within, reader.next()).await??;
+        let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (answer, attached) = message::decode::<Answer>(answer.body).map_err(io::Error::other)?;
+        Ok((answer, attached, agreed.version))
+    }
+
     fn decide(&self, process: [u8; 16], answers: Vec<(String, io::Result<Discovered>)>) -> Verdict {
-        if let Some(verdict) = self.existing(&answers) {
+        if let Some(verdict) = self.existing(self.node_id, &answers) {
             return verdict;
         }
         let mut missing = Vec::new();
@@ -178,7 +255,9 @@ impl Seeker<'_> {
         for (seed, answer) in answers {
             match answer {
                 Err(error) => missing.push(format!("{seed}: {error}")),
-                Ok(Discovered { node_id, process: its, .. }) if node_id == self.node_id && its != process => {
+                Ok(Discovered { node_id, process: its, .. })
+                    if node_id == self.node_id && node_id != UNNUMBERED && its != process =>
+                {
                     return Verdict::Refuse(format!(
                         "{seed} has node id {node_id} as well: every node needs an id of its own (--node-id)"
                     ));
@@ -198,8 +277,19 @@ impl Seeker<'_> {
         if !missing.is_empty() {
             return Verdict::Wait(missing.join("; "));
         }
-        let mut members = BTreeMap::new();
-        for (seed, discovered) in empty {
+        self.founding(process, empty)
+    }
+
+    /// Decides from the responses of all seeds, which are empty. Every seed comes to the same members and founder.
+    fn founding(&self, process: [u8; 16], mut seeds: Vec<(String, Discovered)>) -> Verdict {
+        if self.seeds.is_empty() {
+            let node_id = if self.node_id == UNNUMBERED { 0 } else { self.node_id };
+            return Verdict::Found(BTreeMap::from([(node_id, self.me.clone())]));
+        }
+        // Given ids first, so that the others get the ids that are left.
+        seeds.sort_by_key(|(seed, discovered)| (discovered.node_id, seed.clone()));
+        let (mut members, mut ids) = (BTreeMap::new(), BTreeMap::new());
+        for (seed, discovered) in seeds {
             if discovered.seeds != self.seeds {
                 return Verdict::Wait(format!(
                     "{seed} was given other seeds ({}) than this node ({})",
@@ -207,21 +297,28 @@ impl Seeker<'_> {
                     self.seeds.join(",")
                 ));
             }
-            if members.insert(discovered.node_id, discovered.node).is_some() {
-                return Verdict::Wait(format!("two seeds have node id {}", discovered.node_id));
+            // Two seeds can be names of one node.
+            if ids.contains_key(&discovered.process) {
+                continue;
+            }
+            let id = match discovered.node_id {
+                UNNUMBERED => (0..UNNUMBERED).find(|id| !members.contains_key(id)).expect("there are few seeds"),
+                given => given,
+            };
+            ids.insert(discovered.process, id);
+            if members.insert(id, discovered.node).is_some() {
+                return Verdict::Wait(format!("two seeds have node id {id}"));
             }
         }
-        match members.keys().next() {
-            _ if !members.contains_key(&self.node_id) => {
-                Verdict::Wait("the seeds have no cluster yet, and this node is not one of them".to_owned())
-            }
-            Some(first) if *first == self.node_id => Verdict::Found(members),
-            _ => Verdict::Wait(format!("node {} founds the cluster", members.keys().next().unwrap_or(&0))),
+        match (ids.get(&process), members.keys().next()) {
+            (Some(mine), Some(first)) if mine == first => Verdict::Found(members),
+            (Some(_), Some(first)) => Verdict::Wait(format!("node {first} founds the cluster")),
+            _ => Verdict::Wait("the seeds have no cluster yet, and this node is not one of them".to_owned()),
         }
     }
 
-    /// Decides from the responses of nodes that already have a cluster. Returns None if there are none.
-    fn existing(&self, answers: &[(String, io::Result<Discovered>)]) -> Option<Verdict> {
+    /// Decides for node `id` from the responses of nodes that already have a cluster. Returns None if there are none.
+    fn existing(&self, id: u64, answers: &Answers) -> Option<Verdict> {
         let mut newest: Option<(&str, [u8; 16], &Members)> = None;
         let mut answered = BTreeSet::new();
         for (seed, node, cluster, members) in formed(answers) {
@@ -230,12 +327,11 @@ impl Seeker<'_> {
                 let why = format!("{seed} belongs to cluster {name}, which is not the one asked for");
                 return Some(Verdict::Refuse(why));
             }
-            if node == self.node_id || members.nodes.contains_key(&self.node_id) {
+            if node == id || members.nodes.contains_key(&id) {
                 return Some(Verdict::Refuse(format!(
                     "cluster {name} has a node {id} already, as {seed} says, and this one's directory is empty. If it lost \
                      its disk: remove node {id} from the cluster (katomic cluster remove {id}), and start this one with a \
-                     new id. If a majority of the disks is lost, no node can be removed: see `katomic unsafe-recover --help`",
-                    id = self.node_id
+                     new id. If a majority of the disks is lost, no node can be removed: see `katomic unsafe-recover --help`"
                 )));
             }
             if let Some((other, its, _)) = newest.filter(|(_, its, _)| *its != cluster) {
@@ -261,106 +357,13 @@ impl Seeker<'_> {
 }
 
 /// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.
-fn formed(answers: &[(String, io::Result<Discovered>)]) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
+fn formed(answers: &Answers) -> impl Iterator<Item = (&str, u64, [u8; 16], &Members)> {
     answers.iter().filter_map(|(seed, answer)| match answer {
         Ok(Discovered { node_id, standing: ClusterStatus::Formed(cluster, members), .. }) => {
             Some((seed.as_str(), *node_id, *cluster, members))
         }
         Ok(_) | Err(_) => None,
     })
-}
-
-/// Serves the other seeds' requests during bootstrap.
-struct SeedServer<'a> {
-    me: Discovered,
-    cluster_id: Option<[u8; 16]>,
-    data_dir: &'a Path,
-    disk: Arc<dyn Disk>,
-    stored: Mutex<Option<Identity>>,
-    invited: Notify,
-}
-
-impl SeedServer<'_> {
-    /// Serves requests until an invitation is accepted and stored.
-    async fn invited(&self, transport: &PeerTransport, listener: &TcpListener) -> Identity {
-        let connections = stream::unfold((), |()| async {
-            match listener.accept().await {
-                Ok(accepted) => Some((Some(accepted), ())),
-                Err(error) => {
-                    tracing::warn!(%error, "a peer's connection cannot be accepted");
-                    tokio::time::sleep(POLL_EVERY).await;
-                    Some((None, ()))
-                }
-            }
-        });
-        let answering = connections.for_each_concurrent(CONNECTIONS_MAX, |accepted| async {
-            let Some((stream, address)) = accepted else { return };
-            let talking = async { self.talk(server::secure(stream, &address, transport).await?).await };
-            // A silent connection must not block the others.
-            match tokio::time::timeout(ANSWER_WITHIN, talking).await {
-                Ok(Ok(())) | Err(_) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "a seed's connection ended"),
-            }
-        });
-        tokio::select! {
-            () = answering => unreachable!("there is always another connection"),
-            () = self.invited.notified() => {}
-        }
-        self.stored.lock().take().expect("noted before it is told")
-    }
-
-    async fn talk(&self, (mut reader, mut writer): (frame::FrameReader<ReadHalf>, WriteHalf)) -> io::Result<()> {
-        let (hello, caller) = server::hello_with_capabilities(&mut reader).await?;
-        let accepted = match hello.class {
-            Class::Control => Capabilities::WITHOUT_LOG.accept(&hello, caller),
-            Class::Append | Class::Heartbeat | Class::Bulk | Class::Relay => {
-                Err("this node has no cluster yet".to_owned())
-            }
-        };
-        if let Err(why) = accepted {
-            frame::write(&mut writer, message::REFUSED, 0, &[why.into()]).await?;
-            return Ok(());
-        }
-        frame::write(&mut writer, message::WELCOME, 0, &[Capabilities::WITHOUT_LOG.encode()]).await?;
-        while let Some(frame) = reader.next().await? {
-            let answer = match message::decode::<PeerRequest>(frame.body).map_err(io::Error::other)?.0 {
-                PeerRequest::Discover => Answer::Discovered(self.me.clone()),
-                PeerRequest::Found(founding) => self.found(founding),
-                _ => Answer::No("this node has no cluster yet".to_owned()),
-            };
-            frame::write(&mut writer, message::ANSWER, frame.id, &message::encode(&answer, None)).await?;
-            if self.stored.lock().is_some() {
-                self.invited.notify_one();
-                return Ok(());
-            }
-        }
-        Ok(())
-    }
-
-    /// Handles an invitation. The identity is stored durably before the invitation is accepted.
-    fn found(&self, founding: Invitation) -> Answer {
-        let me = &self.me;
-        // The founder may have met an earlier process of this node, which stored nothing. Adopt its directory id.
-        let listed = founding.members.get(&me.node_id).filter(|listed| {
-            let same = Node { directory: listed.directory, ..me.node.clone() };
-            **listed == same
-        });
-        let Some(&Node { directory, .. }) = listed else {
-            return Answer::No(format!("node {} is not as the founder believes", me.node_id));
-        };
-        if self.cluster_id.is_some_and(|mine| mine != founding.cluster_id) {
-            return Answer::No("this node was told to join another cluster".to_owned());
-        }
-        let (cluster_id, role) = (founding.cluster_id, Role::Invited);
-        let identity = Identity { cluster_id, node_id: me.node_id, directory, role };
-        match Identity::create(&self.disk, self.data_dir, identity) {
-            Ok(identity) => {
-                *self.stored.lock() = Some(identity);
-                Answer::Founded
-            }
-            Err(error) => Answer::No(error.to_string()),
-        }
-    }
 }
 
 /// Invites each member of a new cluster, and retries until all have stored the cluster id.

@@ -184,17 +184,22 @@ impl Membership {
         while sequencer.leads(term) && tokio::time::timeout(TEND_EVERY, &mut ended).await.is_err() {}
     }
 
-    /// Checks that the node at `address` can read this cluster's log. The caller holds [`Membership::one`].
-    pub(super) async fn check_joining(&self, address: &str, joining: Capabilities) -> Result<(), MembershipError> {
+    /// Waits for this leader's term to start, and returns the level that a new member must support. Until then, entries
+    /// of the previous leader, such as a raise, may be in the log and not applied.
+    pub(super) async fn level_of_started_term(&self) -> Result<FeatureLevel, MembershipError> {
         let began = Instant::now();
-        // Until the term has started, a raise by the previous leader may be in the log and not applied.
-        let level = loop {
+        loop {
             match self.transfer.sequencer.feature_level_for_joining() {
-                Some(level) => break level,
+                Some(level) => return Ok(level),
                 None if began.elapsed() >= TERM_STARTS_WITHIN => return Err(MembershipError::NoLeader),
                 None => tokio::time::sleep(TEND_EVERY / 10).await,
             }
-        };
+        }
+    }
+
+    /// Checks that the node at `address` can read this cluster's log. The caller holds [`Membership::one`].
+    pub(super) async fn check_joining(&self, address: &str, joining: Capabilities) -> Result<(), MembershipError> {
+        let level = self.level_of_started_term().await?;
         if joining.supported < level {
             let supported = joining.supported;
             let why =

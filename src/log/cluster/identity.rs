@@ -89,6 +89,9 @@ pub enum IdentityError {
     /// The seeds' responses show that this node must not join.
     #[error("this node cannot join through its seeds: {0}")]
     Refused(String),
+    /// Another cluster lists a member at this node's address.
+    #[error("this node would be a second cluster: {0}")]
+    SecondCluster(String),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -121,7 +124,7 @@ impl Identity {
         let path = data_dir.join(FILE);
         let io = |source| IdentityError::Io { path: path.clone(), source };
         disk.create_dir_all(data_dir).map_err(io)?;
-        if !disk.list(data_dir).map_err(io)?.iter().any(|name| name.ends_with(FILE)) {
+        if !has(disk, data_dir, FILE)? {
             return Ok(None);
         }
         let stored = read(disk, &path)?;
@@ -170,13 +173,7 @@ impl Identity {
         let directory_id = Some(uuid::Uuid::from_bytes(self.directory).to_string());
         let stored = Stored { version: VERSION, cluster_id, node_id, directory_id, role, log_started };
         let text = serde_json::to_vec_pretty(&stored).map_err(std::io::Error::other)?;
-        let next = data_dir.join("node.json.next");
-        let file = disk.open(&next, true)?;
-        file.set_len(0)?;
-        file.write_all_at(&[&text], 0)?;
-        file.sync_data()?;
-        disk.rename(&next, &data_dir.join(FILE))?;
-        disk.sync_dir(data_dir)
+        replace(disk, data_dir, FILE, &text)
     }
 
     /// Returns the cluster id as Kafka clients see it: URL-safe Base64 without padding, like `Uuid.toString`.
@@ -219,14 +216,53 @@ pub fn draw() -> [u8; 16] {
     uuid::Uuid::new_v4().into_bytes()
 }
 
-fn read(disk: &Arc<dyn Disk>, path: &Path) -> Result<Stored, IdentityError> {
+/// Returns the node id that `data_dir` belongs to, if it has one.
+pub(in crate::log) fn stored_node_id(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<Option<u64>, IdentityError> {
+    if has(disk, data_dir, FILE)? { Ok(Some(read(disk, &data_dir.join(FILE))?.node_id)) } else { Ok(None) }
+}
+
+/// Reads a small file beside `node.json`, if it exists.
+pub(super) fn read_beside(disk: &Arc<dyn Disk>, dir: &Path, name: &str) -> Result<Option<Vec<u8>>, IdentityError> {
+    has(disk, dir, name)?.then(|| read_bytes(disk, &dir.join(name))).transpose()
+}
+
+/// Writes a small file beside `node.json`, atomically and durably.
+pub(super) fn write_beside(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), IdentityError> {
+    replace(disk, dir, name, bytes).map_err(|source| IdentityError::Io { path: dir.join(name), source })
+}
+
+fn has(disk: &Arc<dyn Disk>, dir: &Path, name: &str) -> Result<bool, IdentityError> {
+    match disk.list(dir) {
+        Ok(names) => Ok(names.iter().any(|found| found.ends_with(name))),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(false),
+        Err(source) => Err(IdentityError::Io { path: dir.to_owned(), source }),
+    }
+}
+
+fn replace(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+    let next = dir.join(format!("{name}.next"));
+    let file = disk.open(&next, true)?;
+    file.set_len(0)?;
+    file.write_all_at(&[bytes], 0)?;
+    file.sync_data()?;
+    disk.rename(&next, &dir.join(name))?;
+    disk.sync_dir(dir)
+}
+
+fn read_bytes(disk: &Arc<dyn Disk>, path: &Path) -> Result<Vec<u8>, IdentityError> {
     let io = |source| IdentityError::Io { path: path.to_owned(), source };
     let file = disk.open(path, false).map_err(io)?;
     let len = usize::try_from(file.len().map_err(io)?).unwrap_or(usize::MAX).min(FILE_BYTES_MAX);
-    let mut text = vec![0; len];
-    let read = file.read_at(&mut text, 0).map_err(io)?;
+    let mut bytes = vec![0; len];
+    let read = file.read_at(&mut bytes, 0).map_err(io)?;
+    bytes.truncate(read);
+    Ok(bytes)
+}
+
+fn read(disk: &Arc<dyn Disk>, path: &Path) -> Result<Stored, IdentityError> {
+    let text = read_bytes(disk, path)?;
     let damaged = |what: String| IdentityError::Damaged { path: path.to_owned(), what };
-    let stored: Stored = serde_json::from_slice(&text[..read]).map_err(|error| damaged(error.to_string()))?;
+    let stored: Stored = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     match stored.version {
         VERSION | VERSION_ALONE => Ok(stored),
         version => Err(damaged(format!("version {version}"))),

@@ -16,6 +16,7 @@ use crate::log::Log;
 use crate::log::peers::{Peers, seen_by_leader};
 use crate::log::sequencer::{Handling, Raft, Sequencer};
 use crate::os::Instant;
+use crate::state::command::ConfigChange;
 use crate::state::configs::Configs;
 use crate::types::Refusal;
 
@@ -73,16 +74,20 @@ impl Membership {
     }
 
     async fn write_maintenance(&self, node: Option<u64>) -> Result<(), MembershipError> {
-        let change = Request::AlterConfigs(vec![Configs::maintenance_change(node)]);
+        self.write_config(Configs::maintenance_change(node), "maintenance").await?;
+        tracing::info!(node, "the node in maintenance, if any, was changed");
+        Ok(())
+    }
+
+    /// Stores a fact about the members with the broker settings. `what` names it in errors.
+    pub(super) async fn write_config(&self, change: ConfigChange, what: &str) -> Result<(), MembershipError> {
+        let change = Request::AlterConfigs(vec![change]);
         let answer = self.transfer.sequencer.submit(&Caller::this_node(), change, Handling::default());
         match tokio::time::timeout(CHANGED_WITHIN, answer).await {
-            Ok(Ok(Response::Done)) => {
-                tracing::info!(node, "the node in maintenance, if any, was changed");
-                Ok(())
-            }
+            Ok(Ok(Response::Done)) => Ok(()),
             Ok(Ok(Response::Refused(Refusal::NotLeader)) | Err(_)) => Err(MembershipError::NoLeader),
-            Ok(Ok(other)) => Err(MembershipError::Unknown(format!("maintenance is not noted: {other:?}"))),
-            Err(_) => Err(MembershipError::Unknown("maintenance is not noted yet; it may still be".to_owned())),
+            Ok(Ok(other)) => Err(MembershipError::Unknown(format!("{what} is not noted: {other:?}"))),
+            Err(_) => Err(MembershipError::Unknown(format!("{what} is not noted yet; it may still be"))),
         }
     }
 

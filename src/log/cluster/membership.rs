@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  add:     query the node's identity ─▶ learner ─▶ (checkpoint, log) ─▶ caught up ─▶ voter
+//!  join:    the same, at the request of the node itself (`admission`)
 //!  remove:  transfer leadership if the node is the leader ─▶ joint consensus without it ─▶ notify it
 //!  replace: add, then remove
 //! ```
@@ -32,6 +33,7 @@ use crate::os::Instant;
 pub use error::MembershipError;
 pub(in crate::log) use error::ended;
 
+mod admission;
 mod discovery;
 pub(in crate::log) mod error;
 
@@ -159,7 +161,14 @@ impl Membership {
             return Err(MembershipError::Busy);
         }
         let not = |why: String| MembershipError::NotAddable { address: address.to_owned(), why };
-        let (found, capabilities) = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
+        let found = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
+        let still_looks = || not("it still looks for a cluster; give it these nodes as --seeds".into());
+        if found.intent.has_asked {
+            return self.admit(id, found).await;
+        } else if found.intent.is_unnumbered {
+            return Err(still_looks());
+        }
+        let (found, capabilities) = (found.discovered, found.capabilities);
         let (found_id, node) = (found.node_id, found.node);
         if id.is_some_and(|id| id != found_id) {
             return Err(not(format!("it is node {found_id}")));
@@ -174,9 +183,7 @@ impl Membership {
             }
             (Some(_), _) if voter => return Ok(Changed::Votes(found_id)),
             (Some(_), _) => return Ok(Changed::Learns(found_id)),
-            (None, ClusterStatus::Empty) => {
-                return Err(not("it still looks for a cluster; give it these nodes as --seeds".into()));
-            }
+            (None, ClusterStatus::Empty) => return Err(still_looks()),
             (
                 None,
                 ClusterStatus::Invited(cluster) | ClusterStatus::Formed(cluster, _) | ClusterStatus::Removed(cluster),
@@ -186,10 +193,7 @@ impl Membership {
             (None, ClusterStatus::Invited(_) | ClusterStatus::Formed(..) | ClusterStatus::Removed(_)) => {}
         }
         self.check_joining(address, capabilities).await?;
-        tracing::info!(node = found_id, address = node.rpc, "adding a node as a learner");
-        let added = self.raft.add_learner(found_id, node, false);
-        ended(tokio::time::timeout(CHANGED_WITHIN, added).await, found_id)?;
-        Ok(Changed::Learns(found_id))
+        self.add_learner(found_id, node).await
     }
 
     /// Returns the change that removes a node, or None if it is not a member.
@@ -233,6 +237,7 @@ impl Membership {
     async fn remove(&self, id: u64) -> Result<Changed, MembershipError> {
         let _one = self.lock_changes().await?;
         let Some((node, removal)) = self.removal_soon(id).await? else { return Ok(Changed::Gone) };
+        self.retire(id).await?;
         tracing::info!(node = id, "a node is removed");
         let removed = self.raft.change_membership(removal, false);
         ended(tokio::time::timeout(CHANGED_WITHIN, removed).await, id)?;

@@ -10,5 +10,6 @@ pub mod maintenance;
 pub mod membership;
 pub mod overview;
 pub(crate) mod probe;
+pub(super) mod second_cluster;
 pub(super) mod users;
 mod wait;

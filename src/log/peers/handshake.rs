@@ -7,7 +7,7 @@
 //! | version | |
 //! |---|---|
 //! | 2 | Sends no capabilities, ignores those it gets, and refuses a hello with any other version. |
-//! | 3 | Exchanges capabilities, and adds the requests `CrossCheck` and `Repair`. |
+//! | 3 | Exchanges capabilities, and adds the requests `CrossCheck`, `Repair` and `Join`. |
 //!
 //! Above feature level 0 a node accepts nothing below version 3. A build that only speaks version 2 therefore refuses
 //! its calls and logs why, instead of failing to decode entries.

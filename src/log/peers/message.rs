@@ -135,6 +135,8 @@ pub enum PeerRequest {
     Repair(RepairRequest),
     /// Asks the leader to apply the attached change of users. The answer is [`Answer::Noted`].
     Security,
+    /// Asks the leader to add the caller, from version 3 on. The answer is [`Answer::Changed`], with the caller's id.
+    Join(Node),
 }
 
 /// The response to an [`PeerRequest`].
@@ -203,6 +205,26 @@ pub struct Discovered {
     pub seeds: Vec<String>,
     /// Whether it has a cluster.
     pub standing: ClusterStatus,
+}
+
+/// What a node without a cluster attaches to its [`Discovered`]. Earlier builds neither send nor read it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Intent {
+    /// It has no id yet. [`Discovered::node_id`] is 0, the default of earlier builds.
+    pub is_unnumbered: bool,
+    /// It sends [`PeerRequest::Join`], and so finds out when it is added.
+    pub has_asked: bool,
+}
+
+impl Intent {
+    pub fn encode(&self) -> Bytes {
+        postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
+    }
+
+    /// Decodes an attachment, which may be empty.
+    pub fn decode(attached: &[u8]) -> Self {
+        postcard::from_bytes(attached).unwrap_or_default()
+    }
 }
 
 /// Whether a node has a cluster.

@@ -42,6 +42,7 @@ use super::checkpoint::catch_up::CatchUp;
 use super::cluster::features::Features;
 use super::cluster::identity::Identity;
 use super::cluster::membership::Membership;
+use super::cluster::second_cluster::Claim;
 use super::cross_check::CrossCheck;
 use super::entry::Node;
 use super::raft::elections::Elections;
@@ -95,6 +96,10 @@ pub struct Peers {
     heartbeats: heartbeat::Heartbeats,
     /// When a refused peer was last logged.
     refusal_logged: Mutex<Option<Instant>>,
+    /// Whether this node, as the leader, adds the nodes that ask.
+    admits: AtomicBool,
+    /// The last call by which another cluster took this node for its member.
+    claim: tokio::sync::watch::Sender<Option<Claim>>,
     meters: PeerMetrics,
     transport: OnceLock<PeerTransport>,
     /// Where relayed client connections go.
@@ -202,6 +207,8 @@ impl Peers {
             elections: Elections::default(),
             heartbeats: heartbeat::Heartbeats::default(),
             refusal_logged: Mutex::default(),
+            admits: AtomicBool::new(false),
+            claim: tokio::sync::watch::Sender::new(None),
             meters,
             transport: OnceLock::new(),
             relays: OnceLock::new(),
@@ -216,6 +223,20 @@ impl Peers {
 
     fn transport(&self) -> &PeerTransport {
         self.transport.get_or_init(PeerTransport::default)
+    }
+
+    /// Sets whether this node, as the leader, adds the nodes that ask.
+    pub(super) fn set_admits(&self, admits: bool) {
+        self.admits.store(admits, Ordering::Relaxed);
+    }
+
+    pub(super) fn admits(&self) -> bool {
+        self.admits.load(Ordering::Relaxed)
+    }
+
+    /// Follows the calls by which another cluster takes this node for its member.
+    pub(super) fn claims(&self) -> tokio::sync::watch::Receiver<Option<Claim>> {
+        self.claim.subscribe()
     }
 
     /// Connects the running Raft node, so that appends and votes are handled. Called once.

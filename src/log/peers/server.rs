@@ -21,6 +21,7 @@ use super::{CONNECT_WITHIN, Counted, Peers};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
 use crate::log::checkpoint::catch_up;
 use crate::log::cluster::membership::{Change, Membership};
+use crate::log::cluster::second_cluster::Claim;
 use crate::log::cross_check::Local;
 use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
@@ -158,6 +159,12 @@ pub(crate) async fn hello_with_capabilities(
 
 /// Accepts a caller, or returns the reason why it is refused.
 fn admit(hello: &Hello, caller: Capabilities, mine: Capabilities, peers: &Peers) -> Result<Agreement, String> {
+    let me = peers.identity();
+    if let Some(claim) =
+        Claim::of(hello).filter(|it| it.member == me.node_id && hello.cluster_id != Some(me.cluster_id))
+    {
+        peers.claim.send_replace(Some(claim));
+    }
     check_hello(hello, peers)?;
     if hello.cluster_id.is_some() {
         peers.features.stop_if_unsupported(caller.current);
@@ -338,7 +345,7 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
         },
         PeerRequest::Repair(request) => return crate::log::repair::answer(peers, request).await,
         PeerRequest::Piece(_) => Answer::No("answered above".to_owned()),
-        PeerRequest::Change(_) | PeerRequest::Overview => {
+        PeerRequest::Change(_) | PeerRequest::Join(_) | PeerRequest::Overview => {
             match peers.membership.get().and_then(std::sync::Weak::upgrade) {
                 Some(membership) => {
                     let disk =
@@ -360,13 +367,14 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
     (answer, None)
 }
 
-/// Handles an operator's request that another node forwarded. It is not forwarded again, because two nodes that each
-/// take the other for the leader would loop.
+/// Handles a request to join, or an operator's request that another node forwarded. It is not forwarded, because two
+/// nodes that each take the other for the leader would loop.
 async fn operate(membership: &Membership, ask: PeerRequest) -> Answer {
     match ask {
         // Followers handle this too, but only the leader writes it into the membership.
         PeerRequest::Change(Change::Move { id, node }) => Answer::Changed(membership.moved(id, &node).await),
         PeerRequest::Change(change) => Answer::Changed(membership.change_here(&change).await),
+        PeerRequest::Join(node) => Answer::Changed(membership.join(&node).await),
         _ => Answer::Overview(membership.overview_here()),
     }
 }

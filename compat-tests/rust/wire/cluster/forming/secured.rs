@@ -1,0 +1,60 @@
+//! A secured cluster admits a node only if its certificate shows that it is one, or if an operator adds it.
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
+
+use super::*;
+
+const SASL: &str = "serve --set listener.security.protocol.map=SASL_PLAINTEXT";
+const CLOSED: &str = "the cluster is secured";
+
+/// Writes `ca.pem`, and a certificate with its key for `node` and for `client`.
+fn issue(nodes: &Nodes) {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    std::fs::write(nodes.dir.path().join("ca.pem"), issuer.pem()).unwrap();
+    for name in ["node", "client"] {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let pem = params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
+        std::fs::write(nodes.dir.path().join(format!("{name}.pem")), pem).unwrap();
+    }
+}
+
+/// Returns the words that start a node with the certificate of `name`. It trusts that name, and `node`.
+fn with_tls(step: &str, name: &str) -> String {
+    format!(
+        "{SASL} --set katomic.rpc.tls={step} --set katomic.rpc.principals=User:CN=node;User:CN={name} \
+         --set ssl.keystore.location={name}.pem --set ssl.truststore.location=ca.pem"
+    )
+}
+
+#[test]
+fn with_an_open_peer_port_only_an_operator_adds_nodes() {
+    let mut nodes = Nodes::new(3);
+    nodes.start(0, SASL, &[]);
+    nodes.start(1, SASL, &[0]);
+    nodes.start(2, "serve --node-id 8", &[0]);
+    (1..3).for_each(|at| nodes.await_log(at, CLOSED));
+    assert_eq!((nodes.members(0), nodes.id(1), nodes.id(2)), (vec![(0, true)], None, None));
+    nodes.operate(0, &format!("add {}", nodes.all[1].rpc));
+    assert_eq!(nodes.await_voters(&[0, 1]), [0, 1]);
+    nodes.operate(0, &format!("add {}", nodes.all[2].rpc));
+    assert_eq!(nodes.await_voters(&[0, 1, 2]), [0, 1, 8]);
+}
+
+#[test]
+fn with_a_closed_peer_port_nodes_join_by_their_certificates() {
+    let mut nodes = Nodes::new(4);
+    issue(&nodes);
+    nodes.start(0, &with_tls("use", "node"), &[]);
+    nodes.start(1, &with_tls("require", "node"), &[0]);
+    // Until the last step, the port takes connections without TLS too.
+    nodes.await_log(1, CLOSED);
+    nodes.start(0, &with_tls("require", "node"), &[]);
+    nodes.start(2, &with_tls("require", "client"), &[0]);
+    nodes.start(3, "serve", &[0]);
+    (2..4).for_each(|at| nodes.await_log(at, "waiting for the seeds"));
+    assert_eq!((nodes.await_voters(&[0, 1]), nodes.id(2), nodes.id(3)), (vec![0, 1], None, None));
+}
