@@ -9,6 +9,7 @@ pub mod credential;
 mod hostile;
 pub mod ids;
 pub mod keys;
+pub(crate) mod pattern;
 pub mod record_batch;
 pub mod records;
 pub mod refusal;

@@ -244,6 +244,16 @@ fn what_makes_no_sense_is_refused_in_words() {
 
 #[test]
 fn a_pattern_finds_topics_that_are_made_later() {
+    follows_the_topics_a_and_b(|prefix| format!("{prefix}-[ab]"));
+}
+
+#[test]
+fn a_pattern_has_the_syntax_of_re2j() {
+    follows_the_topics_a_and_b(|prefix| format!(r"\Q{prefix}\E\55[a&&b]\p{{Greek}}{{0,1000}}"));
+}
+
+/// Subscribes with a pattern that is to match `PREFIX-a`, later `PREFIX-b` too, and never `PREFIX-a-not`.
+fn follows_the_topics_a_and_b(pattern_of: fn(&str) -> String) {
     let broker = Broker::start();
     let (group, mut client) = (group(), broker.connect());
     let prefix = fresh("pattern");
@@ -258,7 +268,7 @@ fn a_pattern_finds_topics_that_are_made_later() {
     make("-a");
     make("-a-not");
     let mut member = Member::new(&group, uuid::Uuid::nil());
-    let pattern = StrBytes::from_string(format!("{}-[ab]", prefix.as_str()));
+    let pattern = StrBytes::from_string(pattern_of(prefix.as_str()));
     let joining = member.beat().with_subscribed_topic_regex(Some(pattern)).with_rebalance_timeout_ms(30_000);
     let joining = joining.with_topic_partitions(Some(Vec::new()));
     let mut answer = client.ask(&joining, 1).expect("an answer");

@@ -157,6 +157,32 @@ fn a_pattern_matches_whole_ids() {
     }
 }
 
+#[test]
+fn a_pattern_has_the_syntax_and_meaning_of_re2j() {
+    let broker = Broker::start();
+    let mut client = broker.connect();
+    let prefix = transactional_id().to_string();
+    let id = m::TransactionalId(StrBytes::from_string(format!("{prefix}<é&{{")));
+    Producer::new(&broker, "wire", &id);
+    for (suffix, expected) in [
+        (r"\Q<é&{\E", Ok(1)),
+        (r"\<\351[a&&b]{", Ok(1)),
+        (r"[[:punct:]]\p{Latin}\W{2}", Ok(1)),
+        (r"(?i)(?P<1st><É).*", Ok(1)),
+        (r"<\w.*", Ok(0)),
+        (r".{1001}", Err(128)),
+        (r"(?x).*", Err(128)),
+        (r"<\p{Letter}.*", Err(128)),
+    ] {
+        let pattern = Some(StrBytes::from_string(format!("{prefix}{suffix}")));
+        let response =
+            list(&mut client, &m::ListTransactionsRequest::default().with_transactional_id_pattern(pattern), 2);
+        let listed =
+            if response.error_code == 0 { Ok(states(&response, &[&id]).len()) } else { Err(response.error_code) };
+        assert_eq!(listed, expected, "{suffix}");
+    }
+}
+
 fn producers(client: &mut Client, topic: &m::TopicName, partition: i32) -> PartitionResponse {
     let of = m::describe_producers_request::TopicRequest::default()
         .with_name(topic.clone())

@@ -5,8 +5,7 @@
 //!   member that joins without an id is assigned one.
 //! - The checks that Kafka's `GroupCoordinatorService` makes before it reads the group are made here, with its
 //!   messages.
-//! - A pattern is compiled here and must match the whole topic name. Its syntax is RE2's, as far as the `regex` crate
-//!   supports it.
+//! - A pattern is compiled here and must match the whole topic name. Its syntax is RE2J's.
 //! - ConsumerGroupDescribe v1 adds the member type. A classic group gets GROUP_ID_NOT_FOUND, after which clients fall
 //!   back to DescribeGroups.
 
@@ -26,7 +25,6 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::admin::{GROUP_OPERATIONS, each_once};
-use crate::api::transactions::describe::whole_match;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{
@@ -34,6 +32,7 @@ use crate::leader::request::{
     Response, TopicPattern,
 };
 use crate::state::Machine;
+use crate::types::pattern::PatternError;
 use crate::types::{TopicId, TopicPartition};
 
 /// First ConsumerGroupHeartbeat version whose clients choose their member ids.
@@ -128,9 +127,10 @@ fn assignor(name: &StrBytes) -> Result<Assignor, (E, String)> {
 }
 
 fn pattern(text: &StrBytes) -> Result<TopicPattern, (E, String)> {
-    let compiled = |bytes| Some(TopicPattern { text: arc(text), regex: whole_match(text, bytes).ok()?, bytes });
-    PATTERN_BYTES.into_iter().find_map(compiled).ok_or_else(|| {
-        let message = format!("SubscribedTopicRegex `{}` is not a valid regular expression.", text.as_str());
+    let mut attempts = PATTERN_BYTES.into_iter().map(|bytes| TopicPattern::compile(text, bytes));
+    let compiled = attempts.find(|attempt| !matches!(attempt, Err(PatternError::TooLarge)));
+    compiled.unwrap_or(Err(PatternError::TooLarge)).map_err(|why| {
+        let message = format!("SubscribedTopicRegex `{}` is not a valid regular expression: {why}.", text.as_str());
         (E::InvalidRegularExpression, message)
     })
 }

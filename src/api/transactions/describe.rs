@@ -27,7 +27,6 @@ use kafka_protocol::messages::{
     TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
-use regex::{Regex, RegexBuilder};
 
 use crate::api::cluster::view::PartitionRole;
 use crate::api::context::wall_clock_ms;
@@ -41,6 +40,7 @@ use crate::leader::transactions::describe::{DescribedTransaction, ListedTransact
 use crate::state::Machine;
 use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
+use crate::types::pattern::{Alphabet, whole_match};
 use crate::types::{TopicId, TopicPartition};
 
 /// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
@@ -104,7 +104,7 @@ fn listed(
     let unknown = request.state_filters.iter().filter(|name| find_state(name).is_none() && seen.insert(name.as_str()));
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown.cloned().collect());
     let pattern = request.transactional_id_pattern.as_ref().filter(|pattern| version >= 2 && !pattern.is_empty());
-    let pattern = match pattern.map(|pattern| whole_match(pattern, PATTERN_BYTES_MAX)).transpose() {
+    let pattern = match pattern.map(|pattern| whole_match(pattern, Alphabet::Unicode, PATTERN_BYTES_MAX)).transpose() {
         Ok(pattern) => pattern,
         Err(_) => {
             let code = told(E::InvalidRegularExpression, ApiKey::ListTransactions);
@@ -128,14 +128,6 @@ fn listed(
             .with_transaction_state(name(status.phase))
     });
     response.with_transaction_states(states.collect())
-}
-
-/// Compiles a pattern that must match the whole text, with `bytes_max` as its memory limit.
-pub(in crate::api) fn whole_match(pattern: &StrBytes, bytes_max: usize) -> Result<Regex, regex::Error> {
-    let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
-    // Compile it alone first: the wrapping group could make an invalid pattern valid.
-    compile(pattern)?;
-    compile(&format!(r"\A(?:{})\z", pattern.as_str()))
 }
 
 // --- DescribeTransactions ----------------------------------------------------------------------------

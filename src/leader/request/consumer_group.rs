@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 
 use crate::leader::groups::consumer::assignor::Assignor;
 use crate::types::TopicPartition;
+use crate::types::pattern::{Alphabet, PatternError, whole_match};
 
 /// A compiled pattern for whole topic names.
 #[derive(Clone, Debug)]
@@ -20,11 +21,9 @@ pub struct TopicPattern {
 }
 
 impl TopicPattern {
-    /// Compiles a replicated pattern again, within the size limit that `api` accepted it with.
-    pub(in crate::leader) fn compile(text: &Arc<str>, bytes: usize) -> Option<Self> {
-        let regex =
-            RegexBuilder::new(&format!(r"\A(?:{text})\z")).size_limit(bytes).dfa_size_limit(bytes).build().ok()?;
-        Some(Self { text: Arc::clone(text), regex, bytes })
+    /// Compiles a pattern with `bytes` as its memory limit.
+    pub(crate) fn compile(text: &str, bytes: usize) -> Result<Self, PatternError> {
+        Ok(Self { regex: whole_match(text, Alphabet::Ascii, bytes)?, text: text.into(), bytes })
     }
 }
 

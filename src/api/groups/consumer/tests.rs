@@ -54,7 +54,7 @@ fn a_pattern_is_for_whole_names_and_counts_as_what_it_takes() {
     let small = of("orders|payments").unwrap().unwrap();
     assert!(small.regex.is_match("orders") && !small.regex.is_match("orders2") && !small.regex.is_match("my-payments"));
     assert_eq!(small.bytes, PATTERN_BYTES[0]);
-    assert!(of(r"\w{5}").unwrap().unwrap().bytes > PATTERN_BYTES[0]);
+    assert!(of(r"\w{1000}").unwrap().unwrap().bytes > PATTERN_BYTES[0]);
     assert!(!of("").unwrap().unwrap().regex.is_match("t"), "an empty one is none");
     for wrong in ["(", "a)(?:b", r"\w{100000}"] {
         assert_eq!(of(wrong).unwrap_err().0.code(), 128, "{wrong}");

@@ -46,7 +46,7 @@ async fn who_follows_lists_no_transactions_and_who_knows_no_leader_is_asked_agai
 
 #[test]
 fn a_pattern_is_bounded_and_cannot_escape_what_is_around_it() {
-    let whole = |pattern: &str| whole_match(&StrBytes::from_string(pattern.to_owned()), PATTERN_BYTES_MAX);
+    let whole = |pattern: &str| whole_match(pattern, Alphabet::Unicode, PATTERN_BYTES_MAX);
     let matches = |pattern: &str, id: &str| whole(pattern).is_ok_and(|pattern| pattern.is_match(id));
     assert!(matches("a|ab", "ab") && !matches("a", "ab") && !matches("b", "ab") && !matches("a", "a\n"));
     assert!(whole("a)|(?:b").is_err(), "it is two halves of what is around it");

@@ -113,9 +113,9 @@ impl Member {
     fn load(id: &Arc<str>, stored: &GroupMember, patterns: &mut Patterns) -> Option<Self> {
         let consumer = stored.consumer.as_ref()?;
         let pattern = match &consumer.pattern {
-            Some((text, bytes)) => {
-                Some(patterns.entry(Arc::clone(text)).or_insert_with(|| TopicPattern::compile(text, *bytes)).clone()?)
-            }
+            Some((text, bytes)) => Some(
+                patterns.entry(Arc::clone(text)).or_insert_with(|| TopicPattern::compile(text, *bytes).ok()).clone()?,
+            ),
             None => None,
         };
         let classic = stored.classic.as_ref().map(|classic| Classic {
