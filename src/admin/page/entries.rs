@@ -134,10 +134,11 @@ fn render(modules: &Modules, machine: &Machine, row: &Summary) -> Value {
         })
     });
     let committed = row.group_offsets.iter().flat_map(|(group, all)| all.iter().map(move |one| (group, one)));
-    let group_offsets = items(
-        committed,
-        |(group, (of, offset))| json!({ "group": short(group), "topic": topic(of), "partition": of.partition, "offset": offset.0 }),
-    );
+    let group_offsets = items(committed, |(group, (of, offset))| {
+        json!({
+            "group": short(group), "topic": topic(of), "partition": of.partition, "offset": offset.0,
+        })
+    });
     json!({
         "index": row.index.0, "term": row.term.0, "time_ms": row.time_ms, "kind": row.kind, "bytes": row.bytes,
         "transactional_id": row.transactional_id.as_deref().map(short),

@@ -65,11 +65,11 @@ fn settings(topic: &Topic, retention: RetentionLimits) -> Value {
     }
     let mut rows: Vec<_> = values.into_iter().collect();
     rows.sort_by_key(|(_, value)| value.is_none());
-    list(
-        rows,
-        0,
-        |(name, value)| json!({ "name": short(name), "value": value.as_deref().map(short), "is_set": topic.configs.contains_key(name) }),
-    )
+    list(rows, 0, |(name, value)| {
+        json!({
+            "name": short(name), "value": value.as_deref().map(short), "is_set": topic.configs.contains_key(name),
+        })
+    })
 }
 
 /// Lists the topic's groups, by their lag in it.
