@@ -141,7 +141,7 @@ impl Builder {
         header.put_i64(origin.timestamp);
         header.put_i64(origin.producer_id);
         header.put_i16(origin.producer_epoch);
-        header.put_i32(origin.sequence);
+        header.put_i32(if origin.producer_id < 0 { -1 } else { origin.sequence });
         header.put_i32(count);
         let crc = crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -57,7 +57,14 @@ impl Format {
     /// # Errors
     /// Names the escape that is unknown.
     pub fn parse(typed: &str) -> Result<Self, String> {
-        if typed == "json" { Ok(Self::Json) } else { pieces(typed, false).map(Self::Pieces) }
+        match typed {
+            "json" => Ok(Self::Json),
+            // Printing one word for each record is not what `-F csv` asks for.
+            _ if typed.len() > 1 && typed.bytes().all(|letter| letter.is_ascii_alphabetic()) => {
+                Err(r"expected json, or text with escapes such as '%k %v\n'".to_owned())
+            }
+            _ => pieces(typed, false).map(Self::Pieces),
+        }
     }
 
     /// Appends a record, which is the `number`th of the output.

@@ -51,7 +51,8 @@ pub struct ProduceArgs {
     /// What ends a record, with escapes such as \0 [default: \n]
     #[arg(long, short = 'D', value_name = "TEXT", value_parser = delimiter, allow_hyphen_values = true)]
     delimiter: Option<Box<[u8]>>,
-    /// Keeps the bytes as they are. By default UTF-16 becomes UTF-8, and byte order marks and the CR of CRLF are dropped.
+    /// Keeps the bytes as they are. By default UTF-16 becomes UTF-8, and byte order marks and the CR of CRLF are
+    /// dropped.
     #[arg(long)]
     raw: bool,
     /// Writes the whole input as one record, and keeps its bytes as they are.

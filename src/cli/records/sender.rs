@@ -2,20 +2,25 @@
 //!
 //! Sequence numbers keep each partition in order: after a batch is refused, the broker refuses the later ones too, and
 //! a batch that is sent again after a lost connection is stored once.
+//!
+//! A leader may give out no producer id, for example when its disk is full. Each partition then has one batch in
+//! flight, none is repeated, and the response to the first names the cause.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use super::batch::{Builder, Content, Origin, each_record};
-use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER, Sent, check, is_transient, refusal, topic_name};
+use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER, Sent, is_transient, refusal, topic_name};
 use crate::cli::output::warn;
 use crate::types::RecordBatch;
 use crate::types::record_batch::sequence_plus;
 
+/// How long to ask for a producer id. A new leader needs a moment before it gives one out.
+const PRODUCER_ID_WITHIN: Duration = Duration::from_secs(2);
 /// Brokers recognise a repetition of a producer's last five batches.
 const REQUESTS_IN_FLIGHT_MAX: usize = 5;
 /// Keeps the unread responses within the socket's buffers, so that writing a request cannot block on them.
@@ -98,15 +103,13 @@ impl<'a> Sender<'a> {
         let producer = loop {
             match client.request(&request, 4) {
                 Ok(response) if !is_transient(response.error_code) => break response,
-                late if began.elapsed() > LEADER_WITHIN => break late?,
+                late if began.elapsed() > PRODUCER_ID_WITHIN => break late?,
                 _ => std::thread::sleep(RETRY_AFTER),
             }
             client = Client::leader(bootstrap)?;
         };
-        let is_denied = producer.error_code == ResponseError::ClusterAuthorizationFailed.code();
-        let why = if is_denied { "this user may not write to any topic" } else { "no producer id was given" };
-        check(producer.error_code, Some(why))?;
-        let (producer_id, producer_epoch) = (producer.producer_id.0, producer.producer_epoch);
+        let (producer_id, producer_epoch) =
+            if producer.error_code == 0 { (producer.producer_id.0, producer.producer_epoch) } else { (-1, -1) };
         Ok(Self {
             bootstrap,
             topic,
@@ -151,6 +154,10 @@ impl<'a> Sender<'a> {
     /// Returns whether every record has been acknowledged.
     pub fn is_idle(&self) -> bool {
         self.open.is_empty() && self.waiting.is_empty() && self.in_flight.is_empty()
+    }
+
+    fn is_idempotent(&self) -> bool {
+        self.origin.producer_id >= 0
     }
 
     fn close_batches(&mut self) -> Result<(), String> {
@@ -214,7 +221,8 @@ impl<'a> Sender<'a> {
     /// Takes the first waiting batch of each partition that may be sent one.
     fn take_request(&mut self) -> Vec<Batch> {
         let busy = self.in_flight.iter().flat_map(|(_, batches)| batches).map(|batch| batch.partition);
-        let mut blocked: BTreeSet<i32> = busy.filter(|partition| !self.started.contains(partition)).collect();
+        let mut blocked: BTreeSet<i32> =
+            busy.filter(|partition| !self.is_idempotent() || !self.started.contains(partition)).collect();
         let mut taken = Vec::new();
         for batch in std::mem::take(&mut self.waiting) {
             if taken.len() < BATCHES_PER_REQUEST_MAX && blocked.insert(batch.partition) {
@@ -279,6 +287,7 @@ impl<'a> Sender<'a> {
         fatal.map_or(Ok(()), Err)?;
         let Some(why) = transient else { return Ok(()) };
         match self.failing_since {
+            _ if !self.is_idempotent() => return Err(why),
             Some(since) if since.elapsed() > LEADER_WITHIN => return Err(why),
             Some(_) => {}
             None => {

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 
 use super::*;
+use crate::client::port;
 use crate::cluster::Cluster;
 
 /// Pipes the input into a new topic. Returns what the topic then holds as `key=value;`, and the standard error.
@@ -136,6 +137,21 @@ fn every_line_is_stored_once_and_in_order_when_the_leader_is_killed() {
     assert!(output.status.success() && err.contains("sending again"), "{err}");
     let read = command(&all, &["topic", "consume", topic.as_str(), "-F", r"%k:%v\n"]).output().unwrap();
     assert!(read.stdout == (first + &second).as_bytes(), "{} bytes", read.stdout.len());
+}
+
+#[test]
+fn a_full_disk_is_named_although_it_also_prevents_a_producer_id() {
+    let mut broker = Broker::start();
+    let Some(dir) = broker.data_dir() else { return };
+    let topic = broker.topic(1);
+    broker.kill();
+    // A minimum that no disk has free makes any disk a full one.
+    let (kafka, minimum) = (port(), format!("katomic.disk.free.bytes.min={}", 1_u64 << 50));
+    let serve = ["serve", "--kafka-addr", &kafka, "--admin-addr", &port(), "--set", &minimum, "--data-dir"];
+    let mut node = command(&kafka, &serve).arg(dir).stderr(Stdio::null()).spawn().unwrap();
+    let (ok, _, err) = katomic(&broker, &["topic", "produce", topic.as_str(), "-b", &kafka], "a\n");
+    node.kill().and_then(|()| node.wait()).unwrap();
+    assert!(!ok && err.contains("disk is full") && err.contains("the 0 records before line 1)"), "{err}");
 }
 
 #[test]

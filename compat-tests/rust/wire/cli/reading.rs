@@ -83,6 +83,7 @@ fn a_format_prints_each_field() {
     assert_eq!(done(&broker, &["topic", "consume", other.as_str(), "-p", "0,1"], ""), "");
     for (flags, cause) in [
         (&["-F", "%q"][..], "%q is not supported"),
+        (&["-F", "csv"], "expected json"),
         (&["-F", "%v{hex"], "is not closed"),
         (&["-F", "%v{rot13}"], "takes hex"),
         (&["-F", r"\q"], "a backslash"),
