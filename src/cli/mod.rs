@@ -15,6 +15,7 @@ mod output;
 mod records;
 mod recover;
 pub mod redpanda;
+mod rpk;
 mod security;
 pub mod serve;
 pub mod top;
@@ -77,6 +78,13 @@ enum CommandLine {
     Recover(recover::RecoverCommand),
     #[command(flatten)]
     Security(security::SecurityCommand),
+    /// Runs a command of Redpanda's rpk. So does this program when it is installed under the name rpk.
+    #[command(disable_help_flag = true)]
+    Rpk {
+        /// The command and its flags; see `katomic rpk --help`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        words: Vec<std::ffi::OsString>,
+    },
 }
 
 fn command_line() -> clap::Command {
@@ -85,16 +93,20 @@ fn command_line() -> clap::Command {
 
 /// Runs the command line of this process, and returns the exit code.
 pub fn run() -> std::process::ExitCode {
-    let line = redpanda::understood(std::env::args_os().collect());
+    let line = redpanda::understood(rpk::as_subcommand(std::env::args_os().collect()));
     let is_start = line.words.get(1).is_some_and(|word| word == "start");
-    let matches = command_line().get_matches_from(line.words);
+    let matches = command_line().get_matches_from(&line.words);
     if let Err(error) = login::install(&matches) {
         return output::end(Err(error), false);
+    }
+    if is_start {
+        rpk::note_listeners(&line.words);
     }
     let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         CommandLine::Security(command) => return security::run(&command),
         CommandLine::Public(command) => command,
         CommandLine::Recover(command) => return recover::run(&command),
+        CommandLine::Rpk { words } => return rpk::run(words),
     };
     match command {
         Command::Serve(args) if is_start => serve::run(&args.in_redpanda_image(), &line.ignored),

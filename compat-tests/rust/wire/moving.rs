@@ -1,5 +1,7 @@
 //! Nodes that restart on other ports: the cluster keeps working, and clients get the new addresses.
 
+mod rpk;
+
 use kafka_protocol::messages::TopicName;
 
 use super::client::{records_of, until};

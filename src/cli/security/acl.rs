@@ -26,37 +26,37 @@ pub(in crate::cli) enum AclCommand {
     Delete(Selection),
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct Selection {
     /// A principal to allow, such as User:ann or ann; * is every user. May be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
-    allow_principal: Vec<String>,
+    pub allow_principal: Vec<String>,
     /// A principal to deny. A deny wins over every allow. May be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
-    deny_principal: Vec<String>,
+    pub deny_principal: Vec<String>,
     /// Only for clients at these IP addresses or networks [default: all]
     #[arg(long, value_delimiter = ',', value_name = "ADDRESS,…")]
-    host: Vec<String>,
+    pub host: Vec<String>,
     /// all, read, write, create, delete, alter, describe, describe-configs, alter-configs, idempotent-write or
     /// cluster-action.
     #[arg(long, value_delimiter = ',', value_name = "NAME,…",
         value_parser = |word: &str| named(word, Operation::ALL, Operation::name))]
-    operation: Vec<Operation>,
+    pub operation: Vec<Operation>,
     /// Topics; * is every topic.
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
-    topic: Vec<String>,
+    pub topic: Vec<String>,
     /// A consumer group. May be repeated.
     #[arg(long, value_name = "ID")]
-    group: Vec<String>,
+    pub group: Vec<String>,
     /// A transactional id. May be repeated.
     #[arg(long, value_name = "ID")]
-    transactional_id: Vec<String>,
+    pub transactional_id: Vec<String>,
     /// The cluster.
     #[arg(long)]
-    cluster: bool,
+    pub cluster: bool,
     /// literal, or prefixed for all names that start with the given ones [default: literal; for list and delete, both]
     #[arg(long, value_name = "TYPE", value_parser = |word: &str| named(word, PatternType::ALL, PatternType::name))]
-    resource_pattern_type: Option<PatternType>,
+    pub resource_pattern_type: Option<PatternType>,
 }
 
 /// Returns the values, or one `any` if there are none.
@@ -115,6 +115,11 @@ fn row(
 }
 
 pub(super) fn run(at: &str, command: &AclCommand) -> Result<Output, String> {
+    Ok(Output::Rows(COLUMNS, rows(at, command)?))
+}
+
+/// Runs the command, and returns the ACLs that it listed, created or deleted.
+pub(in crate::cli) fn rows(at: &str, command: &AclCommand) -> Result<Vec<Value>, String> {
     let mut rows = match command {
         AclCommand::List(selection) => list(at, selection.filters())?,
         AclCommand::Create(selection) => create(at, selection.filters())?,
@@ -122,7 +127,7 @@ pub(super) fn run(at: &str, command: &AclCommand) -> Result<Output, String> {
     };
     rows.sort_by_cached_key(|row| COLUMNS.iter().map(|column| row[column].to_string()).collect::<Vec<_>>());
     rows.dedup();
-    Ok(Output::Rows(COLUMNS, rows))
+    Ok(rows)
 }
 
 fn list(at: &str, filters: Vec<DeleteAclsFilter>) -> Result<Vec<Value>, String> {

@@ -1,6 +1,6 @@
 //! `katomic user`, `katomic acl` and `katomic quota`. They use Kafka's APIs, so the ACLs decide who may run them.
 
-mod acl;
+pub(super) mod acl;
 mod quota;
 mod user;
 
@@ -45,7 +45,7 @@ pub(super) fn run(command: &SecurityCommand) -> ExitCode {
 }
 
 /// Finds the variant with this name. Letter case, dashes and underscores do not matter.
-fn named<T: Copy>(word: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
+pub(super) fn named<T: Copy>(word: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
     let plain = |word: &str| word.trim().replace(['-', '_'], "").to_ascii_lowercase();
     let found = all.iter().copied().find(|variant| plain(name(*variant)) == plain(word));
     found.ok_or_else(|| format!("expected one of {}", all.iter().copied().map(name).collect::<Vec<_>>().join(", ")))

@@ -1,0 +1,68 @@
+//! Sends requests to the first admin port that answers. Init jobs often start together with the node, so a request
+//! is repeated for a while if no node listens or the cluster is still starting.
+
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::Flags;
+use super::print::plain;
+use crate::cli::http;
+
+const LISTENS_WITHIN: Duration = Duration::from_secs(3);
+const SERVES_WITHIN: Duration = Duration::from_secs(20);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+pub(super) struct Admin(Vec<String>);
+
+impl Admin {
+    pub fn new(flags: &Flags) -> Result<Self, String> {
+        flags.admin().map(Self)
+    }
+
+    pub fn get(&self, path: &str) -> Result<Value, String> {
+        self.request("GET", path, None)
+    }
+
+    /// Returns the body of a successful response. Every request of rpk's commands may safely be repeated.
+    pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
+        let began = Instant::now();
+        loop {
+            let (mut error, mut within) = (String::new(), Duration::ZERO);
+            for host in &self.0 {
+                match http::ask(host, method, path, body) {
+                    Ok((200..300, response)) => return Ok(response),
+                    Ok((503, response)) => (error, within) = (reason(&response), SERVES_WITHIN),
+                    Ok((_, response)) => return Err(reason(&response)),
+                    Err(_) if within == SERVES_WITHIN => {}
+                    Err(failure) => {
+                        within = if failure.kind() == ErrorKind::InvalidData { within } else { LISTENS_WITHIN };
+                        error = format!("the node at {host} (admin): {failure}");
+                    }
+                }
+            }
+            if began.elapsed() >= within {
+                return Err(error);
+            }
+            std::thread::sleep(RETRY_AFTER);
+        }
+    }
+}
+
+/// Returns the message of a refusal, or its reasons by property.
+fn reason(response: &Value) -> String {
+    match (response["message"].as_str(), response.as_object()) {
+        (Some(message), _) => message.to_owned(),
+        (None, Some(all)) => {
+            all.iter().map(|(key, why)| format!("{key}: {}", plain(why))).collect::<Vec<_>>().join("; ")
+        }
+        (None, None) => plain(response),
+    }
+}
+
+/// Escapes a segment of a path, or a value in a query.
+pub(super) fn escaped(text: &str) -> String {
+    const RESERVED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'_');
+    percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
+}

@@ -1,0 +1,120 @@
+//! `rpk cluster health`, from the admin API, and `rpk cluster info`, from Kafka's Metadata.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::admin::Admin;
+use super::print::{Format, Reply, plain, section, sections, table};
+use super::{Flags, cluster_config, topic};
+use crate::cli::client::Client;
+use crate::cli::output::write_stdout;
+use crate::config::escape;
+
+/// rpk's exit code for a cluster that answers, but is not healthy.
+const UNHEALTHY: u8 = 10;
+const WATCH_EVERY: Duration = Duration::from_millis(500);
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Shows whether there is a leader and every node follows it. Exits with 10 if not.
+    Health(Health),
+    /// Shows the cluster's id, brokers and topics.
+    #[command(aliases = ["status", "metadata"])]
+    Info(Info),
+    /// Shows and changes the settings of the whole cluster.
+    #[command(subcommand)]
+    Config(cluster_config::Command),
+}
+
+#[derive(Args)]
+pub(super) struct Health {
+    /// Keep running, and print every change.
+    #[arg(long, short)]
+    watch: bool,
+    /// Watch until the cluster is healthy.
+    #[arg(long, short)]
+    exit_when_healthy: bool,
+    #[command(flatten)]
+    format: Format,
+}
+
+#[derive(Args)]
+pub(super) struct Info {
+    /// Only these topics.
+    topics: Vec<String>,
+    /// Print the cluster's id.
+    #[arg(long, short = 'c')]
+    print_cluster: bool,
+    /// Print the brokers.
+    #[arg(long, short = 'b')]
+    print_brokers: bool,
+    /// Print the topics.
+    #[arg(long, short = 't', short_alias = 'i', alias = "print-internal-topics")]
+    print_topics: bool,
+    /// Print the topics with their partitions.
+    #[arg(long, short = 'd')]
+    print_detailed_topics: bool,
+}
+
+pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
+    match command {
+        Command::Health(args) => health(&Admin::new(flags)?, &args),
+        Command::Info(args) => info(&flags.kafka()?, &args).map(Reply::from),
+        Command::Config(command) => cluster_config::run(&Admin::new(flags)?, command).map(Reply::from),
+    }
+}
+
+fn health(admin: &Admin, args: &Health) -> Result<Reply, String> {
+    let mut printed = String::new();
+    loop {
+        let overview = admin.get("/v1/cluster/health_overview")?;
+        let (text, is_healthy) =
+            (args.format.choose(health_text(&overview), &overview), overview["is_healthy"] == true);
+        if if args.exit_when_healthy { is_healthy } else { !args.watch } {
+            return Ok(Reply { text, code: if is_healthy { 0 } else { UNHEALTHY } });
+        }
+        if text != printed {
+            write_stdout(escape::lines(&text)).map_err(|error| format!("the answer cannot be written: {error}"))?;
+            printed = text;
+        }
+        std::thread::sleep(WATCH_EVERY);
+    }
+}
+
+fn health_text(overview: &Value) -> String {
+    let counted = |label: &str, count: &str| format!("{label} partitions ({}):", plain(&overview[count]));
+    let rows = [
+        json!(["Healthy:", overview["is_healthy"]]),
+        json!(["Unhealthy reasons:", overview["unhealthy_reasons"]]),
+        json!(["Controller ID:", overview["controller_id"]]),
+        json!(["All nodes:", overview["all_nodes"]]),
+        json!(["Nodes down:", overview["nodes_down"]]),
+        json!([counted("Leaderless", "leaderless_count"), overview["leaderless_partitions"]]),
+        json!([counted("Under-replicated", "under_replicated_count"), overview["under_replicated_partitions"]]),
+    ];
+    section("CLUSTER HEALTH OVERVIEW", &table("", rows))
+}
+
+fn info(at: &str, args: &Info) -> Result<String, String> {
+    let names = (!args.topics.is_empty()).then(|| args.topics.iter().map(String::as_str).collect());
+    let metadata = Client::connect(at)?.metadata(names)?;
+    let has_racks = metadata.brokers.iter().any(|broker| broker.rack.is_some());
+    let brokers = metadata.brokers.iter().map(|broker| {
+        let id = format!("{}{}", broker.node_id.0, if broker.node_id == metadata.controller_id { "*" } else { "" });
+        let mut row = vec![json!(id), json!(broker.host.as_str()), json!(broker.port)];
+        row.extend(has_racks.then(|| json!(broker.rack.as_deref())));
+        row.into()
+    });
+    let brokers = table(if has_racks { "ID HOST PORT RACK" } else { "ID HOST PORT" }, brokers);
+    let topics = topic::overview(&topic::summaries(&metadata)?, args.print_detailed_topics);
+    let is_all = !(args.print_cluster || args.print_brokers || args.print_topics);
+    let wants_topics = is_all || args.print_topics || args.print_detailed_topics || !args.topics.is_empty();
+    let id = format!("{}\n", metadata.cluster_id.as_deref().unwrap_or_default());
+    Ok(sections(&[
+        ("CLUSTER", (is_all || args.print_cluster).then_some(id)),
+        ("BROKERS", (is_all || args.print_brokers).then_some(brokers)),
+        ("TOPICS", (wants_topics && !metadata.topics.is_empty()).then_some(topics)),
+    ]))
+}

@@ -1,0 +1,129 @@
+//! `rpk cluster config`, on the admin API's `/v1/cluster_config`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use serde_json::{Map, Value, json};
+
+use super::admin::{Admin, escaped};
+use super::print::{plain, table};
+use super::{assignments, yaml};
+
+const PATH: &str = "/v1/cluster_config";
+/// Belongs to one cluster, so it is neither exported nor imported.
+const CLUSTER_ID: &str = "cluster_id";
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Prints the value of a property.
+    Get {
+        /// The property's name.
+        key: String,
+    },
+    /// Sets properties. An empty value restores the default.
+    Set {
+        /// KEY VALUE, or one or more KEY=VALUE.
+        #[arg(required = true, allow_negative_numbers = true)]
+        words: Vec<String>,
+        /// Do not ask for confirmation, which this command never does.
+        #[arg(long)]
+        no_confirm: bool,
+    },
+    /// Shows which version of the settings each node has.
+    Status,
+    /// Writes all properties to a YAML file.
+    Export {
+        /// The file.
+        #[arg(long, short)]
+        filename: PathBuf,
+        /// Include every property, which this command always does.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Sets the properties of a YAML file, and restores the default of all others.
+    Import {
+        /// The file.
+        #[arg(long, short)]
+        filename: PathBuf,
+        /// Include every property, which this command always does.
+        #[arg(long)]
+        all: bool,
+    },
+}
+
+pub(super) fn run(admin: &Admin, command: Command) -> Result<String, String> {
+    match command {
+        Command::Get { key } => {
+            let found = admin.get(&format!("{PATH}?key={}", escaped(&key)))?;
+            // The response may have the property under its current name, if `key` is an older one.
+            let value = found.as_object().and_then(|found| found.values().next());
+            value.map(yaml::format).ok_or(format!("there is no property {key}"))
+        }
+        Command::Set { words, .. } => set(admin, &words),
+        Command::Status => {
+            let row =
+                |of: &Value| json!([of["node_id"], of["config_version"], of["restart"], of["invalid"], of["unknown"]]);
+            Ok(table("NODE CONFIG-VERSION NEEDS-RESTART INVALID UNKNOWN", status(admin)?.iter().map(row)))
+        }
+        Command::Export { filename, .. } => {
+            yaml::write(&filename, properties(admin, true)?)?;
+            Ok(format!("Wrote configuration to file {filename:?}.\n"))
+        }
+        Command::Import { filename, .. } => import(admin, &filename),
+    }
+}
+
+fn status(admin: &Admin) -> Result<Vec<Value>, String> {
+    Ok(admin.get(&format!("{PATH}/status"))?.as_array().cloned().unwrap_or_default())
+}
+
+fn properties(admin: &Admin, include_defaults: bool) -> Result<Map<String, Value>, String> {
+    let Value::Object(mut all) = admin.get(&format!("{PATH}?include_defaults={include_defaults}"))? else {
+        return Err("the node did not answer with its properties".to_owned());
+    };
+    all.remove(CLUSTER_ID);
+    Ok(all)
+}
+
+fn set(admin: &Admin, words: &[String]) -> Result<String, String> {
+    let (mut upsert, mut remove) = (Map::new(), Vec::new());
+    for (key, value) in assignments(words)? {
+        let value = match value.trim() {
+            "" => {
+                remove.push(key);
+                continue;
+            }
+            "null" => Value::Null,
+            list if list.starts_with('[') || list.starts_with("- ") => {
+                yaml::parse(list).map_err(|why| format!("{key}: {why}"))?
+            }
+            _ => value.into(),
+        };
+        upsert.insert(key, value);
+    }
+    update(admin, &upsert, &remove)
+}
+
+fn import(admin: &Admin, path: &Path) -> Result<String, String> {
+    let mut upsert = yaml::read(path)?.ok_or(format!("{}: no such file", path.display()))?;
+    let (current, mut dropped) = (properties(admin, true)?, properties(admin, false)?);
+    dropped.retain(|key, _| !upsert.contains_key(key));
+    upsert.retain(|key, value| key != CLUSTER_ID && current.get(key).is_none_or(|old| plain(old) != plain(value)));
+    if upsert.is_empty() && dropped.is_empty() {
+        return Ok("No changes were made.\n".to_owned());
+    }
+    let done = update(admin, &upsert, &dropped.keys().cloned().collect::<Vec<_>>())?;
+    // Read the values back, because the node hides secrets.
+    let new = properties(admin, true)?;
+    let changes = upsert.keys().chain(dropped.keys()).map(|key| json!([key, current.get(key), new.get(key)]));
+    Ok(format!("{}\n{done}", table("PROPERTY PRIOR NEW", changes)))
+}
+
+fn update(admin: &Admin, upsert: &Map<String, Value>, remove: &[String]) -> Result<String, String> {
+    let response = admin.request("PUT", PATH, Some(&json!({ "upsert": upsert, "remove": remove })))?;
+    let version = &response["config_version"];
+    // The change may have turned logins on, so a failure here is not the command's.
+    let needs_restart = status(admin).is_ok_and(|nodes| nodes.iter().any(|node| node["restart"] == true));
+    let restart = if needs_restart { "\nThe change takes effect when the nodes are restarted.\n" } else { "" };
+    Ok(format!("Successfully updated configuration. New configuration version is {version}.\n{restart}"))
+}

@@ -1,0 +1,196 @@
+//! `rpk topic produce` and `rpk topic consume`, translated to the flags of Katomic's commands.
+//!
+//! Several flags differ: here `-k` is a fixed key and `-f` a format, and `consume` waits for further records.
+
+use std::borrow::Cow;
+
+use clap::{Args, FromArgMatches};
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use serde::Serialize;
+
+use super::topic;
+use crate::cli::client::{Client, topic_name};
+use crate::cli::records::batch::Record;
+use crate::cli::records::{consume, produce};
+
+#[derive(Args)]
+pub(super) struct Produce {
+    /// The topic.
+    topic: String,
+    /// The form of the input: %v, or %k, a separator and %v; then what ends a record.
+    #[arg(long, short, default_value = r"%v\n")]
+    format: String,
+    /// What to print for each stored record.
+    #[arg(long, short, default_value = r"Produced to partition %p at offset %o with timestamp %d.\n")]
+    output_format: String,
+    /// The key of every record that gets none from the input.
+    #[arg(long, short, allow_hyphen_values = true)]
+    key: Option<String>,
+    /// A header for every record. May be repeated.
+    #[arg(long, short = 'H', value_name = "NAME:VALUE")]
+    header: Vec<String>,
+    /// The partition [default: chosen by the key]
+    #[arg(long, short, allow_negative_numbers = true)]
+    partition: Option<i32>,
+    /// Write an empty value as null.
+    #[arg(long, short = 'Z')]
+    tombstone: bool,
+    /// none, gzip, snappy, lz4 or zstd.
+    #[arg(long, short = 'z', default_value = "snappy")]
+    compression: String,
+    /// With every value, the command waits until the records are durable.
+    #[arg(long, allow_negative_numbers = true, value_parser = ["-1", "0", "1"])]
+    acks: Option<String>,
+    /// Let the cluster create the topic, if its settings allow that.
+    #[arg(long)]
+    allow_auto_topic_creation: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Consume {
+    /// The topics.
+    #[arg(required = true)]
+    topics: Vec<String>,
+    /// Take the names as patterns.
+    #[arg(long, short)]
+    regex: bool,
+    /// start, end, an offset, +N, -N or @TIME; FROM:UNTIL, such as :end, also says where to stop.
+    #[arg(long, short, default_value = "start", allow_hyphen_values = true)]
+    offset: String,
+    /// Only these partitions.
+    #[arg(long, short, value_name = "N,…")]
+    partitions: Vec<String>,
+    /// End after this many records; 0 is no limit.
+    #[arg(long, short, default_value_t = 0)]
+    num: u64,
+    /// json, or a format string; see `katomic topic consume --help`.
+    #[arg(long, short, default_value = "json", allow_hyphen_values = true)]
+    format: String,
+    /// Print JSON on several lines.
+    #[arg(long, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pretty_print: Option<bool>,
+    /// In JSON, print the size of the value instead of the value.
+    #[arg(long)]
+    meta_only: bool,
+    /// Begin at this group's offsets, and commit what was printed. The group must have no members.
+    #[arg(long, short)]
+    group: Option<String>,
+    /// Print only committed records, which this command always does.
+    #[arg(long)]
+    read_committed: bool,
+}
+
+/// Parses the flags and the topics as the arguments of one of Katomic's commands.
+fn translated<T: Args + FromArgMatches>(flags: Vec<String>, topics: &[String]) -> Result<T, String> {
+    let words = flags.into_iter().chain(["--".to_owned()]).chain(topics.iter().cloned());
+    let matches = T::augment_args(clap::Command::new("rpk").no_binary_name(true)).try_get_matches_from(words);
+    matches
+        .and_then(|matches| T::from_arg_matches(&matches))
+        .map_err(|error| error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned())
+}
+
+/// Translates the format of the input to delimiters.
+fn delimiters(format: &str) -> Option<Vec<String>> {
+    let (before, end) = format.split_once("%v")?;
+    let separator = before.strip_prefix("%k").filter(|separator| !separator.is_empty());
+    if separator.is_none() && !before.is_empty() || separator.unwrap_or_default().contains('%') {
+        return None;
+    }
+    let end = match end {
+        "" => "--whole".to_owned(),
+        _ if end.contains('%') || end.starts_with('{') => return None,
+        _ => format!("--delimiter={end}"),
+    };
+    let is_modified = separator.is_some_and(|separator| separator.starts_with('{'));
+    (!is_modified).then(|| separator.map(|it| format!("--key-delimiter={it}")).into_iter().chain([end]).collect())
+}
+
+pub(super) fn produce(at: &str, args: &Produce) -> Result<(), String> {
+    let mut flags = delimiters(&args.format).ok_or_else(|| {
+        format!(r"the input format {} is not supported; it must have the form '%v\n' or '%k %v\n'", args.format)
+    })?;
+    flags.extend([format!("--output-format={}", args.output_format), format!("--compression={}", args.compression)]);
+    flags.extend(args.key.iter().filter(|key| !key.is_empty()).map(|key| format!("--key={key}")));
+    flags.extend(args.header.iter().map(|header| format!("--header={header}")));
+    flags.extend(args.partition.filter(|partition| *partition >= 0).map(|only| format!("--partition={only}")));
+    flags.extend(args.tombstone.then(|| "--tombstone".to_owned()));
+    let translated = translated(flags, std::slice::from_ref(&args.topic))?;
+    if args.allow_auto_topic_creation {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&args.topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true);
+        Client::leader(at)?.request(&request, 12)?;
+    }
+    produce::produce(at, &translated, false).map(drop)
+}
+
+/// Converts the times in a position to milliseconds. rpk takes a number of 9 or 10 digits as seconds.
+pub(super) fn in_milliseconds(position: &str) -> String {
+    let Some(times) = position.strip_prefix('@') else { return position.to_owned() };
+    let is_seconds = |time: &str| matches!(time.len(), 9 | 10) && time.bytes().all(|digit| digit.is_ascii_digit());
+    let convert = |time: &str| format!("{time}{}", if is_seconds(time) { "000" } else { "" });
+    format!("@{}", times.split(':').map(convert).collect::<Vec<_>>().join(":"))
+}
+
+pub(super) fn consume(at: &str, args: &Consume) -> Result<(), String> {
+    let topics = topic::select(&mut Client::leader(at)?, &args.topics, args.regex)?;
+    if topics.is_empty() {
+        return Err("no topic matches".to_owned());
+    }
+    let mut flags = vec!["--follow".to_owned(), format!("--offset={}", in_milliseconds(&args.offset))];
+    flags.extend(args.partitions.iter().map(|list| format!("--partition={list}")));
+    flags.extend((args.num > 0).then(|| format!("--count={}", args.num)));
+    flags.extend(args.group.iter().map(|group| format!("--group={group}")));
+    if args.format != "json" {
+        flags.push(format!("--format={}", args.format));
+        return consume::consume(at, &translated(flags, &topics)?, false).map(drop);
+    }
+    let mut render = |record: &Record<'_>, _: u64, out: &mut Vec<u8>| {
+        let shown = Shown::new(record, args.meta_only);
+        let is_pretty = args.pretty_print != Some(false);
+        let json = if is_pretty { serde_json::to_vec_pretty(&shown) } else { serde_json::to_vec(&shown) };
+        out.extend(json.expect("it has only strings and numbers"));
+        out.push(b'\n');
+    };
+    consume::consume_with(at, &translated(flags, &topics)?, &mut render).map(drop)
+}
+
+/// A record with the fields of rpk's JSON, in their order.
+#[derive(Serialize)]
+struct Shown<'a> {
+    topic: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    key: Cow<'a, str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Cow<'a, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_size: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<Header<'a>>,
+    timestamp: i64,
+    partition: i32,
+    offset: i64,
+}
+
+#[derive(Serialize)]
+struct Header<'a> {
+    key: Cow<'a, str>,
+    value: Cow<'a, str>,
+}
+
+impl<'a> Shown<'a> {
+    fn new(record: &Record<'a>, meta_only: bool) -> Self {
+        let text = |bytes: Option<&'a [u8]>| String::from_utf8_lossy(bytes.unwrap_or_default());
+        let header = |(name, value)| Header { key: text(Some(name)), value: text(value) };
+        Self {
+            topic: record.topic,
+            key: text(record.content.key),
+            value: record.content.value.filter(|_| !meta_only).map(String::from_utf8_lossy),
+            value_size: meta_only.then(|| record.content.value.map_or(0, <[u8]>::len)),
+            headers: record.content.headers().map(header).collect(),
+            timestamp: record.timestamp,
+            partition: record.partition,
+            offset: record.offset,
+        }
+    }
+}
