@@ -3,6 +3,10 @@
 #   docker build -f docker/Dockerfile -t katomic .
 #   docker buildx build -f docker/Dockerfile --platform linux/amd64,linux/arm64 -t REPOSITORY/katomic --push .
 #
+# The image for set-ups that were written for Redpanda, with bash, curl and rpk:
+#
+#   docker build -f docker/Dockerfile --target redpanda -t katomic:redpanda .
+#
 # Each platform compiles for itself: give buildx a builder of either kind, since emulation takes hours.
 
 # Where the files come from: the stage below, or an image that has them in /image (docker/test.sh).
@@ -14,6 +18,17 @@ COPY . .
 RUN docker/image.sh /image
 
 FROM ${FILES} AS files
+
+FROM debian:bookworm-slim AS redpanda
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl && rm -rf /var/lib/apt/lists/*
+COPY --from=files /image/usr/bin/katomic /usr/bin/katomic
+RUN --mount=source=docker/redpanda,target=/source /source/install.sh /
+# No KATOMIC_ variable is set, because it would override a mounted redpanda.yaml.
+USER 101:101
+VOLUME /var/lib/redpanda/data
+EXPOSE 9092 9644 33145
+ENTRYPOINT ["/entrypoint.sh"]
+CMD ["redpanda", "start"]
 
 FROM scratch
 COPY --from=files /image/ /

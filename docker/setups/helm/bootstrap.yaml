@@ -1,0 +1,10 @@
+enable_sasl: false
+kafka_enable_authorization: false
+audit_enabled: false
+enable_rack_awareness: false
+kafka_connection_rate_limit: 1000
+storage_min_free_bytes: 1073741824
+log_segment_size_min: 16777216
+log_segment_size_max: 268435456
+compacted_log_segment_size: 67108864
+max_compacted_log_segment_size: 536870912

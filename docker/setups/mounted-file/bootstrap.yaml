@@ -1,0 +1,2 @@
+default_topic_partitions: 3
+log_cleanup_policy: compact

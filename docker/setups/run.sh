@@ -1,0 +1,45 @@
+#!/usr/bin/env bash
+# Runs set-ups that were written for Redpanda on Katomic's image for them, and commits a transaction in each.
+# usage: docker/setups/run.sh [SETUP...]      KATOMIC_BIN=path does not build
+#
+# It uses a Docker engine if one answers, and then needs the ports 9092, 19092, 29092 and 39092. Otherwise it needs
+# root, and runs the image's files and entry points as processes, in namespaces that end with the run.
+# The last line is `setups: N passed, N failed (...)`.
+set -euo pipefail
+. "$(dirname "$0")/../../compat-tests/lib.sh"
+[[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+here=$ROOT/docker/setups
+venv=$COMPAT_CACHE/setups-venv
+
+need openssl "apt-get install openssl"
+need python3 "apt-get install python3 python3-venv"
+if ! cmp -s "$here/requirements.txt" "$venv/installed.txt"; then
+  python3 -m venv --clear "$venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
+  "$venv/bin/pip" install -q --disable-pip-version-check -r "$here/requirements.txt" || die "pip install failed"
+  cp "$here/requirements.txt" "$venv/installed.txt"
+fi
+
+dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-setups.XXXXXX")
+tag=
+finish() {
+  [ -z "$tag" ] || docker image rm -f "$tag" "$tag-files" >/dev/null 2>&1 || true
+  rm -rf "$dir"
+}
+trap finish EXIT
+trap 'exit 130' INT TERM
+
+program=$(katomic_bin)
+install -D "$program" "$dir/image/usr/bin/katomic"
+if docker info >/dev/null 2>&1; then
+  tag=katomic-setups-$$
+  tar -C "$dir" -c image | docker import - "$tag-files" >/dev/null
+  docker build -q -f "$ROOT/docker/Dockerfile" --target redpanda --build-arg FILES="$tag-files" -t "$tag" "$ROOT" >/dev/null
+  "$venv/bin/python" -B "$here/main.py" --dir "$dir" --image "$tag" "$@"
+else
+  [ "$(id -u)" = 0 ] || die "no Docker engine answers, and running the set-ups as processes needs root"
+  need ip "apt-get install iproute2"
+  need curl "apt-get install curl"
+  need nsenter "apt-get install util-linux"
+  "$ROOT/docker/redpanda/install.sh" "$dir/image"
+  "$venv/bin/python" -B "$here/main.py" --dir "$dir" "$@"
+fi

@@ -1,0 +1,2 @@
+superusers: []
+auto_create_topics_enabled: true
