@@ -12,6 +12,7 @@
 //! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,entries}` | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
+//! | `/v1/cluster_config`, `/v1/cluster_config/status` | cluster-wide settings, as in Redpanda |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |

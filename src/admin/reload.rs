@@ -3,9 +3,11 @@
 //! On 200, the settings in `changed` were applied and those in `needs_restart` were not. On 400, the configuration is
 //! invalid and nothing changed. On 503, the node is still starting.
 
+mod cluster;
+
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde_json::{Value, json};
 
@@ -15,7 +17,10 @@ use crate::config::reload::{ReloadError, Reloaded};
 
 /// Returns the routes that read or change the configuration.
 pub(super) fn routes() -> Router<AdminState> {
-    Router::new().route("/v1/config/reload", post(reload))
+    Router::new()
+        .route("/v1/config/reload", post(reload))
+        .route("/v1/cluster_config", get(cluster::get).put(cluster::put))
+        .route("/v1/cluster_config/status", get(cluster::status))
 }
 
 /// `POST /v1/config/reload`

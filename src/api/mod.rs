@@ -52,6 +52,7 @@ pub use context::{Call, Encoded, FileRange, Malformed, ReadPiece, Reply, TopicRe
 pub use crate::leader::request::Caller;
 use crate::log::Log;
 use crate::read::Reader;
+use crate::state::configs::Configs;
 use crate::state::security::Security;
 use crate::traces::RequestTrace;
 use cluster::view::Cluster;
@@ -118,6 +119,30 @@ pub struct ApiSettings {
     pub fetch_lockstep: bool,
     /// `message.max.bytes`, for topics that do not set `max.message.bytes`.
     pub message_max_bytes: u32,
+}
+
+impl ApiSettings {
+    /// Returns `auto.create.topics.enable`: the cluster's value, else this node's.
+    pub(crate) fn creates_topics(&self, cluster: &Configs) -> bool {
+        cluster.parsed("auto.create.topics.enable").unwrap_or(self.auto_create_topics)
+    }
+
+    /// Returns `num.partitions` in the same way.
+    pub(crate) fn partitions(&self, cluster: &Configs) -> i32 {
+        cluster.parsed("num.partitions").unwrap_or(self.default_partitions)
+    }
+
+    /// Returns why the settings forbid deleting a topic, if they do.
+    pub(crate) fn forbids_deleting(&self, cluster: &Configs, topic: &str) -> Option<&'static str> {
+        let running = self.running.read();
+        let value = |name: &str| cluster.get(name).or(running.get(name).map(String::as_str)).unwrap_or_default();
+        if value("delete.topic.enable") == "false" {
+            return Some("Topic deletion is disabled (delete.topic.enable).");
+        }
+        let mut protected = value("katomic.delete.topic.protected").split(',');
+        let is_protected = protected.any(|name| name.trim_matches([' ', '[', ']', '"', '\'']) == topic);
+        is_protected.then_some("The topic is listed in katomic.delete.topic.protected.")
+    }
 }
 
 /// Why a frame cannot be served. The connection is closed.

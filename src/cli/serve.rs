@@ -1,12 +1,17 @@
-//! `katomic serve`: runs a node. Flags and their environment variables override the TOML file, which overrides the
+//! `katomic serve`: runs a node. Flags and their environment variables override the file, which overrides the
 //! defaults. `katomic start` also accepts Redpanda's command lines ([`redpanda`](super::redpanda)).
 
+mod variables;
+
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::redpanda::properties::Properties;
 use crate::config::security::Given;
+use crate::config::settings::Settings;
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 use clap::Args;
 
 /// Where Redpanda's image keeps its configuration.
@@ -14,20 +19,21 @@ const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
 
 /// The flags of `katomic serve`.
 #[derive(Args, Clone, Debug, Default)]
+#[command(args_override_self = true)]
 pub struct ServeArgs {
     /// Directory of everything that is stored [default: ./katomic-data]
     #[arg(long, env = "KATOMIC_DATA_DIR", value_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// Number of this node, unique in its cluster [default: 0]
+    data_dir: Option<OsString>,
+    /// Number of this node, unique in its cluster [default: the data directory's, else one is assigned]
     #[arg(long, env = "KATOMIC_NODE_ID")]
-    node_id: Option<u64>,
+    node_id: Option<String>,
     /// Where Kafka clients connect [default: 127.0.0.1:9092]. Several listeners have names:
     /// internal://0.0.0.0:9092,external://0.0.0.0:19092
     #[arg(long, env = "KATOMIC_KAFKA_ADDR", value_name = "HOST:PORT,…")]
-    kafka_addr: Option<String>,
+    kafka_addr: Vec<String>,
     /// What Kafka clients are told to connect to, by the names of the listeners [default: --kafka-addr]
     #[arg(long, env = "KATOMIC_ADVERTISE_KAFKA_ADDR", value_name = "HOST:PORT,…")]
-    advertise_kafka_addr: Option<String>,
+    advertise_kafka_addr: Vec<String>,
     /// Where other nodes connect [default: 127.0.0.1:33145]
     #[arg(long, env = "KATOMIC_RPC_ADDR", value_name = "HOST:PORT")]
     rpc_addr: Option<String>,
@@ -37,22 +43,21 @@ pub struct ServeArgs {
     /// Health, metrics and cluster views over HTTP [default: 127.0.0.1:9644]
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
-    /// Where the nodes that found the cluster listen for each other, or any of an existing one [default: none, a node
-    /// alone]
+    /// The RPC addresses of every founding node, of a first node, or of any member [default: none, a first node]
     #[arg(long, env = "KATOMIC_SEEDS", value_name = "HOST:PORT,…")]
-    seeds: Option<String>,
-    /// TOML file with the same keys: data_dir, kafka_addr, …, and a table `set`
+    seeds: Vec<String>,
+    /// A TOML file with the same keys and a table `set`, Kafka's server.properties, or redpanda.yaml
     #[arg(long, env = "KATOMIC_CONFIG", value_name = "FILE")]
-    config: Option<PathBuf>,
+    config: Option<OsString>,
     /// Rack of this node
     #[arg(long, env = "KATOMIC_RACK")]
     rack: Option<String>,
     /// dev, dev-container or production [default: dev]
     #[arg(long, env = "KATOMIC_MODE")]
     mode: Option<String>,
-    /// Any setting by its Kafka name, e.g. transaction.max.timeout.ms=60000; may be repeated.
+    /// Any setting by Kafka's or Redpanda's name, e.g. transaction.max.timeout.ms=1h; may be repeated.
     /// KATOMIC_SET takes several, separated by commas; a flag wins over it key by key
-    #[arg(long = "set", value_name = "KEY=VALUE")]
+    #[arg(long = "set", value_name = "KEY=VALUE", num_args = 1..=2, allow_negative_numbers = true)]
     set: Vec<String>,
     /// The environment's settings: apart from `--set`, which would replace them all.
     #[arg(long, env = "KATOMIC_SET", hide = true, value_delimiter = ',')]
@@ -70,10 +75,10 @@ pub struct ServeArgs {
 }
 
 /// Rejoins the values of `KATOMIC_SET` that contain commas. A piece starts a new setting only if it begins with a
-/// name that has a dot, followed by `=`. A subject's `OU=apps` therefore continues the value.
+/// name that has a dot or an underscore, followed by `=`. A subject's `OU=apps` therefore continues the value.
 fn rejoined(pieces: &[String]) -> Vec<String> {
     let is_name = |name: &str| {
-        name.contains('.')
+        name.contains(['.', '_'])
             && name.starts_with(|first: char| first.is_ascii_alphabetic())
             && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-[]".contains(letter))
     };
@@ -92,7 +97,9 @@ fn rejoined(pieces: &[String]) -> Vec<String> {
 
 /// Returns whether a setting's value may contain commas.
 fn takes_commas(key: &str) -> bool {
-    key == "katomic.txn.logged.id.prefixes" || key.starts_with("redpanda.") || Given::default().set(key, "")
+    let lists = ["katomic.txn.logged.id.prefixes", "katomic.delete.topic.protected", "log.cleanup.policy"];
+    let is_foreign = key.starts_with("redpanda.") || names::meaning(BROKER_NAMES, key).is_some();
+    lists.contains(&key) || is_foreign || Given::default().set(key, "")
 }
 
 /// Parses `--unsafe-bypass-fsync` or its variable. An empty value keeps fsync on.
@@ -101,27 +108,44 @@ fn parse_bypass_fsync(value: &str) -> Result<bool, &'static str> {
     parsed.ok_or("the flag and KATOMIC_UNSAFE_BYPASS_FSYNC take true or false, without quotes")
 }
 
+fn path(given: &Option<OsString>) -> Option<PathBuf> {
+    given.as_ref().filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
 impl ServeArgs {
     /// Converts the flags to a configuration source.
     fn choices(&self) -> Result<Choices, ConfigError> {
         let mut set = std::collections::BTreeMap::new();
-        for pair in rejoined(&self.env_set).iter().chain(&self.set).filter(|pair| !pair.trim().is_empty()) {
-            let (key, value) = pair.split_once('=').ok_or_else(|| ConfigError::bad("--set", pair, "KEY=VALUE"))?;
-            set.insert(key.trim().to_owned(), SettingValue::Text(value.trim().to_owned()));
+        let from_variable = rejoined(&self.env_set);
+        let mut words = from_variable.iter().chain(&self.set).filter(|word| !word.trim().is_empty()).enumerate();
+        while let Some((at, word)) = words.next() {
+            // A flag may have the name and the value as two words.
+            let apart = || words.next().filter(|_| at >= from_variable.len()).map(|(_, value)| (&**word, &**value));
+            let pair = word.split_once('=').or_else(apart);
+            let (key, value) = pair.ok_or_else(|| ConfigError::bad("--set", word, "KEY=VALUE"))?;
+            // Under one name, so that a flag overrides the variable however each spells it.
+            let (key, value) = names::renamed(BROKER_NAMES, key, value.trim());
+            set.insert(key, SettingValue::Text(value));
         }
+        // An empty value counts as none: compose files and charts pass unset variables on that way.
+        let given = |value: &Option<String>| Some(value.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
+        let list = |values: &[String]| given(&Some(values.join(",")));
+        // Only as a flag does an empty value remove the file's seeds.
+        let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
+        let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
         Ok(Choices {
-            data_dir: self.data_dir.clone(),
-            node_id: self.node_id,
-            kafka_addr: self.kafka_addr.clone(),
-            advertise_kafka_addr: self.advertise_kafka_addr.clone(),
-            rpc_addr: self.rpc_addr.clone(),
-            advertise_rpc_addr: self.advertise_rpc_addr.clone(),
-            admin_addr: self.admin_addr.clone(),
-            seeds: self.seeds.clone(),
-            rack: self.rack.clone(),
-            mode: self.mode.as_deref().map(str::parse).transpose()?,
+            data_dir: path(&self.data_dir),
+            node_id: given(&self.node_id).map(node_id).transpose()?,
+            kafka_addr: list(&self.kafka_addr),
+            advertise_kafka_addr: list(&self.advertise_kafka_addr),
+            rpc_addr: given(&self.rpc_addr),
+            advertise_rpc_addr: given(&self.advertise_rpc_addr),
+            admin_addr: given(&self.admin_addr),
+            seeds: list(&self.seeds).or(has_no_seeds.then(String::new)),
+            rack: given(&self.rack),
+            mode: given(&self.mode).as_deref().map(str::parse).transpose()?,
             unsafe_bypass_fsync: self.unsafe_bypass_fsync,
-            log: self.log.clone().filter(|filter| !filter.trim().is_empty()),
+            log: given(&self.log),
             set,
         })
     }
@@ -131,10 +155,11 @@ impl ServeArgs {
         self.resolve().map(|(config, _)| config)
     }
 
-    /// Resolves the configuration. Also returns the names in Redpanda's files that have no effect.
+    /// Resolves the configuration. Also returns the unknown names among Redpanda's properties.
     fn resolve(&self) -> Result<(Config, Vec<String>), ConfigError> {
         let is_yaml = |path: &&PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml");
-        let (yaml, mut properties) = (self.config.as_ref().filter(is_yaml), Properties::default());
+        let file = path(&self.config);
+        let (yaml, mut properties) = (file.as_ref().filter(is_yaml), Properties::default());
         if let Some(path) = yaml {
             std::fs::metadata(path)
                 .map_err(|error| ConfigError::File { path: path.clone(), reason: error.to_string() })?;
@@ -144,18 +169,19 @@ impl ServeArgs {
             properties.read(&path.with_file_name(".bootstrap.yaml"))?;
         }
         let mut flags = self.choices()?;
-        let is_translated = |key: &str| {
-            key.starts_with("redpanda.") && !key.starts_with("redpanda.seed_") && key != "redpanda.data_directory"
+        let is_property = |key: &str| {
+            let is_structured = matches!(names::meaning(BROKER_NAMES, key), Some(Meaning::Security | Meaning::Flag(_)));
+            key.starts_with("redpanda.") || (is_structured && !key.contains('.'))
         };
-        for (key, value) in flags.set.extract_if(.., |key, _| is_translated(key)) {
+        for (key, value) in flags.set.extract_if(.., |key, _| is_property(key)) {
             if let SettingValue::Text(value) = value {
-                properties.set(&key["redpanda.".len()..], &value)?;
+                properties.set(key.trim_start_matches("redpanda."), &value)?;
             }
         }
-        let (translated, ignored) = properties.translate()?;
-        let toml = self.config.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
-        let sources: Vec<_> = [Some(translated), toml, Some(flags)].into_iter().flatten().collect();
-        Ok((Config::resolve(&sources)?, ignored))
+        let (translated, unknown) = properties.translate()?;
+        let own = file.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
+        let sources: Vec<_> = [Some(translated), own, Some(flags)].into_iter().flatten().collect();
+        Ok((Config { is_redpanda_start: self.is_start, ..Config::resolve(&sources)? }, unknown))
     }
 
     /// Returns the flags of `start`, which also reads the files of Redpanda's image.
@@ -165,15 +191,14 @@ impl ServeArgs {
 
     /// Resolves the configuration again for a reload.
     fn read_again(&self) -> Result<Config, ConfigError> {
-        if self.config.is_none() { Err(ConfigError::NoFile) } else { self.config() }
+        if path(&self.config).is_none() { Err(ConfigError::NoFile) } else { self.config() }
     }
 }
 
 /// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
-    let (config, in_files) =
+    let (config, unknown) =
         args.resolve().map_or_else(|error| (Err(error), Vec::new()), |(config, names)| (Ok(config), names));
-    let ignored = [ignored, &in_files].concat();
     let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
     logging::install(config.as_ref().ok().and_then(|config| config.log.as_deref()), format == "json");
     if !matches!(format.as_str(), "" | "text" | "json") {
@@ -186,9 +211,7 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if !ignored.is_empty() {
-        tracing::warn!(flags = ignored.join(" "), "accepted and ignored: these mean nothing here");
-    }
+    warn_of_unused(ignored, &unknown);
     let sources = args.clone();
     match crate::server::run(config, Box::new(move || sources.read_again())) {
         Ok(()) => ExitCode::SUCCESS,
@@ -196,6 +219,26 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
             tracing::error!(target: logging::FATAL, %error, "the node stopped");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Warns of the flags, properties and variables that were given and have no effect.
+fn warn_of_unused(flags: &[String], unknown_properties: &[String]) {
+    let is_service =
+        |flag: &&str| ["pandaproxy", "schema-registry", "schema_registry"].iter().any(|of| flag.contains(of));
+    let (services, others): (Vec<&str>, Vec<&str>) = flags.iter().map(String::as_str).partition(is_service);
+    if !services.is_empty() {
+        let flags = services.join(" ");
+        tracing::warn!(flags, "Katomic has no schema registry (port 8081) and no HTTP proxy (port 8082)");
+    }
+    if !others.is_empty() {
+        tracing::warn!(flags = others.join(" "), "accepted and ignored: these flags tune Redpanda's own process");
+    }
+    for name in unknown_properties {
+        tracing::warn!(error = %Settings::unknown(name), "ignored an unknown property");
+    }
+    for (variable, instead) in variables::unread(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())) {
+        tracing::warn!(variable, instead, "this environment variable is not read");
     }
 }
 
@@ -232,6 +275,9 @@ mod tests {
     #[test]
     fn a_set_without_a_value_is_refused() {
         assert!(parse("katomic serve --set num.partitions").config().is_err());
+        let settings =
+            parse("katomic serve --set num.partitions 3 --set log.retention.ms -1").config().unwrap().settings;
+        assert_eq!((settings.num_partitions, settings.retention_ms()), (3, -1));
     }
 
     #[test]

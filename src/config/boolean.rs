@@ -1,14 +1,6 @@
 //! Parses booleans from flags, environment variables and settings.
 
-/// Parses a boolean, ignoring case and surrounding white space. Returns `None` for any other text, which the caller
-/// must refuse.
-pub(crate) fn parse(text: &str) -> Option<bool> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
-        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
-        _ => None,
-    }
-}
+pub(crate) use crate::types::settings::boolean as parse;
 
 #[cfg(test)]
 mod tests {

@@ -2,11 +2,14 @@
 //!
 //! "Refused as overloaded" means a retriable error (`Refusal::Overloaded`). Many limits are smaller under test.
 
-/// Size of a request (Kafka's `socket.request.max.bytes`). A larger length closes the connection before any allocation.
-pub const REQUEST_BYTES_MAX: usize = 100 << 20;
+use crate::types::settings::BATCH_BYTES_MAX;
 
-/// Size of a Raft entry. A larger Produce is split by partition, and a larger transaction is logged in steps.
-pub const ENTRY_BYTES_MAX: usize = 16 << 20;
+/// Size of a request (Kafka's `socket.request.max.bytes`). A larger length closes the connection before any allocation.
+pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX;
+
+/// Size of a Raft entry. A larger Produce is split by partition, and a larger transaction is logged in steps. A
+/// larger batch has an entry of its own.
+pub const ENTRY_BYTES_MAX: usize = crate::types::settings::FIRST_RELEASE_BATCH_BYTES_MAX;
 
 /// Groups with members or a stored generation. At the limit, the group that has been empty longest is removed. If none
 /// is empty, a new group is refused as overloaded.
@@ -50,6 +53,11 @@ pub const ENTRY_METADATA_BYTES_MAX: usize = 1 << 20;
 /// client's compression. The highest level saves a fifth over the default for zstd, and a quarter for lz4.
 pub const ENTRY_REPACKED_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
+/// Returns the size above which a proposal is discarded unsent, given the size limit of a batch.
+pub(crate) const fn proposal_bytes_max(batch_bytes_max: usize) -> usize {
+    batch_bytes_max + ENTRY_METADATA_BYTES_MAX + batch_bytes_max / 2
+}
+
 /// Bytes of entries proposed but not applied. At the limit, connections are not read.
 pub const PROPOSED_BYTES_MAX: usize = 64 << 20;
 
@@ -92,8 +100,7 @@ pub const RAFT_PAYLOAD_ENTRIES_MAX: u64 = 1024;
 
 /// Size of a message between nodes: one read of the log ([`LOG_READ_BYTES_MAX`]) that ends with an entry of maximum
 /// size. A larger length closes the connection.
-pub const PEER_FRAME_BYTES_MAX: usize =
-    ENTRY_BYTES_MAX + ENTRY_METADATA_BYTES_MAX + ENTRY_REPACKED_BYTES_MAX + LOG_READ_BYTES_MAX + (1 << 20);
+pub const PEER_FRAME_BYTES_MAX: usize = proposal_bytes_max(BATCH_BYTES_MAX) + LOG_READ_BYTES_MAX + (1 << 20);
 
 /// Bytes of appends that a follower has not acknowledged. At the limit, no more are read from the log for it.
 pub const PEER_UNACKNOWLEDGED_BYTES_MAX: usize = 16 << 20;
@@ -296,7 +303,7 @@ pub const COMPACTION_UNPACKED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else 
 
 /// Size of a batch in a segment. Recompression by compaction can make a batch larger than it was sent. A header that
 /// claims more is treated as damage, and nothing is allocated for it.
-pub const STORED_BATCH_BYTES_MAX: u64 = if cfg!(test) { 32 << 20 } else { 64 << 20 };
+pub const STORED_BATCH_BYTES_MAX: u64 = if cfg!(test) { 32 << 20 } else { 160 << 20 };
 
 /// Bytes per second that compaction reads and writes, which leaves the rest of the disk's bandwidth to clients.
 pub const COMPACTION_BYTES_PER_SECOND: u64 = if cfg!(test) { 1 << 40 } else { 64 << 20 };
@@ -376,7 +383,7 @@ pub const PIPELINE_BYTES_MAX: usize = 32 << 20;
 
 /// Size of a response relayed from another node: the largest fetch, which may exceed its limit by one batch. A larger
 /// response closes the connection.
-pub const RELAYED_ANSWER_BYTES_MAX: usize = 96 << 20;
+pub const RELAYED_ANSWER_BYTES_MAX: usize = 192 << 20;
 
 /// Bytes of all relayed responses that clients have not read. At the limit, TCP backpressure slows the sending node.
 pub const RELAYED_BYTES_MAX: usize = 256 << 20;

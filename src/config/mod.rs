@@ -1,13 +1,16 @@
 //! The node's configuration. Flags override the environment, which overrides the file, which overrides the defaults. It
 //! is parsed at start, and again on request ([`reload`]).
 //!
-//! [`Choices`] is one source, with every field optional: a TOML file, or the command line with its environment
+//! [`Choices`] is one source, with every field optional: a file, or the command line with its environment
 //! variables. [`Config::resolve`] merges the sources into the effective [`Config`], and names the key of any invalid
 //! value.
 
 pub mod address;
 pub(crate) mod boolean;
+pub(crate) mod cluster;
 pub(crate) mod escape;
+pub(crate) mod file;
+mod kafka_file;
 pub mod limits;
 pub mod listeners;
 pub(crate) mod log_throttle;
@@ -48,10 +51,10 @@ impl std::str::FromStr for Mode {
     type Err = ConfigError;
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
-        match text {
+        match text.trim().to_ascii_lowercase().replace('_', "-").as_str() {
             "dev" | "development" => Ok(Mode::Dev),
             "dev-container" => Ok(Mode::DevContainer),
-            "production" => Ok(Mode::Production),
+            "prod" | "production" => Ok(Mode::Production),
             _ => Err(ConfigError::bad("mode", text, "dev, dev-container or production")),
         }
     }
@@ -71,7 +74,7 @@ pub enum ConfigError {
         expected: String,
     },
     /// There is no such setting.
-    #[error("{key}: no such setting")]
+    #[error("{key}: no such setting{}", Settings::suggestion(key))]
     UnknownKey {
         /// The name given.
         key: String,
@@ -119,6 +122,7 @@ pub struct Choices {
     /// This node's rack.
     pub rack: Option<String>,
     /// The set of defaults.
+    #[serde(default, deserialize_with = "file::mode")]
     pub mode: Option<Mode>,
     /// Acknowledge writes without fsync.
     pub unsafe_bypass_fsync: Option<bool>,
@@ -208,15 +212,13 @@ impl Config {
             Address::parse_or(given.as_deref().unwrap_or(default), port)
                 .map_err(|expected| ConfigError::bad(key, given.as_deref().unwrap_or(default), expected))
         };
+        let sources = &sources.iter().map(Choices::with_kafka_names).collect::<Result<Vec<_>, _>>()?;
         let mode = last(sources, |s| &s.mode).unwrap_or_default();
-        let mut settings = Settings::for_mode(mode);
-        for source in sources {
-            for (key, value) in &source.set {
-                value.each(key, &mut |key, value| settings.set(key, value))?;
-            }
-        }
-        settings.check()?;
+        let settings = settings(mode, sources)?;
         let seeds = seeds(&last(sources, |s| &s.seeds).unwrap_or_default())?;
+        if seeds.is_empty() && settings.others.needs_seeds {
+            return Err(ConfigError::bad("seeds", "", "given, because empty_seed_starts_cluster is false"));
+        }
         let rpc_given = sources.iter().any(|source| source.rpc_addr.is_some());
         let node_id = last(sources, |s| &s.node_id).unwrap_or(0);
         if i32::try_from(node_id).is_err() {
@@ -269,6 +271,7 @@ impl Config {
 
     /// Warns about configurations that work but are probably mistakes.
     pub fn warn_of_traps(&self) {
+        self.settings.log_unfollowed();
         if !self.overridden.is_empty() {
             let keys = self.overridden.join(", ");
             tracing::warn!(keys, "a flag or environment variable overrides these keys of the configuration file");
@@ -329,6 +332,17 @@ impl Config {
     }
 }
 
+/// Applies the settings of all sources, in order, to the defaults.
+fn settings(mode: Mode, sources: &[Choices]) -> Result<Settings, ConfigError> {
+    let mut settings = Settings::for_mode(mode);
+    for (key, value) in sources.iter().flat_map(|source| &source.set) {
+        value.each(key, &mut |key, value| settings.set(key, value))?;
+    }
+    settings.limit_message_bytes();
+    settings.check()?;
+    Ok(settings)
+}
+
 /// Returns the keys for which two sources give different values.
 fn overridden(sources: &[Choices]) -> Vec<&'static str> {
     fn twice<T: PartialEq>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> bool {
@@ -357,18 +371,6 @@ fn seeds(list: &str) -> Result<Vec<Address>, ConfigError> {
     let parse =
         |seed| Address::parse_or(seed, Some(RPC_PORT)).map_err(|expected| ConfigError::bad("seeds", seed, expected));
     list.split(',').map(str::trim).filter(|seed| !seed.is_empty()).map(parse).collect()
-}
-
-impl Choices {
-    /// Reads a TOML file.
-    ///
-    /// # Errors
-    /// If it cannot be read, is not TOML, or has an unknown key.
-    pub fn from_file(path: &std::path::Path) -> Result<Self, ConfigError> {
-        let failed = |reason: String| ConfigError::File { path: path.into(), reason };
-        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
-        toml::from_str(&text).map_err(|error| failed(error.to_string()))
-    }
 }
 
 #[cfg(test)]

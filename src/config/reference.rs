@@ -1,11 +1,13 @@
-//! Generates `docs/settings.md` from the tables of settings and checks that it is current.
+//! Generates `docs/settings.md` and `docs/setting-names.md` from the tables, and checks that they are current.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Mode;
+use super::cluster::changeable;
 use super::settings::Settings;
-use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid};
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning, Row, TOPIC_NAMES};
+use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid, broker_setting};
 
 const BROKER_INTRODUCTION: &str = r#"# Settings
 
@@ -14,14 +16,15 @@ The descriptions use the terms of the [glossary](architecture.md#glossary).
 
 ## Broker settings
 
-Give a setting as `--set name=value`, under `[set]` in the `--config` file, or in `KATOMIC_SET=name=value,…`.
-An unknown name stops the start. [cli.md](cli.md#run-a-node) lists the other flags, and
+Give a setting as `--set name=value`, in the `--config` file, or in `KATOMIC_SET=name=value,…`.
+[configuration.md](configuration.md) describes the files, the units and changes at run time.
+[setting-names.md](setting-names.md) lists the other names of Kafka and Redpanda, and
 [security-settings.md](security-settings.md) the settings of TLS, SASL and ACLs.
 
 A running node applies the settings marked "reload" when it [reloads its file](operations.md).
-The others need a restart.
+Those marked "cluster" can be set for all nodes at once while they run. The others need a restart.
 
-| name | default | with `--mode production` | reload | description |
+| name | default | with `--mode production` | at run time | description |
 |---|---|---|---|---|
 "#;
 
@@ -33,6 +36,15 @@ Give a setting as `--config name=value` to `katomic topic create` or to Kafka's 
 
 | name | default | values | description |
 |---|---|---|---|
+"#;
+
+const NAMES_INTRODUCTION: &str = r#"# Kafka's and Redpanda's names
+
+A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib reference`.
+
+It lists the settings of Kafka 3, Kafka 4 and Redpanda that are not in [settings.md](settings.md) or
+[security-settings.md](security-settings.md) under the same name. A name that ends in `*` is a prefix, and the first
+row that matches counts. An empty value and `null` are accepted for every name that is not followed.
 "#;
 
 /// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.
@@ -85,8 +97,9 @@ fn reference() -> String {
     for name in Settings::names() {
         let default = dev.get(name);
         let other = production.get(name).filter(|value| Some(*value) != default.as_ref()).cloned().unwrap_or_default();
-        let default = default.unwrap_or_else(|| "none".to_owned());
-        let reload = if is_reloaded(&dev, name) { "yes" } else { "" };
+        let default = default.as_deref().or(broker_setting(name).and_then(|of| of.default)).unwrap_or("none");
+        let ways = [("reload", is_reloaded(&dev, name)), ("cluster", changeable().any(|known| known == name))];
+        let reload = ways.iter().filter(|(_, is_so)| *is_so).map(|(way, _)| *way).collect::<Vec<_>>().join(", ");
         let _ = writeln!(out, "| `{name}` | {default} | {other} | {reload} | {} |", documented(name, &docs));
     }
     out += TOPIC_INTRODUCTION;
@@ -97,16 +110,50 @@ fn reference() -> String {
     out
 }
 
+fn names_table(title: &str, table: &[Row]) -> String {
+    let mut out = format!("\n## {title}\n\n| names | treatment |\n|---|---|\n");
+    let quoted = |words: &str| words.split_whitespace().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
+    let unless =
+        |values: &str| if values.is_empty() { String::new() } else { format!(" except for {}", quoted(values)) };
+    for (names, meaning) in table {
+        let treatment = match meaning {
+            Meaning::Alias(own) => format!("Followed as `{own}`."),
+            Meaning::InSeconds(own) => format!("Followed as `{own}`, rounded up."),
+            Meaning::Flag(flag) => format!("Followed as `{flag}`."),
+            Meaning::Holds(reason) => format!("Accepted: {reason}."),
+            Meaning::Needs(values, reason) => format!("Refused{}: {reason}.", unless(values)),
+            Meaning::Prefers(values, reason) => format!("Not followed, with a warning{}: {reason}.", unless(values)),
+            Meaning::Security => "Followed as in [security-settings.md](security-settings.md), or else refused unless \
+                                  turned off."
+                .to_owned(),
+        };
+        let _ = writeln!(out, "| {} | {treatment} |", quoted(names));
+    }
+    out
+}
+
 #[test]
 fn the_reference_is_up_to_date() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/settings.md");
-    let reference = reference();
-    assert!(!reference.contains("|  |\n"), "a setting has no description:\n{reference}");
-    if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
-        std::fs::write(path, &reference).expect("it can be written");
+    let names =
+        [NAMES_INTRODUCTION, &names_table("Nodes and clusters", BROKER_NAMES), &names_table("Topics", TOPIC_NAMES)];
+    for (page, reference) in [("settings.md", reference()), ("setting-names.md", names.concat())] {
+        let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
+        assert!(!reference.contains("|  |\n"), "a setting has no description:\n{reference}");
+        if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
+            std::fs::write(&path, &reference).expect("it can be written");
+        }
+        let written = std::fs::read_to_string(path).expect("it is there");
+        assert!(written == reference, "docs/{page} is out of date: GOLDEN_UPDATE=1 cargo test --lib reference");
     }
-    let written = std::fs::read_to_string(path).expect("it is there");
-    assert!(written == reference, "docs/settings.md is out of date: GOLDEN_UPDATE=1 cargo test --lib reference");
+}
+
+#[test]
+fn every_name_of_kafka_and_redpanda_has_a_meaning() {
+    let lines = include_str!("known_names.txt").lines().filter(|line| !line.starts_with('#'));
+    let all: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+    let is_known = |name: &str| Settings::is_known(name) || names::meaning(BROKER_NAMES, name).is_some();
+    let missing: Vec<_> = all.iter().filter(|name| !is_known(name)).collect();
+    assert!(all.len() > 800 && missing.is_empty(), "src/types/settings/names/broker.rs lacks {missing:?}");
 }
 
 #[test]

@@ -52,6 +52,11 @@ impl Reload {
         Self { read, running: Mutex::new(running), take_over: OnceLock::new() }
     }
 
+    /// Returns the settings that the node runs with, before the cluster's override them.
+    pub(crate) fn settings(&self) -> Settings {
+        self.running.lock().settings.clone()
+    }
+
     /// Enables reloads. Call it once, when the node has started.
     pub fn start(&self, take_over: TakeOver) {
         let first = self.take_over.set(take_over).is_ok();

@@ -2,12 +2,14 @@
 //!
 //! The doc comments of the fields are the descriptions in `docs/settings.md` (see `reference.rs`).
 
+mod other_names;
 mod text;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::{ConfigError, Mode};
+use crate::types::settings::{check_together, inherited};
 use text::Place;
 use text::Place::{Flag, Int, Long, OneOf, Text, Unset};
 
@@ -18,6 +20,10 @@ pub struct Settings {
     pub auto_create_topics_enable: bool,
     /// `num.partitions` of a topic created without a number.
     pub num_partitions: i32,
+    /// `delete.topic.enable`
+    pub delete_topic_enable: bool,
+    /// `katomic.delete.topic.protected`: comma-separated names of topics that cannot be deleted.
+    pub delete_topic_protected: String,
     /// `transaction.max.timeout.ms`
     pub transaction_max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`
@@ -156,6 +162,8 @@ pub struct Settings {
     pub raft_election_timeout_ms: i64,
     /// The security settings, which `docs/security-settings.md` describes.
     pub security: super::security::Given,
+    /// What was given under names that have no field of their own.
+    pub others: other_names::Others,
 }
 
 /// Values of `replica.selector.class`, by Kafka's names; the first is what Kafka does when none is given.
@@ -178,6 +186,8 @@ impl Settings {
         Self {
             auto_create_topics_enable: dev,
             num_partitions: 1,
+            delete_topic_enable: true,
+            delete_topic_protected: String::new(),
             transaction_max_timeout_ms: 900_000,
             transactional_id_expiration_ms: 7 * DAY_MS,
             producer_id_expiration_ms: DAY_MS,
@@ -236,6 +246,7 @@ impl Settings {
             raft_heartbeat_interval_ms: 80,
             raft_election_timeout_ms: 800,
             security: Default::default(),
+            others: Default::default(),
         }
     }
 
@@ -251,6 +262,20 @@ impl Settings {
     /// # Errors
     /// The first conflict.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
+        let first = inherited().find(|(name, _)| self.defaults_for_topics().contains_key(name));
+        if let Some((_, name)) = first.filter(|_| self.feature_level_max == 0) {
+            return Err(ConfigError::bad("katomic.feature.level.max", "0", &format!("at least 1 to follow {name}")));
+        }
+        self.check_ranges()
+    }
+
+    /// Checks the settings that are limits of each other.
+    pub(super) fn check_ranges(&self) -> Result<(), ConfigError> {
+        let defaults = self.defaults_for_topics();
+        if check_together(defaults.iter().map(|(name, value)| (*name, value.as_str()))).is_err() {
+            let (name, least) = ("log.cleaner.min.compaction.lag.ms", &defaults["min.compaction.lag.ms"]);
+            return Err(ConfigError::bad(name, least, "at most log.cleaner.max.compaction.lag.ms"));
+        }
         let (least, most) = (self.group_min_session_timeout_ms, self.group_max_session_timeout_ms);
         if least > most {
             let expected = format!("at most group.max.session.timeout.ms, which is {most}");
@@ -293,6 +318,7 @@ impl Settings {
             log_retention_bytes: new.log_retention_bytes,
             slow_request_ms: new.slow_request_ms,
             feature_level_max: new.feature_level_max,
+            others: new.others.clone(),
             ..self.clone()
         }
     }
@@ -336,6 +362,8 @@ type Row = (&'static str, for<'a> fn(&'a mut Settings) -> Place<'a>);
 const TABLE: &[Row] = &[
     ("auto.create.topics.enable", |s| Flag(&mut s.auto_create_topics_enable)),
     ("num.partitions", |s| Int(&mut s.num_partitions, 1..=100_000)),
+    ("delete.topic.enable", |s| Flag(&mut s.delete_topic_enable)),
+    ("katomic.delete.topic.protected", |s| Text(&mut s.delete_topic_protected, 0..=32_768)),
     ("transaction.max.timeout.ms", |s| Int(&mut s.transaction_max_timeout_ms, POSITIVE_I32)),
     ("transactional.id.expiration.ms", |s| Long(&mut s.transactional_id_expiration_ms, POSITIVE)),
     ("producer.id.expiration.ms", |s| Long(&mut s.producer_id_expiration_ms, POSITIVE)),
@@ -404,7 +432,11 @@ mod tests {
     impl Settings {
         /// Returns a valid value that differs from the setting's current one.
         pub(in crate::config) fn another(&self, name: &str) -> String {
-            match self.clone().place(name).expect("it is in the table") {
+            let mut copy = self.clone();
+            let Some(place) = copy.place(name) else {
+                return crate::types::settings::broker_setting(name).unwrap().default.unwrap_or("1").to_owned();
+            };
+            match place {
                 Flag(place) => (!*place).to_string(),
                 Int(place, range) if i64::from(*place) == *range.end() => range.start().to_string(),
                 Long(place, range) if *place == *range.end() => range.start().to_string(),

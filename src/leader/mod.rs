@@ -114,7 +114,9 @@ impl EventContext<'_> {
 /// The leader's in-memory state. None of it is replicated.
 #[derive(Debug)]
 pub struct Leader {
+    /// The settings in effect: `node_settings`, overridden by the cluster's.
     settings: LeaderSettings,
+    node_settings: LeaderSettings,
     staging: StagingSettings,
     role: Role,
     proposals: proposals::Proposals,
@@ -138,6 +140,7 @@ impl Leader {
     pub fn new(settings: LeaderSettings) -> Self {
         Self {
             groups: Groups::new(settings.clone()),
+            node_settings: settings.clone(),
             settings,
             staging: StagingSettings::default(),
             role: Role::Loading,
@@ -155,12 +158,6 @@ impl Leader {
             stats: LeaderStats::default(),
             staging_stats: StagingStats::default(),
         }
-    }
-
-    /// Replaces the settings.
-    pub fn change_settings(&mut self, settings: LeaderSettings) {
-        self.groups.change_settings(settings.clone());
-        self.settings = settings;
     }
 
     /// Returns this node's default retention limits for topics that set none.

@@ -1,11 +1,17 @@
-//! The leader's settings, and how they follow from the broker's.
+//! The leader's settings, and how they follow from the node's and the cluster's.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::StagingSettings;
 use super::outbox::OutboxSettings;
+use super::proposals::Purpose;
+use super::{Action, EventContext, Leader, Role, StagingSettings};
 use crate::config::Mode;
 use crate::config::settings::{Settings, bytes};
+use crate::state::Machine;
+use crate::state::command::{Command, FeatureLevel};
+use crate::state::configs::Configs;
+use crate::types::Now;
 use crate::types::acl::Policy;
 
 /// The broker settings that the leader uses.
@@ -53,6 +59,67 @@ pub struct LeaderSettings {
     pub principal_bytes_max: Option<usize>,
     /// Present if ACLs are checked. A pattern then matches only the topics that its member may describe.
     pub policy: Option<Arc<Policy>>,
+    /// This node's defaults for topic settings, by the names of the topic settings.
+    pub topic_defaults: BTreeMap<&'static str, String>,
+}
+
+impl LeaderSettings {
+    /// Returns these settings, overridden by those that were set for the whole cluster.
+    fn under(&self, cluster: &Configs) -> Self {
+        let mut own = self.clone();
+        for (name, field) in [
+            ("transaction.max.timeout.ms", &mut own.transaction_max_timeout_ms),
+            ("group.min.session.timeout.ms", &mut own.group_min_session_timeout_ms),
+            ("group.max.session.timeout.ms", &mut own.group_max_session_timeout_ms),
+            ("group.initial.rebalance.delay.ms", &mut own.group_initial_rebalance_delay_ms),
+            ("group.consumer.session.timeout.ms", &mut own.group_consumer_session_timeout_ms),
+            ("group.consumer.heartbeat.interval.ms", &mut own.group_consumer_heartbeat_interval_ms),
+        ] {
+            *field = cluster.parsed(name).unwrap_or(*field);
+        }
+        for (name, field) in [
+            ("group.max.size", &mut own.group_max_size),
+            ("group.consumer.max.size", &mut own.group_consumer_max_size),
+            ("offset.metadata.max.bytes", &mut own.offset_metadata_max_bytes),
+        ] {
+            *field = cluster.parsed(name).unwrap_or(*field);
+        }
+        for (name, unit_ms, field) in [
+            ("producer.id.expiration.ms", 1, &mut own.producer_id_expiration_ms),
+            ("transactional.id.expiration.ms", 1, &mut own.transactional_id_expiration_ms),
+            ("offsets.retention.minutes", 60_000, &mut own.offsets_retention_ms),
+        ] {
+            *field = cluster.parsed(name).map_or(*field, |value: i64| value.saturating_mul(unit_ms));
+        }
+        own
+    }
+}
+
+impl Leader {
+    /// Replaces this node's settings. The cluster's override them again at the next [`Leader::follow_cluster`].
+    pub fn change_settings(&mut self, settings: LeaderSettings) {
+        self.node_settings = settings.clone();
+        self.use_settings(settings);
+    }
+
+    fn use_settings(&mut self, settings: LeaderSettings) {
+        self.groups.change_settings(settings.clone());
+        self.settings = settings;
+    }
+
+    /// Applies the cluster-wide settings. While leading, also proposes this node's defaults for topic settings, if the
+    /// replicated state has others.
+    pub(crate) fn follow_cluster(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
+        self.use_settings(self.node_settings.under(machine.configs()));
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        let changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
+        // A replica of the first release would store the defaults without applying them.
+        if !changes.is_empty() && machine.feature_level() >= FeatureLevel::RESTARTS {
+            self.proposals.propose(&mut cx, Command::AlterConfigs(changes), Purpose::Nothing);
+        }
+        cx.out
+    }
 }
 
 impl From<&Settings> for LeaderSettings {
@@ -78,6 +145,7 @@ impl From<&Settings> for LeaderSettings {
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
             principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
             policy: settings.security.policy(),
+            topic_defaults: settings.defaults_for_topics(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
                 prefix: settings.outbox_fused_prefix.as_str().into(),

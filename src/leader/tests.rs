@@ -67,7 +67,7 @@ fn asked(player: &mut player::Player, request: Request) -> Vec<Action> {
 }
 
 #[test]
-fn a_batch_over_the_entry_cap_is_refused_for_good() {
+fn a_batch_as_large_as_a_request_is_refused_for_good() {
     let (mut player, at) = with_large_batches();
     let mut produce = |bytes: usize| {
         let batch = sample::batch((-1, -1), -1, 1, false, &vec![0; bytes]);
@@ -80,10 +80,10 @@ fn a_batch_over_the_entry_cap_is_refused_for_good() {
         };
         asked(&mut player, Request::Produce(request))
     };
-    let refused = produce(limits::ENTRY_BYTES_MAX);
+    let refused = produce(limits::REQUEST_BYTES_MAX);
     let expected = Response::Produced(vec![Err(Refusal::MessageTooLarge)]);
     assert!(matches!(&refused[..], [Action::Reply(_, response)] if *response == expected), "{refused:?}");
-    assert!(matches!(produce(limits::ENTRY_BYTES_MAX - 100)[..], [Action::Propose(..)]));
+    assert!(matches!(produce(limits::REQUEST_BYTES_MAX - 100)[..], [Action::Propose(..)]));
 }
 
 #[test]

@@ -1,16 +1,25 @@
 //! Cluster-wide dynamic broker settings, and the application of AlterConfigs entries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
 use super::command::{ConfigChange, ConfigResource, Effects};
 use super::ordered::ordered;
+use crate::types::settings::{TopicDefaults, inherited};
 
 /// The key that names the node in maintenance. It is stored with the broker settings because every build reads and
 /// checkpoints those. Clients can neither see nor change it as a setting.
 const MAINTENANCE: &str = "katomic.maintenance.node";
+
+/// The key of the lowest node id above those of all removed members, hidden like [`MAINTENANCE`].
+pub(crate) const NEXT_NODE_ID: &str = "katomic.node.id.next";
+
+/// The prefix of the keys that hold the leader's own defaults for topic settings, hidden like [`MAINTENANCE`]. These
+/// defaults change how entries are applied, so every node must use the same ones.
+const LEADER_DEFAULT: &str = "katomic.leader.default.";
 
 /// Broker settings that differ from the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,8 +36,39 @@ impl Configs {
 
     /// Returns all broker settings that were set.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let settings = self.broker.iter().filter(|(name, _)| *name != MAINTENANCE);
+        let is_hidden = |name: &str| [MAINTENANCE, NEXT_NODE_ID].contains(&name) || name.starts_with(LEADER_DEFAULT);
+        let settings = self.broker.iter().filter(move |(name, _)| !is_hidden(name));
         settings.map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Returns a setting's value, if it was set and can be parsed.
+    pub(crate) fn parsed<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
+        self.get(name)?.trim().parse().ok()
+    }
+
+    /// Returns whether `other` is a clone of this, and neither has changed since. It compares no settings.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.broker.ptr_eq(&other.broker)
+    }
+
+    /// Returns the defaults for topic settings: those set for the cluster, else those that the leader started with.
+    pub(super) fn topic_defaults(&self) -> TopicDefaults {
+        let default = |(name, broker_name): (&str, &str)| {
+            let value = self.get(broker_name).or_else(|| self.get(&format!("{LEADER_DEFAULT}{name}")))?;
+            Some((name.to_owned(), value.to_owned()))
+        };
+        let defaults: BTreeMap<String, String> = inherited().filter_map(default).collect();
+        (!defaults.is_empty()).then(|| Arc::new(defaults))
+    }
+
+    /// Returns the changes that make `own` the leader's defaults for topic settings.
+    pub(crate) fn leader_default_changes(&self, own: &BTreeMap<&'static str, String>) -> Vec<ConfigChange> {
+        let change = |(name, _): (&str, &str)| {
+            let (key, value) = (format!("{LEADER_DEFAULT}{name}"), own.get(name).cloned());
+            let differs = self.get(&key) != value.as_deref();
+            differs.then_some(ConfigChange { resource: ConfigResource::Broker, name: key, value })
+        };
+        inherited().filter_map(change).collect()
     }
 
     /// Returns the node in maintenance, which must not become leader.
@@ -46,7 +86,7 @@ impl Configs {
 impl Machine {
     /// Applies setting changes, which the leader has validated. Skips topics that were deleted meanwhile.
     pub(super) fn apply_alter_configs(&mut self, changes: &[ConfigChange], effects: &mut Effects) {
-        let mut deduplicated = BTreeSet::new();
+        let (mut deduplicated, old_defaults) = (BTreeSet::new(), self.configs.topic_defaults());
         for change in changes {
             match (&change.resource, &change.value) {
                 (ConfigResource::Broker, Some(value)) => {
@@ -65,6 +105,10 @@ impl Machine {
                     }
                 }
             }
+        }
+        let defaults = self.configs.topic_defaults();
+        if defaults != old_defaults {
+            effects.reconfigured.extend(self.topics.read_settings_again(&defaults));
         }
         if !deduplicated.is_empty() {
             self.dedupe.follow(&self.topics, &deduplicated);
@@ -86,5 +130,32 @@ mod tests {
         assert_eq!((machine.configs().maintenance(), machine.configs().iter().count()), (Some(2), 0));
         machine.apply_alter_configs(&[Configs::maintenance_change(None)], &mut Effects::default());
         assert_eq!(machine.configs(), &Configs::default());
+    }
+
+    #[test]
+    fn a_topic_takes_its_own_setting_then_the_clusters_then_the_leaders() {
+        use crate::state::command::NewTopic;
+        use crate::types::TopicId;
+        let (mut machine, id) = (Machine::default(), TopicId([1; 16]));
+        let topic = NewTopic { id, name: "a".into(), partitions: 1, configs: Vec::new() };
+        machine.topics.apply_create(&[topic], &None, &mut Effects::default());
+        let of_leader = machine.configs().leader_default_changes(&[("segment.bytes", "100".to_owned())].into());
+        let change = |resource, name: &str, value: Option<&str>| {
+            vec![ConfigChange { resource, name: name.into(), value: value.map(Into::into) }]
+        };
+        for (changes, bytes) in [
+            (of_leader, 100),
+            (change(ConfigResource::Broker, "log.segment.bytes", Some("200")), 200),
+            (change(ConfigResource::Topic(id), "segment.bytes", Some("300")), 300),
+            (change(ConfigResource::Topic(id), "segment.bytes", None), 200),
+            (change(ConfigResource::Broker, "log.segment.bytes", None), 100),
+        ] {
+            let mut effects = Effects::default();
+            machine.apply_alter_configs(&changes, &mut effects);
+            assert_eq!(effects.reconfigured, [id]);
+            assert_eq!(machine.topics().get(id).unwrap().settings.segment_bytes, bytes);
+            assert_eq!(Machine::from_bytes(&machine.to_bytes().into()).unwrap().topics(), machine.topics());
+        }
+        assert_eq!(machine.configs().iter().count(), 0);
     }
 }

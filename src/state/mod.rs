@@ -41,6 +41,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use crate::types::settings::{BATCH_BYTES_MAX, FIRST_RELEASE_BATCH_BYTES_MAX};
 use crate::types::{LogIndex, Term};
 use command::{Command, Effects, Entry, FeatureLevel, Outcome};
 
@@ -125,7 +126,7 @@ impl Machine {
             Command::DropStages(stages) => done(self.transactions.apply_drop_stages(stages)),
             Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list, self.feature_level)),
             Command::CreateTopics(topics) => {
-                let results = self.topics.apply_create(topics, effects);
+                let results = self.topics.apply_create(topics, &self.configs.topic_defaults(), effects);
                 self.follow_partitions(effects);
                 Outcome::Topics(results)
             }
@@ -195,6 +196,11 @@ impl Machine {
     /// Returns which kinds of entries the log may contain.
     pub fn feature_level(&self) -> FeatureLevel {
         self.feature_level
+    }
+
+    /// Returns the size of the greatest batch that every member can store.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        if self.feature_level >= FeatureLevel::RESTARTS { BATCH_BYTES_MAX } else { FIRST_RELEASE_BATCH_BYTES_MAX }
     }
 
     /// Returns the topics and their partitions.

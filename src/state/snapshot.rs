@@ -182,7 +182,7 @@ impl Machine {
                 storage.count_inline(stage.stage_id, &stage.batches);
             }
         }
-        machine.topics.read_settings_again();
+        machine.topics.read_settings_again(&machine.configs.topic_defaults());
         machine.group_offsets.count_bytes();
         machine.transactions.count_names();
         if records.is_empty() { Ok(machine) } else { Err(SnapshotError::Trailing(records.len())) }

@@ -14,7 +14,7 @@ use super::configs::Configs;
 use super::ordered::ordered;
 use super::partitions::Partition;
 use crate::types::codec::CodecChoice;
-use crate::types::settings::TopicSettings;
+use crate::types::settings::{TopicDefaults, TopicSettings};
 use crate::types::{Refusal, TopicId, TopicPartition};
 
 /// The limit on partitions in the cluster. Each takes memory and a directory on every node. A request beyond the limit
@@ -32,14 +32,19 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// Settings that were given, by name; everything else has its default.
     pub configs: BTreeMap<String, String>,
-    /// The effective settings, derived from `configs`.
+    /// The effective settings, derived from `configs` and the cluster's defaults.
     pub settings: TopicSettings,
 }
 
 impl Topic {
+    /// Returns the value of a setting, if the topic or the cluster's defaults have one.
+    pub(crate) fn config(&self, name: &str) -> Option<&str> {
+        self.configs.get(name).or_else(|| self.settings.defaults.as_ref()?.get(name)).map(String::as_str)
+    }
+
     /// Returns the codec that batches are stored in (`compression.type`), or `None` if they are stored as sent.
     pub fn packing(&self) -> Option<CodecChoice> {
-        CodecChoice::asked_for(|name| self.configs.get(name).map(String::as_str))
+        CodecChoice::asked_for(|name| self.config(name))
     }
 
     /// Returns the maximum batch size: the topic's `max.message.bytes` if it is set, else the cluster-wide
@@ -111,9 +116,14 @@ impl Topics {
     }
 
     /// Creates each topic on its own. If two requests raced for a name, the second is refused here.
-    pub(super) fn apply_create(&mut self, topics: &[NewTopic], effects: &mut Effects) -> Vec<Result<TopicId, Refusal>> {
+    pub(super) fn apply_create(
+        &mut self,
+        topics: &[NewTopic],
+        defaults: &TopicDefaults,
+        effects: &mut Effects,
+    ) -> Vec<Result<TopicId, Refusal>> {
         let mut left = self.partitions_left();
-        topics.iter().map(|new| self.create_one(new, &mut left, effects)).collect()
+        topics.iter().map(|new| self.create_one(new, defaults, &mut left, effects)).collect()
     }
 
     /// Returns how many more partitions the cluster may have.
@@ -121,7 +131,13 @@ impl Topics {
         PARTITIONS_MAX.saturating_sub(self.by_id.iter().map(|(_, topic)| topic.partitions.len()).sum())
     }
 
-    fn create_one(&mut self, new: &NewTopic, left: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
+    fn create_one(
+        &mut self,
+        new: &NewTopic,
+        defaults: &TopicDefaults,
+        left: &mut usize,
+        effects: &mut Effects,
+    ) -> Result<TopicId, Refusal> {
         if self.named(&new.name).is_some() || self.get(new.id).is_some() {
             return Err(Refusal::TopicAlreadyExists);
         }
@@ -132,7 +148,7 @@ impl Topics {
             usize::try_from(new.partitions).ok().filter(|count| *count > 0).ok_or(Refusal::InvalidPartitions)?;
         *left = left.checked_sub(count).ok_or(Refusal::PolicyViolation)?;
         let configs: BTreeMap<String, String> = new.configs.iter().cloned().collect();
-        let settings = settings_of(&configs);
+        let settings = settings_of(&configs, defaults);
         let partitions = vec![Partition::default(); count];
         let topic = Topic { id: new.id, name: new.name.clone(), partitions, configs, settings };
         self.by_id.insert(new.id, Arc::new(topic));
@@ -172,14 +188,16 @@ impl Topics {
         Ok(id)
     }
 
-    /// Derives the settings from `configs` again, so that replicas agree whichever build wrote their checkpoint.
-    pub(super) fn read_settings_again(&mut self) {
-        let now = |topic: &Topic| settings_of(&topic.configs);
-        let other = self.by_id.iter().filter(|(_, topic)| now(topic) != topic.settings).map(|(id, _)| *id);
-        for id in other.collect::<Vec<_>>() {
-            let topic = self.get_mut(id).expect("it was just listed");
-            topic.settings = settings_of(&topic.configs);
+    /// Derives all settings again: when the defaults change, and so that replicas agree whichever build wrote their
+    /// checkpoint. Returns the topics whose settings changed.
+    pub(super) fn read_settings_again(&mut self, defaults: &TopicDefaults) -> Vec<TopicId> {
+        let differs = |topic: &Topic| settings_of(&topic.configs, defaults) != topic.settings;
+        let changed: Vec<TopicId> = self.by_id.iter().filter(|(_, topic)| differs(topic)).map(|(id, _)| *id).collect();
+        for id in &changed {
+            let topic = self.get_mut(*id).expect("it was just listed");
+            topic.settings = settings_of(&topic.configs, defaults);
         }
+        changed
     }
 
     /// Sets or removes a setting. Returns false if the topic does not exist.
@@ -189,13 +207,16 @@ impl Topics {
             Some(value) => topic.configs.insert(name.to_owned(), value.to_owned()),
             None => topic.configs.remove(name),
         };
-        topic.settings = settings_of(&topic.configs);
+        topic.settings = settings_of(&topic.configs, &topic.settings.defaults);
         true
     }
 }
 
-pub(super) fn settings_of(configs: &BTreeMap<String, String>) -> TopicSettings {
-    TopicSettings::from_configs(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+pub(super) fn settings_of(configs: &BTreeMap<String, String>, defaults: &TopicDefaults) -> TopicSettings {
+    // Later values replace earlier ones.
+    let all = defaults.iter().flat_map(|defaults| defaults.iter()).chain(configs);
+    let settings = TopicSettings::from_configs(all.map(|(name, value)| (name.as_str(), value.as_str())));
+    TopicSettings { defaults: defaults.clone(), ..settings }
 }
 
 impl Machine {
@@ -240,11 +261,11 @@ mod tests {
             configs: Vec::new(),
         };
         // One entry with several topics, as auto-creation by Metadata proposes.
-        let results = topics.apply_create(&[new(1, PARTITIONS_MAX - 3), new(2, 4), new(3, 1)], &mut effects);
+        let results = topics.apply_create(&[new(1, PARTITIONS_MAX - 3), new(2, 4), new(3, 1)], &None, &mut effects);
         assert_eq!(results, [Ok(TopicId([1; 16])), Err(Refusal::PolicyViolation), Ok(TopicId([3; 16]))]);
         let grow = |count: i32| NewPartitions { topic: TopicId([3; 16]), count };
         assert_eq!(topics.apply_grow(&[grow(4)], &mut effects), [Err(Refusal::PolicyViolation)]);
         assert_eq!(topics.apply_grow(&[grow(3)], &mut effects), [Ok(TopicId([3; 16]))]);
-        assert_eq!(topics.apply_create(&[new(4, 1)], &mut effects), [Err(Refusal::PolicyViolation)]);
+        assert_eq!(topics.apply_create(&[new(4, 1)], &None, &mut effects), [Err(Refusal::PolicyViolation)]);
     }
 }

@@ -112,14 +112,13 @@ impl Read for WholeLz4Frame {
     }
 }
 
-/// Returns all decompressed records of a batch, or `None` if they exceed `bytes_max`.
+/// Returns all decompressed records of a batch, or `None` if decompressing would take more than `bytes_max`.
 ///
 /// # Errors
 /// If they cannot be decompressed.
 pub fn unpacked_whole(batch: &RecordBatch, bytes_max: usize) -> io::Result<Option<Bytes>> {
     if batch.codec() == NONE {
-        let records = batch.bytes().slice(HEADER_BYTES..);
-        return Ok((records.len() <= bytes_max).then_some(records));
+        return Ok(Some(batch.bytes().slice(HEADER_BYTES..)));
     }
     let mut whole = Vec::new();
     match unpacked(batch, bytes_max)?.take(bytes_max as u64 + 1).read_to_end(&mut whole) {

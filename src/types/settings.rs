@@ -1,15 +1,20 @@
 //! Names, types and defaults of topic and broker settings, as in Kafka's `TopicConfig` and `ServerConfigs`.
 //!
 //! [`TOPIC_SETTINGS`] and [`BROKER_SETTINGS`] define what CreateTopics accepts and DescribeConfigs shows. Values are
-//! stored as text, and [`TopicSettings::from_configs`] parses those that the broker uses. Ranges are those of Kafka
-//! 4.4.
+//! stored as text, and [`TopicSettings::from_configs`] parses those that the broker uses. `names` has the other
+//! names that Kafka and Redpanda know.
 
 mod broker_table;
+pub(crate) mod names;
+mod reading;
 mod topic_table;
+mod units;
 
 pub use broker_table::BROKER_SETTINGS;
+pub(crate) use reading::{read_topic_config, topic_config_name, whole_number};
 pub use topic_table::TOPIC_SETTINGS;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +26,15 @@ pub const SETTING_BYTES_MAX: usize = 1 << 10;
 /// Size limit of a replica list, in which `kafka-reassign-partitions.sh --throttle` names every replica that it moves.
 /// It is the longest protocol string, so DescribeConfigs can still return it. More is refused with INVALID_CONFIG.
 pub const REPLICAS_BYTES_MAX: usize = i16::MAX as usize;
+
+/// The greatest `max.message.bytes`, which is the size limit of a request.
+pub(crate) const BATCH_BYTES_MAX: usize = 100 << 20;
+
+/// The greatest batch at feature level 0. Nodes of the first release can neither receive nor store a larger one.
+pub(crate) const FIRST_RELEASE_BATCH_BYTES_MAX: usize = 16 << 20;
+
+/// The cluster's defaults for topic settings, by the names of the topic settings. `None` if there are none.
+pub type TopicDefaults = Option<Arc<BTreeMap<String, String>>>;
 
 /// The type of a setting's value (Kafka's `ConfigDef.Type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +179,16 @@ fn check_bytes(name: &str, value: &str, most: usize) -> Result<(), String> {
     Err(format!("Invalid value for configuration {name}: it has {} bytes, and may have {most}", value.len()))
 }
 
+/// Parses a boolean, ignoring case and surrounding white space. Returns `None` for any other text, which the caller
+/// must refuse.
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
+        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
 fn names_replicas(list: &str) -> bool {
     let number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let replica =
@@ -209,6 +233,12 @@ pub struct TopicSettings {
     pub dedupe_header: Option<Arc<str>>,
     /// `katomic.dedupe.window.ms`: for how long a value is remembered.
     pub dedupe_window_ms: i64,
+    /// `min.insync.replicas`. Not in checkpoints.
+    #[serde(skip)]
+    pub min_insync_replicas: u32,
+    /// The cluster's defaults that these settings were derived with. Not in checkpoints.
+    #[serde(skip)]
+    pub defaults: TopicDefaults,
 }
 
 impl Default for TopicSettings {
@@ -227,6 +257,8 @@ impl Default for TopicSettings {
             segment_index_bytes: 10 << 20,
             dedupe_header: None,
             dedupe_window_ms: 600_000,
+            min_insync_replicas: 1,
+            defaults: None,
         }
     }
 }
@@ -237,8 +269,9 @@ impl TopicSettings {
     /// This runs during apply, so it cannot fail. A value that does not parse, say from a later build, is ignored.
     pub fn from_configs<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut settings = Self::default();
-        let mut compaction_lag_max_ms = i64::MAX;
+        let (mut compaction_lag_max_ms, mut seen) = (i64::MAX, Vec::new());
         for (name, value) in configs {
+            seen.push(name);
             let value = value.trim();
             match name {
                 "segment.bytes" => set(&mut settings.segment_bytes, value),
@@ -254,6 +287,18 @@ impl TopicSettings {
                 "max.compaction.lag.ms" => set(&mut compaction_lag_max_ms, value),
                 "message.timestamp.before.max.ms" => set(&mut settings.timestamp_before_max_ms, value),
                 "message.timestamp.after.max.ms" => set(&mut settings.timestamp_after_max_ms, value),
+                // Kafka 3's name for both. The specific names take precedence.
+                "message.timestamp.difference.max.ms" => {
+                    for (name, field) in [
+                        ("message.timestamp.before.max.ms", &mut settings.timestamp_before_max_ms),
+                        ("message.timestamp.after.max.ms", &mut settings.timestamp_after_max_ms),
+                    ] {
+                        if !seen.contains(&name) {
+                            set(field, value);
+                        }
+                    }
+                }
+                "min.insync.replicas" => set(&mut settings.min_insync_replicas, value),
                 "message.timestamp.type" => settings.log_append_time = value == "LogAppendTime",
                 "cleanup.policy" => {
                     settings.compact = members(value).any(|policy| policy == "compact");
@@ -286,12 +331,15 @@ pub fn broker_setting(name: &str) -> Option<&'static Setting> {
     BROKER_SETTINGS.iter().find(|setting| setting.name == name)
 }
 
-/// Returns whether this is a Redpanda topic setting. These have no effect, but are accepted so that tools written for
-/// Redpanda can create topics.
-fn is_tolerated(name: &str) -> bool {
-    const PREFIXES: [&str; 4] =
-        ["redpanda.", "retention.local.target.", "initial.retention.local.target.", "write.caching"];
-    PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+/// Returns the topic settings that the replicated state takes defaults for, each with its broker setting.
+///
+/// Only the leader reads the retention limits and `max.message.bytes`, so their defaults are looked up where they are
+/// used. That also works at feature level 0.
+pub(crate) fn inherited() -> impl Iterator<Item = (&'static str, &'static str)> {
+    const NAMES: &str = "cleanup.policy compression. delete.retention.ms max.compaction. message.timestamp. min. \
+                         segment.bytes segment.index.bytes segment.ms";
+    let is_inherited = |setting: &&Setting| NAMES.split_whitespace().any(|start| setting.name.starts_with(start));
+    TOPIC_SETTINGS.iter().filter(is_inherited).map(|of| (of.name, of.broker_name.unwrap_or("log.roll.ms")))
 }
 
 /// Validates one topic setting.
@@ -301,11 +349,7 @@ fn is_tolerated(name: &str) -> bool {
 pub fn check_topic_config(name: &str, value: &str) -> Result<(), String> {
     match topic_setting(name) {
         Some(setting) => setting.check(value),
-        None if !is_tolerated(name) => Err(format!("Unknown topic config name: {name}")),
-        None if name.len() > SETTING_BYTES_MAX => {
-            Err(format!("A topic config name has {} bytes, and may have {SETTING_BYTES_MAX}", name.len()))
-        }
-        None => check_bytes(name, value, SETTING_BYTES_MAX),
+        None => read_topic_config(name, value).map(drop),
     }
 }
 
@@ -359,6 +403,16 @@ mod tests {
     fn the_table_and_the_settings_acted_on_have_the_same_defaults() {
         let defaults = TOPIC_SETTINGS.iter().filter_map(|setting| Some((setting.name, setting.default?)));
         assert_eq!(TopicSettings::from_configs(defaults), TopicSettings::default());
+    }
+
+    #[test]
+    fn kafka_3s_timestamp_difference_limits_both_directions_unless_one_is_set() {
+        let limits = |configs: &[(&str, &str)]| {
+            let settings = TopicSettings::from_configs(configs.iter().copied());
+            (settings.timestamp_before_max_ms, settings.timestamp_after_max_ms)
+        };
+        let (both, after) = (("message.timestamp.difference.max.ms", "5"), ("message.timestamp.after.max.ms", "6"));
+        assert_eq!([limits(&[both]), limits(&[after, both]), limits(&[both, after])], [(5, 5), (5, 6), (5, 6)]);
     }
 
     #[test]

@@ -22,8 +22,8 @@ pub const FILE_HEADER_BYTES: u64 = 4096;
 pub const FRAME_MAGIC: [u8; 4] = *b"KFRM";
 /// Bytes of a frame's header; its payload follows.
 pub const FRAME_HEADER_BYTES: u64 = 48;
-/// The largest payload: four times the largest entry (`ENTRY_BYTES_MAX`). A header with a larger length is invalid.
-pub const PAYLOAD_BYTES_MAX: usize = 64 << 20;
+/// The largest payload: above the largest entry (`proposal_bytes_max`). A header with a larger length is invalid.
+pub const PAYLOAD_BYTES_MAX: usize = 160 << 20;
 /// The largest vote, committed marker or purged log id. Each has a fixed slot in the file header.
 pub const OPAQUE_BYTES_MAX: usize = 1024;
 

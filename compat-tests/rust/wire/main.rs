@@ -47,6 +47,7 @@ mod reloading;
 mod retention;
 mod security;
 mod sessions;
+mod settings;
 mod traces;
 mod transactions;
 mod versions;

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use bytes::Buf;
 use serde_json::{Value, json};
 
 use super::names::short;
@@ -17,6 +16,7 @@ use super::{Named, Params, Reply, list, params, read_blocking};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
 use crate::admin::metrics::lag;
+use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::groups::{GroupHeader, GroupMember, MemberState, StoredGroup};
@@ -110,17 +110,10 @@ fn assigned(machine: &Machine, group: Option<&StoredGroup>, member: &GroupMember
 }
 
 /// Returns the existing partitions in a `ConsumerProtocolAssignment`, or `None` if the bytes are not one.
-fn classic_assignment(machine: &Machine, mut bytes: &[u8]) -> Option<BTreeSet<TopicPartition>> {
-    let mut found = BTreeSet::new();
-    let _version = bytes.try_get_i16().ok()?;
-    for _ in 0..bytes.try_get_i32().ok()? {
-        let length = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
-        let topic = machine.topics().named(str::from_utf8(bytes.split_off(..length)?).ok()?);
-        for _ in 0..bytes.try_get_i32().ok()? {
-            let partition = bytes.try_get_i32().ok()?;
-            let of = topic.map(|topic| TopicPartition { topic: topic.id, partition });
-            found.extend(of.filter(|of| machine.topics().partition(*of).is_some()));
-        }
-    }
-    Some(found)
+fn classic_assignment(machine: &Machine, bytes: &[u8]) -> Option<BTreeSet<TopicPartition>> {
+    let existing = |(name, partition): (String, i32)| {
+        let of = TopicPartition { topic: machine.topics().named(&name)?.id, partition };
+        machine.topics().partition(of).map(|_| of)
+    };
+    Some(consumer_protocol::partitions(bytes)?.into_iter().filter_map(existing).collect())
 }

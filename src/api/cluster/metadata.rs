@@ -71,7 +71,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         wanted,
     };
     let api = call.api.clone();
-    let may_create = api.settings.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);
+    let may_create = (version < 4 || request.allow_auto_topic_creation)
+        && api.log.read(|machine| api.settings.creates_topics(machine.configs()));
     let (mut folders, mut failed) = (api.folders.for_request(), BTreeMap::new());
     let access = call.access(ApiKey::Metadata);
     let storable = |machine: &Machine| {
@@ -192,11 +193,12 @@ impl Answer {
             Wanted::Name(_) | Wanted::Id(_) => None,
         });
         let allowed = missing.filter(|name| check_name(name).is_ok() && !INTERNAL_TOPICS.contains(&name.as_str()));
-        let at_once = PARTITIONS_PER_REQUEST_MAX / usize::try_from(settings.default_partitions).unwrap_or(1).max(1);
+        let partitions = settings.partitions(machine.configs());
+        let at_once = PARTITIONS_PER_REQUEST_MAX / usize::try_from(partitions).unwrap_or(1).max(1);
         let new = |name: &TopicName| NewTopic {
             id: fresh_topic_id(),
             name: name.to_string(),
-            partitions: settings.default_partitions,
+            partitions,
             configs: Vec::new(),
         };
         allowed.take(at_once.max(1)).map(new).collect()

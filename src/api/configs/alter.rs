@@ -2,8 +2,8 @@
 //!
 //! - AlterConfigs replaces all settings of a resource. IncrementalAlterConfigs (KIP-339) sets and deletes single
 //!   settings, and appends to or subtracts from lists.
-//! - Topic settings can be changed, and so can the cluster-wide broker settings (empty resource name) for retention and
-//!   `message.max.bytes`. The settings of a single broker cannot be changed through these APIs.
+//! - Topic settings can be changed, and so can the cluster-wide broker settings (empty resource name) that
+//!   `config::cluster` lists. The settings of a single broker cannot be changed through these APIs.
 //! - Each resource is validated separately. One invalid setting leaves the whole resource unchanged.
 //! - A list operation starts from the applied value. If two race, the later one overwrites the earlier.
 
@@ -20,11 +20,15 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::topics::NOT_CONTROLLER;
 use crate::api::topics::faults::{Fault, check_name, fault};
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
+use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
-use crate::state::command::{ConfigChange, ConfigResource};
-use crate::types::settings::{SettingType, broker_setting, check_together, check_topic_config, topic_setting};
+use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
+use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::settings::{
+    SettingType, broker_setting, check_together, read_topic_config, topic_config_name, topic_setting,
+};
 
 /// Kafka's `ConfigResource.Type`.
 const TOPIC: i8 = 2;
@@ -36,10 +40,6 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// The broker settings that can be changed at run time.
-const DYNAMIC: [&str; 5] =
-    ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
-
 /// One resource of a request.
 struct ResourceParams {
     kind: i8,
@@ -49,6 +49,9 @@ struct ResourceParams {
     /// Name, operation, value.
     operations: Vec<(String, i8, Option<String>)>,
 }
+
+/// Settings by name.
+type Values = BTreeMap<String, String>;
 
 /// Each resource of a request, in order, with its changes or its error.
 type Plan = Vec<(ResourceParams, Result<Vec<ConfigChange>, Fault>)>;
@@ -126,7 +129,8 @@ fn alter(
         let fault = Fault { code, message: NOT_CONTROLLER.into() };
         return Reply::Now(respond(requested.into_iter().map(|requested| (requested, Some(fault.clone()))).collect()));
     }
-    let plan = call.api.log.read(|machine| plan(requested, api, machine));
+    let of_node = call.api.settings.running.read().clone();
+    let plan = call.api.log.read(|machine| plan(requested, api, machine, &of_node));
     let changes: Vec<ConfigChange> =
         plan.iter().flat_map(|(_, planned)| planned.as_ref().ok().into_iter().flatten().cloned()).collect();
     let faults = |plan: Plan| plan.into_iter().map(|(requested, planned)| (requested, planned.err())).collect();
@@ -148,7 +152,7 @@ fn alter(
     })
 }
 
-fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine) -> Plan {
+fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node: &Values) -> Plan {
     let mut times: BTreeMap<(i8, StrBytes), usize> = BTreeMap::new();
     for one in &requested {
         *times.entry((one.kind, one.name.clone())).or_default() += 1;
@@ -157,15 +161,15 @@ fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine) -> Plan 
         let planned = if times[&(requested.kind, requested.name.clone())] > 1 {
             Err((E::InvalidRequest, "Each resource must appear at most once.".to_owned()))
         } else {
-            changes(&requested, machine)
+            changes(&requested, machine, of_node)
         };
         (requested, planned.map_err(|(error, message)| fault(api, error, message)))
     };
     requested.into_iter().map(one).collect()
 }
 
-/// Validates one resource and returns its changes.
-fn changes(requested: &ResourceParams, machine: &Machine) -> Result<Vec<ConfigChange>, (E, String)> {
+/// Validates one resource and returns its changes. `of_node` holds this node's own settings.
+fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> Result<Vec<ConfigChange>, (E, String)> {
     let name = requested.name.as_str();
     let (resource, given) = match requested.kind {
         TOPIC => {
@@ -187,16 +191,21 @@ fn changes(requested: &ResourceParams, machine: &Machine) -> Result<Vec<ConfigCh
         }
         other => return Err((E::InvalidRequest, format!("Unsupported resource type: {other}"))),
     };
-    let wanted = wanted(requested, &given)?;
+    let mut wanted = wanted(requested, &given)?;
     if wanted.len() > TOPIC_CONFIGS_MAX {
         return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
     }
-    for (name, value) in wanted.iter().filter(|(name, value)| given.get(*name) != Some(value)) {
-        check(requested.kind, name, value)?;
+    let is_upgraded = machine.feature_level() >= FeatureLevel::RESTARTS;
+    for (name, value) in wanted.iter_mut().filter(|(name, value)| given.get(*name) != Some(value)) {
+        *value = match requested.kind {
+            TOPIC => read_topic_config(name, value).map_err(|message| (E::InvalidConfig, message))?,
+            _ => cluster::read(name, value, is_upgraded).map_err(|message| (E::InvalidRequest, message))?,
+        };
     }
-    if requested.kind == TOPIC {
-        let together = wanted.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        check_together(together).map_err(|message| (E::InvalidConfig, message))?;
+    match requested.kind {
+        TOPIC => check_together(pairs(&wanted)).map_err(|message| (E::InvalidConfig, message))?,
+        _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
+            .map_err(|error| (E::InvalidRequest, error.to_string()))?,
     }
     let names: BTreeSet<&String> = given.keys().chain(wanted.keys()).collect();
     let changed = names.into_iter().filter(|name| given.get(*name) != wanted.get(*name));
@@ -208,25 +217,22 @@ fn changes(requested: &ResourceParams, machine: &Machine) -> Result<Vec<ConfigCh
     Ok(changed.map(change).collect())
 }
 
-fn check(kind: i8, name: &str, value: &str) -> Result<(), (E, String)> {
-    if kind == TOPIC {
-        return check_topic_config(name, value).map_err(|message| (E::InvalidConfig, message));
-    }
-    match broker_setting(name).filter(|setting| DYNAMIC.contains(&setting.name)) {
-        Some(setting) => setting.check(value).map_err(|message| (E::InvalidRequest, message)),
-        None => Err((E::InvalidRequest, format!("Cannot update these configs dynamically: [{name}]"))),
-    }
+fn pairs(values: &Values) -> impl Iterator<Item = (&str, &str)> {
+    values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
 /// Returns the resource's settings after the operations.
-fn wanted(
-    requested: &ResourceParams,
-    given: &BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, (E, String)> {
+fn wanted(requested: &ResourceParams, given: &Values) -> Result<Values, (E, String)> {
     let mut wanted = if requested.replaces { BTreeMap::new() } else { given.clone() };
     let mut seen = BTreeSet::new();
     for (name, operation, value) in &requested.operations {
-        if !seen.insert(name) {
+        let text = value.as_deref().unwrap_or_default();
+        let (name, text) = &match requested.kind {
+            TOPIC => (topic_config_name(name), text.to_owned()),
+            _ => names::renamed(BROKER_NAMES, name, text),
+        };
+        let value = value.as_ref().map(|_| text);
+        if !seen.insert(name.clone()) {
             return Err((E::InvalidRequest, "Error due to duplicate config keys".to_owned()));
         }
         if *operation == DELETE {
@@ -247,8 +253,10 @@ fn wanted(
 }
 
 /// Returns a list setting with the items of `value` appended or removed.
-fn listed(name: &str, append: bool, value: &str, given: &BTreeMap<String, String>) -> Result<String, (E, String)> {
-    let Some(setting) = topic_setting(name).filter(|setting| setting.kind == SettingType::List) else {
+fn listed(name: &str, append: bool, value: &str, given: &Values) -> Result<String, (E, String)> {
+    let Some(setting) =
+        topic_setting(name).or(broker_setting(name)).filter(|setting| setting.kind == SettingType::List)
+    else {
         let what = if append { "APPEND" } else { "SUBTRACT" };
         return Err((E::InvalidConfig, format!("Can't {what} to key {name} because its type is not LIST.")));
     };
@@ -283,7 +291,7 @@ mod tests {
     fn changed(requested: ResourceParams) -> Result<Vec<String>, i16> {
         let given = [("retention.ms", "5"), ("cleanup.policy", "compact"), ("redpanda.x", "1")];
         let machine = sample::machine(&[("a", 1, &given)]);
-        let (_, planned) = plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine).remove(0);
+        let (_, planned) = plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine, &Values::new()).remove(0);
         let one = |change: ConfigChange| match change.value {
             Some(value) => format!("{}={value}", change.name),
             None => change.name,
@@ -336,7 +344,8 @@ mod tests {
         assert_eq!(refused(TOPIC, "nobody", "retention.ms"), 3);
         assert_eq!(refused(TOPIC, "not allowed", "retention.ms"), 17);
         assert_eq!(refused(BROKER, "1", "log.retention.ms"), 42);
-        assert_eq!(refused(BROKER, "", "num.partitions"), 42);
+        assert_eq!(refused(BROKER, "", "num.partitions"), 42, "at feature level 0");
+        assert_eq!(refused(BROKER, "", "max.connections"), 42);
         assert_eq!(refused(BROKER, "", "no.such.setting"), 42);
         assert_eq!(refused(8, "1", "kafka"), 42);
         assert_eq!(
@@ -346,7 +355,7 @@ mod tests {
         let brokers = changed(params(BROKER, "", false, &[("log.retention.ms", SET, Some("1"))]));
         assert_eq!(brokers, Ok(vec!["log.retention.ms=1".into()]));
         let twice = (0..2).map(|_| params(TOPIC, "a", false, &[("retention.ms", SET, Some("1"))])).collect();
-        let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]));
+        let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]), &Values::new());
         assert!(plan.iter().all(|(_, planned)| planned.as_ref().is_err_and(|fault| fault.code == 42)));
     }
 }

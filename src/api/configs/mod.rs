@@ -66,7 +66,7 @@ pub fn topic_values<'a>(
         let mut synonyms = Vec::new();
         synonyms.extend(own.clone().map(|value| (setting.name.to_owned(), Some(value), DYNAMIC_TOPIC)));
         let mut value = own.map(|value| (value, DYNAMIC_TOPIC));
-        for &(name, unit) in broker_names(setting) {
+        for (name, unit) in broker_names(setting) {
             for (reported, source) in of_brokers(name) {
                 value = value.or_else(|| Some((in_units(&reported, unit), source)));
                 synonyms.push((name.to_owned(), Some(reported), source));
@@ -86,18 +86,18 @@ pub fn topic_values<'a>(
         setting: None,
         synonyms: vec![(name.clone(), Some(value.clone()), DYNAMIC_TOPIC)],
     });
-    TOPIC_SETTINGS.iter().map(one).chain(unknown)
+    // Kafka 3's settings have no default, and are listed only where they are in use.
+    TOPIC_SETTINGS.iter().map(one).filter(|value| value.value.is_some()).chain(unknown)
 }
 
 /// Returns the broker settings that a topic setting inherits, finest unit first, each with its conversion factor.
-fn broker_names(setting: &Setting) -> &'static [(&'static str, i64)] {
+fn broker_names(setting: &Setting) -> Vec<(&'static str, i64)> {
     match setting.name {
         "retention.ms" => {
-            &[("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
+            vec![("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
         }
-        "retention.bytes" => &[("log.retention.bytes", 1)],
-        "max.message.bytes" => &[("message.max.bytes", 1)],
-        _ => &[],
+        "segment.ms" => vec![("log.roll.ms", 1), ("log.roll.hours", 3_600_000)],
+        _ => setting.broker_name.map(|name| (name, 1)).into_iter().collect(),
     }
 }
 
@@ -336,7 +336,7 @@ mod tests {
             assert_eq!(message_bytes.config_source, DEFAULT);
             assert_eq!(message_bytes.synonyms[0].name.as_str(), "message.max.bytes");
             assert_eq!(value(result, "redpanda.remote.read").value, Some(text("true")));
-            assert_eq!(result.configs.len(), TOPIC_SETTINGS.len() + 1);
+            assert_eq!(result.configs.len(), TOPIC_SETTINGS.iter().filter(|of| of.default.is_some()).count() + 1);
             assert!(!message_bytes.read_only && !message_bytes.is_sensitive);
             assert_eq!(message_bytes.config_type, if version >= 3 { 3 } else { 0 });
             let documentation = message_bytes.documentation.as_ref().map_or("", |text| text.as_str());
@@ -401,7 +401,10 @@ mod tests {
         let some = resource(TOPIC, "a").with_configuration_keys(keys(&["segment.bytes", "no.such.setting"]));
         let all = resource(TOPIC, "a").with_configuration_keys(keys(&[]));
         assert_eq!(ask(vec![some], 4).results[0].configs.len(), 1);
-        assert_eq!(ask(vec![all], 4).results[0].configs.len(), TOPIC_SETTINGS.len() + 1);
+        assert_eq!(
+            ask(vec![all], 4).results[0].configs.len(),
+            TOPIC_SETTINGS.iter().filter(|of| of.default.is_some()).count() + 1
+        );
     }
 
     #[test]

@@ -239,6 +239,8 @@ fn validate_batches(
                 })
                 .and_then(|(to, topic)| {
                     let batch = params.validate(&topic.settings, partition.records.clone())?;
+                    batch_id = BatchId::of(&batch);
+                    topic.check_replicas(call.api, request.acks)?;
                     let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;
                     let of = dedupe::of(call, transactional_id, (to, &topic.settings), &batch)?;
                     Ok((to, batch, of))
@@ -246,7 +248,6 @@ fn validate_batches(
                 .map(|(to, batch, of)| {
                     keys.extend(of.map(|of| (batches.len(), of)));
                     let size = (batch.size_bytes(), batch.record_count());
-                    batch_id = BatchId::of(&batch);
                     batches.push((to, batch));
                     size
                 });
@@ -304,7 +305,13 @@ fn respond(
             .with_log_append_time_ms(-1)
             .with_log_start_offset(-1);
         match part.verdict {
-            Err(rejected) => refuse(response, rejected),
+            Err(rejected) => {
+                if rejected.error == E::NotEnoughReplicas {
+                    // Only notes the refusal, for the batches behind this one.
+                    let _ = gaps.adjust::<()>(topic, part.index, part.batch_id, Err(errors::ASK_AGAIN));
+                }
+                refuse(response, rejected)
+            }
             Ok((bytes, records)) => match gaps.adjust(
                 topic,
                 part.index,

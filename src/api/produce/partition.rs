@@ -10,7 +10,6 @@ use super::validate::Rejected;
 use super::{compacted, recompress};
 use crate::api::Api;
 use crate::api::metrics::{self, TopicMetrics};
-use crate::config::limits::ENTRY_BYTES_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::codec::CodecChoice;
@@ -39,6 +38,7 @@ pub(super) struct TopicInfo {
 impl TopicInfo {
     pub fn of(api: &Api, machine: &Machine, topic: &Topic) -> Self {
         let max_message_bytes = topic.message_bytes_max(machine.configs(), api.settings.message_max_bytes);
+        let max_message_bytes = max_message_bytes.min(machine.batch_bytes_max() as u32);
         Self {
             id: topic.id,
             partitions: topic.partitions.len(),
@@ -73,6 +73,21 @@ impl TopicInfo {
         batches.map(|batch| weight(&batch) * batch.size_bytes()).sum()
     }
 
+    /// Checks `min.insync.replicas`. As in Kafka, it applies only to `acks=all`.
+    ///
+    /// # Errors
+    /// NOT_ENOUGH_REPLICAS, which clients retry.
+    pub fn check_replicas(&self, api: &Api, acks: i16) -> Result<(), Rejected> {
+        let wanted = self.settings.min_insync_replicas as usize;
+        let Some(in_sync) = (acks == -1 && wanted > 1).then(|| api.log.in_sync_below(wanted)).flatten() else {
+            return Ok(());
+        };
+        Err(Rejected::new(
+            E::NotEnoughReplicas,
+            format!("{in_sync} nodes are in sync; min.insync.replicas is {wanted}"),
+        ))
+    }
+
     /// Validates the records of a batch whose header is valid, and returns the batch as it is to be stored.
     ///
     /// # Errors
@@ -91,7 +106,7 @@ impl TopicInfo {
             false => records::check_header(&batch, &self.settings, now_ms)?,
         };
         if let Some(how) = self.compression {
-            batch = recompress::recompress(batch, how, self.settings.max_message_bytes.min(ENTRY_BYTES_MAX as u32))?;
+            batch = recompress::recompress(batch, how, self.settings.max_message_bytes)?;
         }
         if let Some(name) = &self.compacted {
             compacted::check_keys(name, to.partition, &batch, &mut budget.record_errors)?;

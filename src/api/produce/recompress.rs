@@ -20,7 +20,7 @@ pub(super) fn recompress(batch: RecordBatch, how: CodecChoice, bytes_max: u32) -
     }
     let invalid = |error: std::io::Error| Rejected::new(E::InvalidRecord, error.to_string());
     let too_large = |what: &str| Rejected::new(E::MessageTooLarge, format!("the batch {what}"));
-    let records = unpacked_whole(&batch, REPACKED_UNPACKED_BYTES_MAX).map_err(invalid)?;
+    let records = unpacked_whole(&batch, REPACKED_UNPACKED_BYTES_MAX.max(bytes_max as usize)).map_err(invalid)?;
     let records = records.ok_or_else(|| too_large("is too large to recompress once it is decompressed"))?;
     let batch = batch.repacked(how.codec, &packed(how, &records).map_err(invalid)?);
     if batch.size_bytes() > bytes_max as usize {
@@ -65,7 +65,8 @@ mod tests {
         let refused = |kind| recompress(packed.clone(), compression(kind), 1_000).err().map(|rejected| rejected.error);
         assert_eq!([refused("uncompressed"), refused("zstd")], [Some(E::MessageTooLarge), None]);
         let bomb = batch(0, 1, &[(None, Some(&"x".repeat(REPACKED_UNPACKED_BYTES_MAX)))]);
-        assert_eq!(recompress(bomb, compression("zstd"), u32::MAX).err().map(|of| of.error), Some(E::MessageTooLarge));
+        let error = |bytes_max| recompress(bomb.clone(), compression("zstd"), bytes_max).err().map(|of| of.error);
+        assert_eq!([error(100_000), error(u32::MAX)], [Some(E::MessageTooLarge), None]);
     }
 
     #[test]

@@ -174,7 +174,7 @@ fn how_far_off_times_may_be_is_still_known_after_a_checkpoint() {
 }
 
 #[test]
-fn the_cap_of_an_entry_is_told_beside_the_greatest_batch() {
+fn the_limit_of_feature_level_0_is_documented_with_the_greatest_batch() {
     let told = topic_setting("max.message.bytes").expect("a known setting").documentation;
     assert!(told.contains(&format!("above {} MiB", ENTRY_BYTES_MAX >> 20)), "{told}");
 }

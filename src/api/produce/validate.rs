@@ -3,7 +3,6 @@
 use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError as E;
 
-use crate::config::limits::ENTRY_BYTES_MAX;
 use crate::types::record_batch::{BatchFault, HEADER_BYTES};
 use crate::types::settings::TopicSettings;
 use crate::types::{ProducerIdAndEpoch, RecordBatch};
@@ -41,11 +40,9 @@ impl ProduceParams<'_> {
     pub fn validate(&self, settings: &TopicSettings, records: Option<Bytes>) -> Result<RecordBatch, Rejected> {
         let bytes = records.unwrap_or_default();
         self.check_framing(&bytes)?;
-        if bytes.len() > (settings.max_message_bytes as usize).min(ENTRY_BYTES_MAX) {
-            let message = format!(
-                "the batch of {} bytes is larger than max.message.bytes or than an entry of the log",
-                bytes.len()
-            );
+        if bytes.len() > settings.max_message_bytes as usize {
+            let (size, limit) = (bytes.len(), settings.max_message_bytes);
+            let message = format!("the batch has {size} bytes, and the topic takes {limit} (max.message.bytes)");
             return Err(Rejected::new(E::MessageTooLarge, message));
         }
         let batch = RecordBatch::check(bytes).map_err(|fault| match fault {

@@ -152,12 +152,13 @@ pub(in crate::api) fn call(
 /// Returns how many partitions a request asks to create or to delete.
 fn mutations(api: &Api, key: ApiKey, frame: &Frame) -> Option<usize> {
     let (mut body, version) = (frame.body()?, frame.version);
-    let topics = api.log.read(|machine| machine.topics().clone());
+    let (topics, usual) =
+        api.log.read(|machine| (machine.topics().clone(), api.settings.partitions(machine.configs())));
     let size = |topic: TopicRef<'_>| match topic {
         TopicRef::Name(name) => topics.named(name).map(|topic| topic.partitions.len()),
         TopicRef::Id(id) => topics.get(id).map(|topic| topic.partitions.len()),
     };
-    let count = |given: i32| usize::try_from(given).unwrap_or(api.settings.default_partitions.unsigned_abs() as usize);
+    let count = |given: i32| usize::try_from(given).unwrap_or(usual.unsigned_abs() as usize);
     Some(match key {
         ApiKey::CreateTopics => {
             let request = CreateTopicsRequest::decode(&mut body, version).ok().filter(|of| !of.validate_only)?;

@@ -39,7 +39,7 @@ use crate::leader::request::{Request, Response};
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::PARTITIONS_MAX;
-use crate::types::settings::{check_together, check_topic_config};
+use crate::types::settings::{check_together, read_topic_config, topic_config_name};
 use crate::types::{Refusal, TopicId};
 use folders::NewFolders;
 
@@ -163,21 +163,21 @@ fn plan_one(
     }
     let partitions = match assigned_partitions(topic, members) {
         Some(assigned) => assigned?,
-        None => counted_partitions(topic, settings.default_partitions, members.len())?,
+        None => counted_partitions(topic, settings.partitions(machine.configs()), members.len())?,
     };
     if topic.configs.len() > TOPIC_CONFIGS_MAX {
         return refuse(E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings."));
     }
     let mut configs = Vec::new();
     for config in &topic.configs {
-        let name = config.name.to_string();
+        let name = topic_config_name(&config.name);
         let Some(value) = config.value.as_ref().map(ToString::to_string) else {
             return refuse(E::InvalidConfig, format!("Null value not supported for topic configs: {name}"));
         };
-        if let Err(message) = check_topic_config(&name, &value) {
-            return refuse(E::InvalidConfig, message);
+        match read_topic_config(&name, &value) {
+            Ok(value) => configs.push((name, value)),
+            Err(message) => return refuse(E::InvalidConfig, message),
         }
-        configs.push((name, value));
     }
     if let Err(message) = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str()))) {
         return refuse(E::InvalidConfig, message);
@@ -358,7 +358,16 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteTopicsRequest = call.decode("DeleteTopics")?;
     let version = call.version;
     let not_leader = call.elsewhere();
-    let mut deletions = call.api.log.read(|machine| deletions(&request, machine, version));
+    let (mut deletions, configs) =
+        call.api.log.read(|machine| (deletions(&request, machine, version), machine.configs().clone()));
+    for one in deletions.iter_mut().filter(|one| one.result.is_ok()) {
+        let name = one.name.as_ref().map_or("", |name| name.as_str());
+        if let Some(reason) = call.api.settings.forbids_deleting(&configs, name) {
+            // Versions before 3 do not know TOPIC_DELETION_DISABLED.
+            let error = if version < 3 { E::InvalidRequest } else { E::TopicDeletionDisabled };
+            one.result = Err(fault(ApiKey::DeleteTopics, error, reason));
+        }
+    }
     if let Some(refusal) = not_leader {
         let code = errors::code(refusal, ApiKey::DeleteTopics, version, call.caller);
         for one in &mut deletions {

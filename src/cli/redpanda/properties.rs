@@ -1,25 +1,31 @@
 //! Redpanda's properties, from `redpanda.yaml`, `.bootstrap.yaml` and `--set redpanda.NAME=VALUE`.
 //!
-//! Those about security and listeners are translated. One that asks for a protection that Katomic cannot give stops
-//! the start. The others are translated if they have an equivalent, and otherwise listed in a warning.
+//! Those about security, listeners and the node's identity are translated here. One that asks for a protection that
+//! Katomic cannot give stops the start. The others are passed on as settings (`types::settings::names`).
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::{SETTINGS, is_about_security};
 use crate::config::security::UNNAMED;
-use crate::config::{Choices, ConfigError, SettingValue, boolean};
+use crate::config::settings::Settings;
+use crate::config::{Choices, ConfigError, SettingValue, boolean, file};
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Parts of names that decide which data is kept. Such a property stops the start if it is unknown.
+const ABOUT_DATA: [&str; 6] = ["retention", "cleanup", "compact", "tombstone", "delete", "segment"];
 /// Makes every client anonymous, whatever its certificate says.
 const NO_IDENTITY: &str = "RULE:.*/ANONYMOUS/";
 
 /// The properties by name, without `redpanda.`. A later source replaces an earlier one's value.
 #[derive(Debug, Default)]
 pub(in crate::cli) struct Properties(Map<String, Value>);
+
+/// Parses YAML. Only `true` and `false` are booleans, so that a user or topic may be named `no` or `y`.
+fn parse(yaml: &str) -> Result<Value, serde_saphyr::Error> {
+    serde_saphyr::from_str_with_options(yaml, serde_saphyr::options! { strict_booleans: true })
+}
 
 /// Returns the items of a list. A single value counts as a list of one.
 fn items(value: Value) -> Vec<Value> {
@@ -45,7 +51,13 @@ fn unsupported(name: &str) -> ConfigError {
 }
 
 fn is_off(value: &Value) -> bool {
-    value.is_null() || super::OFF_VALUES.contains(&text(value).as_str())
+    Meaning::Security.accepts(&text(value)).is_ok()
+}
+
+fn endpoint_address(endpoint: &Value) -> Option<String> {
+    let (host, port) = (text(&endpoint["address"]), text(&endpoint["port"]));
+    let host = if host.contains(':') { format!("[{host}]") } else { host };
+    (!host.is_empty() && !port.is_empty()).then(|| format!("{host}:{port}"))
 }
 
 fn listener_name(endpoint: &Value) -> String {
@@ -56,15 +68,12 @@ impl Properties {
     /// Adds the properties of a file, if it exists. `redpanda.yaml` has them in a section.
     pub fn read(&mut self, path: &Path) -> Result<(), ConfigError> {
         let failed = |reason: String| ConfigError::File { path: path.into(), reason };
-        let mut yaml = String::new();
-        match std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut yaml)) {
+        let yaml = match file::read_text(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(failed(error.to_string())),
-            Ok(bytes) if bytes as u64 == FILE_BYTES_MAX => return Err(failed("larger than 1 MiB".to_owned())),
-            Ok(_) => {}
-        }
+            read => read.map_err(|error| failed(error.to_string()))?,
+        };
         // The parser's message quotes lines of the file, which may hold secrets.
-        let parsed = serde_saphyr::from_str::<Value>(yaml.trim_start_matches('\u{feff}')).map_err(|error| {
+        let parsed = parse(&yaml).map_err(|error| {
             failed(format!(
                 "not valid YAML{}",
                 error.location().map_or(String::new(), |at| format!(" in line {}", at.line()))
@@ -96,11 +105,11 @@ impl Properties {
                 _ => return Err(unsupported(name)),
             };
         }
-        *place = serde_saphyr::from_str(yaml).unwrap_or_else(|_| Value::from(yaml));
+        *place = parse(yaml).unwrap_or_else(|_| Value::from(yaml));
         Ok(())
     }
 
-    /// Translates the properties. Also returns the names of those that have no effect.
+    /// Translates the properties. Also returns the unknown ones, which Redpanda would skip with a warning too.
     pub fn translate(self) -> Result<(Choices, Vec<String>), ConfigError> {
         let mut to = Translation { from: self.0, set: BTreeMap::new() };
         let kafka_addr = to.addresses("kafka_api", true);
@@ -114,20 +123,20 @@ impl Properties {
         for name in ["admin", "rpc_server", "advertised_kafka_api", "advertised_rpc_api"] {
             to.take(name);
         }
-        let limits = [
-            ("kafka_connections_max", "max.connections"),
-            ("kafka_connections_max_per_ip", "max.connections.per.ip"),
-            ("kafka_connection_rate_limit", "max.connection.creation.rate"),
-        ];
-        for (there, here) in SETTINGS.iter().chain(&limits) {
-            let value = text(&to.take(there));
-            to.put(here, value);
-        }
-        if let Some((name, _)) = to.from.iter().find(|(name, value)| is_about_security(name) && !is_off(value)) {
-            return Err(unsupported(name));
+        to.identity(&mut choices)?;
+        let mut unknown = Vec::new();
+        for (name, value) in std::mem::take(&mut to.from) {
+            let name = names::normalized(&name);
+            let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
+            if is_known || ABOUT_DATA.iter().any(|word| name.contains(word)) {
+                let list = value.as_array().map(|items| items.iter().map(text).collect::<Vec<_>>().join(","));
+                to.set.insert(name, list.unwrap_or_else(|| if value.is_null() { "null".into() } else { text(&value) }));
+            } else {
+                unknown.push(name);
+            }
         }
         choices.set = to.set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
-        Ok((choices, to.from.into_iter().map(|(name, _)| name).collect()))
+        Ok((choices, unknown))
     }
 }
 
@@ -150,14 +159,27 @@ impl Translation {
         self.set.extend(Some(value.into()).filter(|value| !value.is_empty()).map(|value| (key.to_owned(), value)));
     }
 
+    /// Translates the node's id, rack, directory and seeds.
+    fn identity(&mut self, choices: &mut Choices) -> Result<(), ConfigError> {
+        let mut take = |name| Some(text(&self.take(name))).filter(|value| !value.is_empty());
+        let parse = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
+        choices.node_id = take("node_id").map(parse).transpose()?;
+        (choices.rack, choices.data_dir) = (take("rack"), take("data_directory").map(Into::into));
+        // A seed is written with or without the level `host`.
+        let seed = |seed: Value| endpoint_address(seed.get("host").unwrap_or(&seed)).or(seed.as_str().map(Into::into));
+        let seeds: Option<Vec<String>> = items(self.take("seed_servers")).into_iter().map(seed).collect();
+        let seeds = seeds.ok_or_else(|| ConfigError::bad("seed_servers", "…", "a list of addresses with ports"))?;
+        choices.seeds = (!seeds.is_empty()).then(|| seeds.join(","));
+        Ok(())
+    }
+
     /// Returns the endpoints of a property as a flag's value.
     fn addresses(&self, name: &str, are_named: bool) -> Option<String> {
         let endpoints = items(self.from.get(name)?.clone());
         let address = |endpoint: &Value| {
-            let (name, host, port) = (text(&endpoint["name"]), text(&endpoint["address"]), text(&endpoint["port"]));
+            let name = text(&endpoint["name"]);
             let scheme = if are_named && !name.is_empty() { format!("{name}://") } else { String::new() };
-            let host = if host.contains(':') { format!("[{host}]") } else { host };
-            (!host.is_empty() && !port.is_empty()).then(|| format!("{scheme}{host}:{port}"))
+            Some(scheme + &endpoint_address(endpoint)?)
         };
         let all: Option<Vec<String>> =
             endpoints.iter().take(if are_named { usize::MAX } else { 1 }).map(address).collect();

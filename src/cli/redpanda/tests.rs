@@ -67,7 +67,7 @@ fn one_string_with_the_program_and_the_command_in_it() {
     let config = config.expect("valid");
     assert_eq!((config.node_id, config.settings.auto_create_topics_enable), (3, false));
     assert_eq!(listeners(&config)[1], "OUTSIDE 0.0.0.0:9092 localhost:9092");
-    let left_out = "--smp --memory --reserve-memory --overprovisioned redpanda.cloud_storage_secret_key";
+    let left_out = "--smp --memory --reserve-memory --overprovisioned";
     assert_eq!(ignored, left_out);
 }
 
@@ -89,7 +89,7 @@ fn an_address_without_a_port_and_seeds_that_are_the_node_itself() {
     let config = config.expect("valid");
     assert_eq!(config.listeners[0].advertised.to_string(), "10.0.0.7:0", "the port that is listened on");
     assert_eq!(config.seeds[0].to_string(), "redpanda-1:33145");
-    assert!(ignored.starts_with("--overprovisioned redpanda.empty_seed_starts_cluster --smp"), "{ignored}");
+    assert!(ignored.starts_with("--overprovisioned --smp"), "{ignored}");
 }
 
 #[test]
@@ -115,14 +115,39 @@ fn who_asks_for_a_closed_door_does_not_get_an_open_one() {
         ("redpanda.enable_sasl=maybe", "true or false"),
         ("redpanda.sasl_kerberos_keytab=/k", "sasl_kerberos_keytab"),
         ("redpanda.audit_enabled=true", "audit_enabled"),
-        ("redpanda.data_directory=/d", "no such setting"),
+        ("redpanda.log_retention_m=-1", "did you mean log_retention_ms?"),
+        ("redpanda.iceberg_enabled=true", "Iceberg"),
+        ("redpanda.empty_seed_starts_cluster=false", "seeds"),
     ] {
         let error = run(&["redpanda", "start", "--set", setting]).0.expect_err(setting).to_string();
         assert!(error.contains(named), "{error}");
     }
-    let (config, ignored) = run(&["redpanda", "start", "--set", "redpanda.enable_sasl=false"]);
-    assert!(config.is_ok());
-    assert_eq!(ignored, "redpanda.enable_sasl");
+    let config = run(&["redpanda", "start", "--set", "redpanda.enable_sasl=false"]).0.unwrap();
+    assert!(!Security::of(&config).unwrap().is_on());
+}
+
+#[test]
+fn flags_may_repeat_and_a_setting_may_be_several_words() {
+    let (config, ignored) = run(&[
+        "redpanda start --mode prod --seeds a --seeds b:1 --advertise-rpc-addr a",
+        "--kafka-addr in://a:1 --kafka-addr out://a:2 --set redpanda.delete_retention_ms -1",
+        "--set redpanda.kafka_nodelete_topics=[x, y] --set=redpanda.data_directory=/d --set rpk.tune_cpu=true",
+    ]);
+    let config = config.expect("valid");
+    assert_eq!((config.seeds.len(), config.listeners.len(), config.settings.retention_ms()), (2, 2, -1));
+    assert_eq!((config.settings.delete_topic_protected.as_str(), config.data_dir.to_str()), ("x,y", Some("/d")));
+    assert_eq!(ignored, "rpk.tune_cpu");
+}
+
+#[test]
+fn the_identity_and_the_seeds_of_redpandas_file_are_followed() {
+    let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+    let yaml = "redpanda:\n  node_id: 2\n  rack: r\n  data_directory: /d\n  retention_bytes:\n  seed_servers:\n    \
+                - host: {address: a, port: 1}\n    - {address: b, port: 2}\nschema_registry: {}\nrpk: {}\n";
+    std::fs::write(file.path(), yaml).unwrap();
+    let config = run(&["start", "--config", file.path().to_str().unwrap()]).0.expect("valid");
+    assert_eq!((config.node_id, config.rack.as_deref(), config.data_dir.to_str()), (2, Some("r"), Some("/d")));
+    assert_eq!(config.seeds.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:1", "b:2"]);
 }
 
 #[test]

@@ -54,6 +54,11 @@ pub(super) const OF_NODE: &[&str] = &[
 pub struct Given(BTreeMap<String, String>);
 
 impl Given {
+    /// Returns the names of the security settings, without those for single listeners.
+    pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+        OF_LISTENERS.iter().chain(OF_NODE).copied()
+    }
+
     /// Stores a setting. Returns false if the key is not that of a security setting.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> bool {
         let key = key.to_ascii_lowercase();

@@ -38,7 +38,7 @@ fn a_setting_that_would_protect_nothing_stops_the_start() {
         ("ssl.keystore.location=a.pem", "ssl.keystore.location"),
         ("sasl.enabled.mechanisms=PLAIN", "sasl.enabled.mechanisms"),
         ("katomic.acl.audit=true", "katomic.acl.audit"),
-        ("ssl.keystore.password=secret", "no such setting"),
+        ("ssl.keystore.password=secret", "no such security setting"),
         ("listener.security.protocol.map=inside:SASL_PLAINTEXT", "includes the listener outside"),
         ("listener.security.protocol.map=PLAINTEXT,outsde:SASL_PLAINTEXT", "not outsde"),
         ("listener.security.protocol.map=SSL", "ssl.keystore.location"),

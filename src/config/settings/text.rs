@@ -3,20 +3,26 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use super::other_names::topic_default_names;
 use super::{Settings, TABLE};
 use crate::config::{ConfigError, boolean};
+use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::settings::whole_number;
 use Place::{Flag, Int, Long, OneOf, Text, Unset};
 
 impl Settings {
-    /// Changes one setting.
+    /// Changes one setting, by Katomic's, Kafka's or Redpanda's name. Units, letter case and spaces are forgiven.
     ///
     /// # Errors
     /// If there is no such setting or the value is not of its type or range.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        if self.security.set(key, value) {
+        let key = key.trim().strip_prefix("redpanda.").unwrap_or(key);
+        let (key, value) = &names::renamed(BROKER_NAMES, key, value);
+        if (Self::is_reset(key, value) && Self::is_known(key)) || self.security.set(key, value) {
             return Ok(());
         }
-        match self.place(key).ok_or_else(|| ConfigError::UnknownKey { key: key.into() })? {
+        let Some(place) = self.place(key) else { return self.set_other(key, value) };
+        match place {
             Flag(place) => {
                 *place = boolean::parse(value).ok_or_else(|| ConfigError::bad(key, value, "true or false"))?
             }
@@ -29,7 +35,7 @@ impl Settings {
                 return Err(ConfigError::bad(key, value, &expected));
             }
             OneOf(place, values) => {
-                let known = values.iter().find(|known| **known == value);
+                let known = values.iter().find(|known| known.eq_ignore_ascii_case(value.trim()));
                 *place = known.ok_or_else(|| ConfigError::bad(key, value, &values.join(" or ")))?;
             }
         }
@@ -39,7 +45,8 @@ impl Settings {
     /// Returns one setting as text, or `None` if the name is unknown or the setting has no value.
     pub fn get(&self, key: &str) -> Option<String> {
         let mut copy = self.clone();
-        Some(match copy.place(key)? {
+        let Some(place) = copy.place(key) else { return self.others.topic_defaults.get(key).cloned() };
+        Some(match place {
             Flag(place) => place.to_string(),
             Int(place, _) => place.to_string(),
             Long(place, _) => place.to_string(),
@@ -51,12 +58,12 @@ impl Settings {
 
     /// Returns all settings that have a value, as text.
     pub fn all(&self) -> BTreeMap<String, String> {
-        TABLE.iter().filter_map(|(name, _)| Some(((*name).to_owned(), self.get(name)?))).collect()
+        Self::names().filter_map(|name| Some((name.to_owned(), self.get(name)?))).collect()
     }
 
     /// Returns the names of all settings, including those without a value.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        TABLE.iter().map(|(name, _)| *name)
+        TABLE.iter().map(|(name, _)| *name).chain(topic_default_names())
     }
 
     pub(super) fn place(&mut self, key: &str) -> Option<Place<'_>> {
@@ -79,8 +86,8 @@ pub(super) enum Place<'a> {
 
 fn integer(key: &str, value: &str, range: RangeInclusive<i64>) -> Result<i64, ConfigError> {
     let expected = || format!("a whole number from {} to {}", range.start(), range.end());
-    match value.parse() {
-        Ok(number) if range.contains(&number) => Ok(number),
+    match whole_number(key, value) {
+        Some(number) if range.contains(&number) => Ok(number),
         _ => Err(ConfigError::bad(key, value, &expected())),
     }
 }

@@ -26,7 +26,7 @@ struct Thresholds {
 
 /// Returns a topic's config value, or its default. Values were validated when they were set.
 fn setting<T: std::str::FromStr>(topic: &Topic, name: &str) -> Option<T> {
-    let given = topic.configs.get(name).and_then(|value| value.trim().parse().ok());
+    let given = topic.config(name).and_then(|value| value.trim().parse().ok());
     given.or_else(|| topic_setting(name)?.default?.parse().ok())
 }
 

@@ -19,7 +19,7 @@ mod admin;
 mod classic;
 mod clients;
 pub mod consumer;
-pub(super) mod consumer_protocol;
+pub(crate) mod consumer_protocol;
 pub(super) mod offsets;
 mod stored;
 mod stored_member;

@@ -69,9 +69,8 @@ pub(super) fn check_size(
     if usize::try_from(at.partition).map_or(true, |number| number >= topic.partitions.len()) {
         return Err(Refusal::UnknownTopicOrPartition);
     }
-    // A batch cannot be split across entries, so the entry size limit applies whatever the topic allows.
     let most = topic.message_bytes_max(machine.configs(), node_max) as usize;
-    if batch.size_bytes() > most.min(limits::ENTRY_BYTES_MAX) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
+    if batch.size_bytes() > most.min(machine.batch_bytes_max()) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
 }
 
 impl Leader {

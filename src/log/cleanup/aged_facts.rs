@@ -28,7 +28,7 @@ pub(super) async fn for_compaction(
     sequencer: &Sequencer,
     partitions: &[TopicPartition],
 ) -> Vec<PartitionFacts> {
-    let lag_ms = |topic: &Topic| topic.configs.get("min.compaction.lag.ms")?.trim().parse().ok();
+    let lag_ms = |topic: &Topic| topic.config("min.compaction.lag.ms")?.trim().parse().ok();
     of(replica, sequencer, partitions, |_, topic| lag_ms(topic).filter(|ms| *ms > 0)).await
 }
 

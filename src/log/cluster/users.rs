@@ -1,9 +1,10 @@
-//! Changes of users that a node makes itself, for the admin API and for the first user. Any node can make them: a
-//! follower passes the change to the leader.
+//! Changes of users and cluster-wide settings that a node makes itself, for the admin API and for the first user. Any
+//! node can make them: a follower passes the change to the leader.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::entry::Node;
@@ -11,6 +12,7 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::sequencer::Sequencer;
 use crate::log::{Handling, Log};
+use crate::state::command::ConfigChange;
 use crate::state::security::SecurityChange;
 use crate::types::Refusal;
 
@@ -20,9 +22,20 @@ pub(crate) const SECURITY_NEEDS_UPGRADE: &str =
 
 const CHANGE_WITHIN: Duration = Duration::from_secs(10);
 
-async fn change_here(sequencer: &std::sync::Arc<Sequencer>, change: SecurityChange) -> Result<(), String> {
+/// A validated change, as a follower sends it to the leader.
+#[derive(Serialize, Deserialize)]
+enum Change {
+    Security(SecurityChange),
+    Configs(Vec<ConfigChange>),
+}
+
+async fn change_here(sequencer: &std::sync::Arc<Sequencer>, change: Change) -> Result<(), String> {
+    let request = match change {
+        Change::Security(change) => Request::Security(change),
+        Change::Configs(changes) => Request::AlterConfigs(changes),
+    };
     let handling = Handling { within: Some(CHANGE_WITHIN), ..Handling::default() };
-    match sequencer.submit(&Caller::this_node(), Request::Security(change), handling).await {
+    match sequencer.submit(&Caller::this_node(), request, handling).await {
         Ok(Response::Done) => Ok(()),
         Ok(Response::Refused(Refusal::PolicyViolation)) => Err(SECURITY_NEEDS_UPGRADE.to_owned()),
         Ok(Response::Refused(refusal)) => Err(refusal.to_string()),
@@ -41,6 +54,15 @@ pub(in crate::log) async fn answer(sequencer: &std::sync::Arc<Sequencer>, attach
 impl Log {
     /// Has the leader apply a validated change. After an error, the change may still take effect.
     pub(crate) async fn change_security(&self, change: SecurityChange) -> Result<(), String> {
+        self.change(Change::Security(change)).await
+    }
+
+    /// Does the same for cluster-wide settings.
+    pub(crate) async fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), String> {
+        self.change(Change::Configs(changes)).await
+    }
+
+    async fn change(&self, change: Change) -> Result<(), String> {
         let status = self.status();
         let leader = status.leader.ok_or("the cluster has no leader")?;
         if leader == status.node_id {

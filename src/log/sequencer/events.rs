@@ -102,6 +102,7 @@ impl Sequencer {
         let mut state = self.state.lock();
         state.events.retention_changed |= settings.kept() != state.leader.kept();
         state.leader.change_settings(settings);
+        state.followed = None;
     }
 
     /// Returns whether a retention setting changed since the last call.

@@ -25,9 +25,7 @@ use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::state_machine::StateMachine;
 use super::raft::types::{Completer, Proposal, TypeConfig};
-use crate::config::limits::{
-    ENTRY_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, ENTRY_REPACKED_BYTES_MAX, REQUESTS_WAITING_MAX,
-};
+use crate::config::limits::{REQUESTS_WAITING_MAX, proposal_bytes_max};
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{Action, Leader, Ticket};
 use crate::os::Instant;
@@ -38,12 +36,14 @@ use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 use in_flight::{Completion, Completions, InFlight, ProposalResult, WriteLatency};
 
 pub(super) mod aborts;
+mod cluster_settings;
 mod deadlines;
 mod disk_space;
 mod events;
 mod features;
 mod handover;
 pub mod in_flight;
+mod in_sync;
 mod queries;
 mod replies;
 
@@ -131,6 +131,7 @@ struct State {
     parked: Vec<Waiting>,
     stopping: bool,
     raise: features::Raise,
+    followed: Option<cluster_settings::Followed>,
 }
 
 impl Sequencer {
@@ -165,6 +166,7 @@ impl Sequencer {
             parked: Vec::new(),
             stopping: false,
             raise: features::Raise::default(),
+            followed: None,
         };
         Arc::new(Self {
             replica,
@@ -242,6 +244,8 @@ impl Sequencer {
     /// Applies retention to these partitions, if this node is the leader.
     pub fn retain(self: &Arc<Self>, facts: &[PartitionFacts]) {
         let mut state = self.state.lock();
+        // If the entry with the leader's defaults was lost, it is proposed again before any deletion.
+        state.followed = None;
         if !state.stopping {
             self.event(&mut state, |leader, machine, now| leader.retain(machine, now, facts));
         }
@@ -287,6 +291,7 @@ impl Sequencer {
         let handling = std::mem::take(&mut state.handling);
         self.deliver_results(state, &machine, now);
         self.start_term_if_due(state, &machine, now);
+        self.follow_cluster_settings(state, &machine, now);
         // The options apply only to this event's proposals. The calls above propose for other requests.
         state.handling = handling;
         let actions = decide(&mut state.leader, &machine, now);
@@ -375,7 +380,7 @@ impl Sequencer {
                     Action::ReplyApplied(token, response) => self.send(state, token, response),
                     Action::Propose(ticket, entry) => {
                         state.events.proposed(ticket, &entry.command, machine);
-                        if !self.propose(state, now, ticket, entry) {
+                        if !self.propose(state, machine, now, ticket, entry) {
                             state.events.ended(now.mono_ms, ticket, &ProposalResult::Discarded);
                             unsent.push(ticket);
                         }
@@ -390,10 +395,10 @@ impl Sequencer {
     }
 
     /// Sends an entry to Raft, after all earlier ones. Returns false if it was definitely not sent.
-    fn propose(&self, state: &mut State, now: Now, ticket: Ticket, entry: Entry) -> bool {
+    fn propose(&self, state: &mut State, machine: &Machine, now: Now, ticket: Ticket, entry: Entry) -> bool {
         let (Some(running), Some(term)) = (self.running.get(), state.term) else { return false };
         let proposal = Proposal::new(entry, state.handling.trail.clone());
-        if proposal.bytes() > ENTRY_BYTES_MAX + ENTRY_METADATA_BYTES_MAX + ENTRY_REPACKED_BYTES_MAX {
+        if proposal.bytes() > proposal_bytes_max(machine.batch_bytes_max()) {
             tracing::error!(bytes = proposal.bytes(), "an entry exceeds the size limit and is not proposed");
             return false;
         }

@@ -16,8 +16,8 @@ pub struct FeatureLevel(pub u16);
 impl FeatureLevel {
     /// The entry kinds that builds without feature levels can read.
     pub const INITIAL: Self = Self(0);
-    /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs and
-    /// quotas.
+    /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs,
+    /// quotas, cluster-wide defaults for topic settings, and batches above 16 MiB.
     pub const RESTARTS: Self = Self(1);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::RESTARTS;

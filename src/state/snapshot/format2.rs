@@ -51,7 +51,7 @@ struct OldTopic {
 
 impl From<OldTopic> for Topic {
     fn from(old: OldTopic) -> Self {
-        let settings = settings_of(&old.configs);
+        let settings = settings_of(&old.configs, &None);
         Self { id: old.id, name: old.name, partitions: old.partitions, configs: old.configs, settings }
     }
 }

@@ -77,7 +77,8 @@ fn what_cannot_be_read_or_is_too_much_is_refused() {
     let zeros = vec![0; MAX];
     for codec in 0..=4 {
         let large = batch_of(NOBODY, -1, false, codec, &[record(0, &zeros, &[])]);
-        assert_eq!(found(&large), Err(KeysFault::TooLarge), "codec {codec}");
+        // An uncompressed batch is read in place, so no limit applies to it.
+        assert_eq!(found(&large).err(), (codec != 0).then_some(KeysFault::TooLarge), "codec {codec}");
         assert_eq!(SentKeys::of(&large, (TOPIC, HEADER), 1, MAX + 100), Ok(None), "codec {codec}");
     }
 }

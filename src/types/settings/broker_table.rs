@@ -94,6 +94,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting("group.min.session.timeout.ms", Int, Some("6000"), Any, "Least session timeout of a member."),
     setting("katomic.checkpoint.bytes", Long, Some("1073741824"), Any, "Log between two checkpoints."),
     setting("katomic.checkpoint.interval.ms", Long, Some("60000"), Any, "Longest time between two checkpoints."),
+    setting("katomic.delete.topic.protected", String, Some(""), Any, "Topics that cannot be deleted."),
     setting(
         "katomic.disk.free.bytes.min",
         Long,
@@ -302,6 +303,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         AtLeast(0),
         "How far a record's time may lie behind the broker's.",
     ),
+    setting("log.message.timestamp.difference.max.ms", Long, None, AtLeast(0), "Kafka 3's name for both limits."),
     setting(
         "log.message.timestamp.type",
         String,
@@ -346,12 +348,12 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         AtLeast(1),
         "Age in hours at which a segment is closed, where no finer setting is given.",
     ),
-    setting("log.roll.ms", Long, None, Any, "The same in milliseconds."),
+    setting("log.roll.ms", Long, None, AtLeast(1), "Age at which a segment is closed, in milliseconds."),
     setting(
         "log.segment.bytes",
         Int,
         Some("134217728"),
-        AtLeast(1_048_576),
+        AtLeast(14),
         "Size at which a segment is closed and another begun.",
     ),
     setting(
@@ -382,7 +384,7 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Int,
         Some("1"),
         AtLeast(1),
-        "Accepted. A write is acknowledged once a majority of the nodes has it on disk.",
+        "With fewer nodes in sync, a Produce with acks=all gets NOT_ENOUGH_REPLICAS. At most all voters are needed.",
     ),
     setting("node.id", Int, None, AtLeast(0), "This node's id."),
     setting("num.partitions", Int, Some("1"), AtLeast(1), "Partitions of a topic created without a number."),

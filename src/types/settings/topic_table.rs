@@ -1,10 +1,8 @@
 //! The table of topic settings, sorted by name.
-//!
-//! It omits Kafka's settings for remote storage and share groups.
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio, Replicas};
-use super::{Setting, SettingType, Valid};
+use super::{BATCH_BYTES_MAX, Setting, SettingType, Valid};
 
 const fn setting(
     name: &'static str,
@@ -156,12 +154,20 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "Longest time a record may stay uncompacted.",
     ),
     setting(
+        "max.decompressed.message.bytes",
+        Int,
+        Some("2147483639"),
+        AtLeast(256 << 20),
+        None,
+        "Accepted. A batch that decompresses to more than 256 MiB is refused.",
+    ),
+    setting(
         "max.message.bytes",
         Int,
         Some("1048588"),
-        AtLeast(0),
+        Between(0, BATCH_BYTES_MAX as i64),
         Some("message.max.bytes"),
-        "Greatest record batch, header included. One above 16 MiB is refused, whatever is set.",
+        "Greatest record batch, header included. One above 16 MiB needs feature level 1.",
     ),
     setting(
         "message.timestamp.after.max.ms",
@@ -178,6 +184,14 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         AtLeast(0),
         Some("log.message.timestamp.before.max.ms"),
         "How far a record's time may lie behind the broker's. Of a batch, the first and the latest record count.",
+    ),
+    setting(
+        "message.timestamp.difference.max.ms",
+        Long,
+        None,
+        AtLeast(0),
+        Some("log.message.timestamp.difference.max.ms"),
+        "Kafka 3's name for both limits on a record's time. It applies where they are not set.",
     ),
     setting(
         "message.timestamp.type",
@@ -209,7 +223,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("1"),
         AtLeast(1),
         Some("min.insync.replicas"),
-        "Accepted. A write is acknowledged once a majority of the nodes has it on disk.",
+        "With fewer nodes in sync, a Produce with acks=all gets NOT_ENOUGH_REPLICAS. At most all voters are needed.",
     ),
     setting(
         "preallocate",
@@ -240,7 +254,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "segment.bytes",
         Int,
         Some("134217728"),
-        AtLeast(1_048_576),
+        AtLeast(14),
         Some("log.segment.bytes"),
         "Size at which a segment is closed and another begun.",
     ),

@@ -4,17 +4,15 @@
 //! holds the node's directory id, so a node that asks again, for example after a crash, gets the same node id.
 //!
 //! An assigned id is above those of all present and removed members. The membership forgets removed members, so every
-//! removal first raises [`NEXT_ID`] in the replicated state.
+//! removal first raises [`NEXT_NODE_ID`] in the replicated state.
 
 use super::discovery::Found;
 use super::{CHANGED_WITHIN, Changed, Membership, MembershipError, ended};
 use crate::config::address::Address;
 use crate::log::entry::Node;
 use crate::state::command::{ConfigChange, ConfigResource};
+use crate::state::configs::NEXT_NODE_ID;
 
-/// The key of the lowest id that is above those of all removed members. It is stored with the broker settings, because
-/// every build replicates and checkpoints those.
-const NEXT_ID: &str = "katomic.node.id.next";
 /// Clients see a node id as a broker id of 32 bits.
 const ID_MAX: u64 = i32::MAX as u64;
 
@@ -109,10 +107,10 @@ impl Membership {
         })
     }
 
-    /// Reads [`NEXT_ID`]. It is current once the leader's term has started.
+    /// Reads [`NEXT_NODE_ID`]. It is current once the leader's term has started.
     async fn next_id_after_removed(&self) -> Result<u64, MembershipError> {
         let local = self.peers.cross_check().passed().await.ok_or(MembershipError::NoLeader)?;
-        Ok(local.replica.read().configs().get(NEXT_ID).and_then(|id| id.parse().ok()).unwrap_or(0))
+        Ok(local.replica.read().configs().get(NEXT_NODE_ID).and_then(|id| id.parse().ok()).unwrap_or(0))
     }
 
     /// Records that `id` is never assigned again. The caller holds the lock, and removes the member next.
@@ -122,7 +120,7 @@ impl Membership {
             return Ok(());
         }
         let value = Some(id.saturating_add(1).to_string());
-        let change = ConfigChange { resource: ConfigResource::Broker, name: NEXT_ID.to_owned(), value };
+        let change = ConfigChange { resource: ConfigResource::Broker, name: NEXT_NODE_ID.to_owned(), value };
         self.write_config(change, "the id of the removed node").await
     }
 }

@@ -1,0 +1,96 @@
+//! Changing cluster-wide settings at run time, through `/v1/cluster_config` and IncrementalAlterConfigs.
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages as m;
+use serde_json::{Value, json};
+
+use super::{BROKER, delete, described, init, is_foreign, produced};
+use crate::changing::{SET, change};
+use crate::client::{Broker, asked, fresh, until};
+use crate::cluster::Cluster;
+
+fn put(admin: &str, body: &Value) -> (u16, Value) {
+    let request = ureq::put(format!("http://{admin}/v1/cluster_config")).config();
+    let mut response = request.proxy(None).http_status_as_error(false).build().send(body.to_string()).unwrap();
+    (response.status().as_u16(), serde_json::from_str(&response.body_mut().read_to_string().unwrap()).unwrap())
+}
+
+fn get(admin: &str, query: &str) -> (u16, Value) {
+    let (code, body) = asked(admin, "GET", &format!("/v1/cluster_config{query}")).unwrap();
+    (code, serde_json::from_str(&body).unwrap())
+}
+
+#[test]
+fn a_change_at_a_follower_is_in_effect_at_once_and_under_the_next_leader() {
+    let Some(mut cluster) = Cluster::start(&["auto.create.topics.enable=false"]) else { return };
+    let topic = cluster.topic_by(1);
+    let upsert = json!({
+        "auto_create_topics_enabled": true, "default_topic_partitions": "4", "transaction_max_timeout_ms": "2h",
+        "log_message_timestamp_type": "LogAppendTime", "kafka_nodelete_topics": [topic.as_str()],
+    });
+    let follower = cluster.await_leader() % 3;
+    until("the change is taken", || put(&cluster.admin[follower], &json!({ "upsert": upsert, "remove": [] })).0 == 200);
+    let changed = get(&cluster.admin[follower], "?include_defaults=false").1;
+    assert_eq!((changed.as_object().unwrap().len(), &changed["transaction_max_timeout_ms"]), (5, &json!(7_200_000)));
+    let check = |cluster: &Cluster| {
+        cluster.while_led(|leader| {
+            let mut client = cluster.connect(leader).unwrap();
+            assert_eq!(init(&mut client, 7_200_000), 0);
+            assert!(produced(&mut client, &topic, "a").log_append_time_ms > 0, "an existing topic follows");
+            assert_eq!(delete(&mut client, &topic), E::TopicDeletionDisabled.code());
+            let new = m::metadata_request::MetadataRequestTopic::default().with_name(Some(m::TopicName(fresh("auto"))));
+            let created = client.ask(&m::MetadataRequest::default().with_topics(Some(vec![new])), 12).unwrap();
+            assert_eq!(created.topics[0].partitions.len(), 4);
+        });
+    };
+    check(&cluster);
+    cluster.kill(cluster.await_leader());
+    check(&cluster);
+}
+
+#[test]
+fn both_interfaces_see_each_others_changes_and_a_removal_restores_the_nodes_value() {
+    if is_foreign() {
+        return;
+    }
+    let mut broker = Broker::start_with(&["transaction.max.timeout.ms=5000", "log.retention.hours=2"]);
+    let operations = [("transaction.max.timeout.ms", SET, Some("1m")), ("log_segment_size", SET, Some("2MiB"))];
+    assert_eq!(change(&mut broker.connect(), BROKER, "", &operations, 1), 0);
+    broker.restart();
+    let (admin, mut client) = (broker.admin().unwrap(), broker.connect());
+    assert_eq!(init(&mut client, 60_000), 0);
+    assert_eq!(get(admin, "?key=log_segment_size"), (200, json!({ "log_segment_size": 2 << 20 })));
+    let all = get(admin, "").1;
+    assert_eq!((&all["log_retention_ms"], &all["log_cleanup_policy"]), (&json!(7_200_000), &json!("delete")));
+    let upsert = json!({ "group_offset_retention_sec": 120, "write_caching_default": true });
+    let (code, version) = put(admin, &json!({ "upsert": upsert, "remove": ["transaction_max_timeout_ms"] }));
+    assert_eq!((code, init(&mut client, 60_000)), (200, E::InvalidTransactionTimeout.code()));
+    assert_eq!(described(&mut client, BROKER, "", "offsets.retention.minutes"), "2");
+    assert_eq!(get(admin, "?key=write_caching_default").1, json!({ "write_caching_default": true }));
+    until("the status has that version", || {
+        get(admin, "/status").1[0]["config_version"].as_u64() >= version["config_version"].as_u64()
+    });
+}
+
+#[test]
+fn a_request_with_one_refused_setting_changes_nothing_and_gives_the_reason() {
+    if is_foreign() {
+        return;
+    }
+    let broker = Broker::start();
+    let admin = broker.admin().unwrap();
+    for (name, value, reason) in [
+        ("enable_sasl", json!(true), "only at start"),
+        ("log_retention_m", json!(1), "did you mean log_retention_ms?"),
+        ("default_topic_partitions", json!(0), "a whole number from 1"),
+        ("kafka_batch_max_bytes", json!("1GiB"), "100 MiB"),
+        ("storage_min_free_bytes", json!(1), "when it starts"),
+        ("iceberg_enabled", json!(true), "Iceberg"),
+        ("group_min_session_timeout_ms", json!("1h"), "at most group.max.session.timeout.ms"),
+    ] {
+        let (code, body) = put(admin, &json!({ "upsert": { name: value, "retention_bytes": 5 } }));
+        assert!(code == 400 && body.to_string().contains(reason), "{name}: {code} {body}");
+    }
+    assert_eq!([put(admin, &json!({ "upsrt": {} })).0, get(admin, "?key=no_such_name").0], [400, 400]);
+    assert_eq!(get(admin, "?include_defaults=false").1, json!({}));
+}

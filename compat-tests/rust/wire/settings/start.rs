@@ -1,0 +1,129 @@
+//! Settings on the command line, in files and in the environment.
+
+use std::process::Command;
+
+use kafka_protocol::error::ResponseError as E;
+
+use super::{BROKER, TOPIC, delete, described, init, is_foreign, produced};
+use crate::client::{Broker, port};
+
+const KATOMIC: &str = env!("CARGO_BIN_EXE_katomic");
+
+/// Starts a node as `redpanda start`, with these further words.
+fn redpanda(words: &str) -> Broker {
+    let mut shell = Command::new("sh");
+    // The arguments after the program begin with `serve`.
+    shell.args(["-c", &format!("shift; exec \"$0\" redpanda start \"$@\" {words}"), KATOMIC]);
+    Broker::start_by(shell, &[])
+}
+
+#[test]
+fn redpandas_defaults_for_topics_and_transactions_are_followed() {
+    if is_foreign() {
+        return;
+    }
+    let broker = redpanda(
+        "--set redpanda.log_cleanup_policy=compact --set redpanda.delete_retention_ms=-1 --mode prod \
+         --set redpanda.log_message_timestamp_type=LogAppendTime --set redpanda.transaction_max_timeout_ms 1h \
+         --set redpanda.retention_bytes=null --set redpanda.raft_heartbeat_interval_ms=100 --smp 1 \
+         --schema-registry-addr 0.0.0.0:8081 --set redpanda.default_topic_partition=2",
+    );
+    let (compacted, mut client) = (broker.topic(1), broker.connect());
+    assert_eq!(produced(&mut client, &compacted, "no key").error_code, E::InvalidRecord.code());
+    assert_eq!(described(&mut client, TOPIC, &compacted, "cleanup.policy"), "compact");
+    assert_eq!(described(&mut client, TOPIC, &compacted, "retention.ms"), "-1");
+    let stamped = produced(&mut client, &broker.topic_with(1, &[("cleanup.policy", "delete")]), "a");
+    assert!(stamped.error_code == 0 && stamped.log_append_time_ms > 0, "{stamped:?}");
+    assert_eq!([3_600_000, 3_600_001].map(|ms| init(&mut client, ms)), [0, E::InvalidTransactionTimeout.code()]);
+    let log = broker.log();
+    for named in ["raft_heartbeat_interval_ms", "--smp", "no schema registry", "did you mean default_topic_partitions"]
+    {
+        assert!(log.contains(named), "{named}: {log}");
+    }
+}
+
+#[test]
+fn a_setting_about_keeping_data_that_cannot_be_followed_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    for (settings, reason) in [
+        (&["redpanda.retention_local_strict=true"][..], "only log.retention.ms and log.retention.bytes delete"),
+        (&["redpanda.log_retention_mss=-1"], "did you mean log_retention_ms?"),
+        (&["redpanda.log_cleanup_policy=compcat"], "must be one of: compact, delete"),
+        (&["log.cleanup.policy=compact", "katomic.feature.level.max=0"], "at least 1 to follow log.cleanup.policy"),
+        (&["num.partition=3"], "did you mean num.partitions?"),
+    ] {
+        let mut command = Command::new(KATOMIC);
+        command.args(["redpanda", "start", "--kafka-addr", &port(), "--admin-addr", &port(), "--data-dir"]);
+        command.arg(dir.path()).args(settings.iter().flat_map(|setting| ["--set", setting]));
+        let output = command.output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && log.contains(reason), "{settings:?}: {log}");
+    }
+}
+
+#[test]
+fn kafkas_server_properties_are_followed() {
+    if is_foreign() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("server.properties");
+    let text = "\u{feff}# Saved on Windows\r\nprocess.roles=broker,controller\r\nnode.id=7\r\nnum.io.threads=8\r\n\
+                log.segment.bytes=1MiB\r\ndefault.replication.factor=3\r\nmin.insync.replicas=2\r\n\
+                offsets.topic.replication.factor=3\r\ndelete.topic.enable = False\r\ncompression.type=zstd\r\n";
+    std::fs::write(&file, text).unwrap();
+    let broker = Broker::start_with_file(&file);
+    let (topic, mut client) = (broker.topic(1), broker.connect());
+    assert_eq!(described(&mut client, BROKER, "7", "log.segment.bytes"), "1048576");
+    assert_eq!(produced(&mut client, &topic, "one voter is enough").error_code, 0);
+    let stored = crate::fetching::fetch_bytes(&mut client, &topic, 0, 0);
+    assert_eq!(stored[22] & 7, 4, "the batch's attributes name zstd");
+    assert_eq!(delete(&mut client, &topic), E::TopicDeletionDisabled.code());
+}
+
+#[test]
+fn a_broker_wide_segment_size_rolls_segments_before_and_after_a_restart() {
+    if is_foreign() {
+        return;
+    }
+    let mut broker = Broker::start_with(&["log_segment_size=1KiB"]);
+    let (topic, value) = (broker.topic(1), "x".repeat(600));
+    for _ in 0..2 {
+        let mut client = broker.connect();
+        assert_eq!([(); 2].map(|()| produced(&mut client, &topic, &value).error_code), [0, 0]);
+        broker.terminate();
+        broker.restart();
+    }
+    let files = std::fs::read_dir(broker.data_dir().unwrap().join(format!("topics/{}-0", topic.as_str()))).unwrap();
+    assert_eq!(files.filter(|file| file.as_ref().unwrap().path().extension().unwrap() == "log").count(), 4);
+}
+
+#[test]
+fn a_mounted_redpanda_yaml_and_its_bootstrap_file_are_followed() {
+    if is_foreign() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let node = "redpanda:\n  node_id: 5\n  rack: left\n  crash_loop_limit: 5\npandaproxy: {}\nrpk: {}\n";
+    std::fs::write(dir.path().join("redpanda.yaml"), node).unwrap();
+    std::fs::write(dir.path().join(".bootstrap.yaml"), "log_retention_ms: 2d\nkafka_batch_max_bytes: 1GiB\n").unwrap();
+    let broker = redpanda(&format!("--config {}/redpanda.yaml", dir.path().display()));
+    let values = ["broker.rack", "log.retention.ms", "message.max.bytes"];
+    let values = values.map(|setting| described(&mut broker.connect(), BROKER, "5", setting));
+    assert_eq!(values, ["left", "172800000", "104857600"]);
+    assert!(broker.log().contains("lowered to 100 MiB"));
+}
+
+#[test]
+fn empty_variables_count_as_unset_and_misnamed_ones_are_reported() {
+    if is_foreign() {
+        return;
+    }
+    let mut command = Command::new(KATOMIC);
+    for name in ["NODE_ID", "MODE", "CONFIG", "SEEDS", "RACK", "SET", "ADVERTISE_KAFKA_ADDR", "ADVERTISE_RPC_ADDR"] {
+        command.env(format!("KATOMIC_{name}"), "");
+    }
+    command.env("KATOMIC_DATADIR", "elsewhere").env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
+    let log = Broker::start_by(command, &[]).log();
+    assert!(log.contains("KATOMIC_DATA_DIR") && log.contains("KATOMIC_ADVERTISE_KAFKA_ADDR"), "{log}");
+}

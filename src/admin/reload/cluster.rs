@@ -1,0 +1,192 @@
+//! `/v1/cluster_config`: reads and changes the cluster-wide settings, as in Redpanda's admin API.
+//!
+//! Responses use Redpanda's names where there are any, and requests take Kafka's too. `config_version` is a log index.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::admin::AdminState;
+use crate::admin::cluster::refused;
+use crate::config::cluster;
+use crate::config::limits::TOPIC_CONFIGS_MAX;
+use crate::config::settings::Settings;
+use crate::log::Log;
+use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
+use crate::state::configs::Configs;
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
+use crate::types::settings::{boolean, broker_setting};
+
+/// How long a follower waits to apply a change that the leader has committed.
+const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+
+type Failure = (StatusCode, Json<Value>);
+
+/// The query of either method.
+#[derive(Deserialize)]
+pub(super) struct Options {
+    key: Option<String>,
+    include_defaults: Option<String>,
+    dry_run: Option<String>,
+}
+
+/// The body of a change.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Patch {
+    upsert: Option<Map<String, Value>>,
+    remove: Option<Vec<String>>,
+}
+
+fn log(state: &AdminState) -> Result<&Log, Failure> {
+    let starting = || refused(StatusCode::SERVICE_UNAVAILABLE, "this node is still starting");
+    state.rooms.get().map(|modules| &modules.log).ok_or_else(starting)
+}
+
+/// Returns a stored value as a JSON number or boolean if it is one, and otherwise as a string.
+fn typed(text: &str) -> Value {
+    let parsed = serde_json::from_str::<Value>(text).ok().filter(|value| value.is_number() || value.is_boolean());
+    parsed.unwrap_or_else(|| text.into())
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
+
+/// Returns the value in effect for a name of Katomic, Kafka or Redpanda.
+fn value_of(name: &str, settings: &Settings, configs: &Configs) -> Result<Value, String> {
+    let own = |name: &str| match name {
+        "log.retention.ms" => Some(settings.retention_ms().to_string()),
+        "log.roll.ms" => Some(settings.defaults_for_topics().remove("segment.ms")).flatten(),
+        _ => settings.get(name),
+    };
+    let default = |name: &str| match name {
+        "log.roll.ms" => crate::types::settings::topic_setting("segment.ms")?.default,
+        _ => broker_setting(name)?.default,
+    };
+    let effective = |name: &str| own(name).as_deref().or(default(name)).map_or(Value::Null, typed);
+    match names::meaning(BROKER_NAMES, name) {
+        _ if Settings::names().any(|known| known == name) => Ok(effective(name)),
+        Some(Meaning::Alias(own)) if Settings::names().any(|known| known == own) => Ok(effective(own)),
+        Some(Meaning::InSeconds(own)) => Ok(effective(own).as_i64().map(|minutes| 60 * minutes).into()),
+        Some(Meaning::Security | Meaning::Alias(_) | Meaning::Flag(_)) => {
+            Err(format!("{name} is given to each node when it starts, and is not reported here"))
+        }
+        Some(_) => Ok(configs.get(name).map_or(Value::Null, typed)),
+        None => Err(Settings::unknown(name).to_string()),
+    }
+}
+
+/// Returns Redpanda's name for a setting, or the setting's own if Redpanda has none.
+fn shown_name(own: &str) -> &str {
+    let is_for_own = |meaning: &Meaning| matches!(meaning, Meaning::Alias(of) | Meaning::InSeconds(of) if *of == own);
+    let row = BROKER_NAMES.iter().find(|(_, meaning)| is_for_own(meaning));
+    row.and_then(|(names, _)| names.split_whitespace().next()).unwrap_or(own)
+}
+
+/// `GET /v1/cluster_config`
+pub(super) async fn get(
+    State(state): State<AdminState>,
+    Query(options): Query<Options>,
+) -> Result<Json<Value>, Failure> {
+    let configs = log(&state)?.read(|machine| machine.configs().clone());
+    let settings = cluster::overridden(state.reload.settings(), configs.iter());
+    if let Some(key) = options.key {
+        let value = value_of(&names::normalized(&key), &settings, &configs);
+        return Ok(Json(json!({ key: value.map_err(|why| refused(StatusCode::BAD_REQUEST, &why))? })));
+    }
+    let mut all: Vec<&str> = configs.iter().map(|(name, _)| name).collect();
+    if options.include_defaults.as_deref().and_then(boolean) != Some(false) {
+        // The coarser units are left out: `log_retention_ms` shows their effect.
+        let is_coarse = |name: &str| matches!(name, "log.retention.hours" | "log.retention.minutes");
+        all.extend(cluster::changeable().filter(|name| !is_coarse(name)).map(|name| -> &str { name }));
+    }
+    let one = |name: &str| Some((name.to_owned(), value_of(name, &settings, &configs).ok()?));
+    Ok(Json(Value::Object(all.into_iter().map(shown_name).filter_map(one).collect())))
+}
+
+/// Returns the new value of each setting that a patch names, or else the reason for each name that is refused.
+fn validate(patch: Patch, is_upgraded: bool) -> Result<BTreeMap<String, Option<String>>, Map<String, Value>> {
+    let (mut changes, mut errors) = (BTreeMap::new(), Map::new());
+    let removed = patch.remove.into_iter().flatten().map(|name| (name, None));
+    for (given, value) in removed.chain(patch.upsert.into_iter().flatten().map(|(name, value)| (name, Some(value)))) {
+        let (name, text) = names::renamed(BROKER_NAMES, &given, &value.as_ref().map(text).unwrap_or_default());
+        let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
+        let new = match value {
+            Some(_) if !Settings::is_reset(&name, &text) => cluster::read(&name, &text, is_upgraded).map(Some),
+            _ if is_known => Ok(None),
+            _ => Err(Settings::unknown(&name).to_string()),
+        };
+        match new {
+            Ok(new) => drop(changes.insert(name, new)),
+            Err(reason) => drop(errors.insert(given, reason.into())),
+        }
+    }
+    if errors.is_empty() { Ok(changes) } else { Err(errors) }
+}
+
+/// `PUT /v1/cluster_config`. Changes all settings of the request or none, and responds once this node has the change.
+pub(super) async fn put(
+    State(state): State<AdminState>,
+    Query(options): Query<Options>,
+    body: Bytes,
+) -> Result<Json<Value>, Failure> {
+    let (log, bad) = (log(&state)?, |why: &str| refused(StatusCode::BAD_REQUEST, why));
+    let patch =
+        serde_json::from_slice(&body).map_err(|_| bad("expected JSON with the object upsert or the list remove"))?;
+    let (configs, level) = log.read(|machine| (machine.configs().clone(), machine.feature_level()));
+    let changes = validate(patch, level >= FeatureLevel::RESTARTS);
+    let changes = changes.map_err(|errors| (StatusCode::BAD_REQUEST, Json(errors.into())))?;
+    let kept = configs.iter().filter(|(name, _)| !changes.contains_key(*name));
+    let new = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
+    let (wanted, of_node): (Vec<_>, _) = (kept.chain(new).collect(), state.reload.settings().all());
+    if wanted.len().max(changes.len()) > TOPIC_CONFIGS_MAX {
+        return Err(bad(&format!("a cluster may have {TOPIC_CONFIGS_MAX} settings")));
+    }
+    let of_node = of_node.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    cluster::check_together(of_node.chain(wanted)).map_err(|error| bad(&error.to_string()))?;
+    if options.dry_run.as_deref().and_then(boolean) != Some(true) && !changes.is_empty() {
+        change(log, &changes).await?;
+    }
+    Ok(Json(json!({ "config_version": log.status().applied.map_or(0, |index| index.0) })))
+}
+
+async fn change(log: &Log, changes: &BTreeMap<String, Option<String>>) -> Result<(), Failure> {
+    tracing::info!(?changes, "the admin API changes cluster-wide settings");
+    let one = |(name, value): (&String, &Option<String>)| ConfigChange {
+        resource: ConfigResource::Broker,
+        name: name.clone(),
+        value: value.clone(),
+    };
+    let result = log.change_configs(changes.iter().map(one).collect()).await;
+    result.map_err(|why| refused(StatusCode::SERVICE_UNAVAILABLE, &why))?;
+    let has_all = |configs: &Configs| changes.iter().all(|(name, value)| configs.get(name) == value.as_deref());
+    let applied = async {
+        while !log.read(|machine| has_all(machine.configs())) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    // The change is committed. If it does not show here, this node lags, or a later change has replaced it.
+    drop(tokio::time::timeout(APPLIED_WITHIN, applied).await);
+    Ok(())
+}
+
+/// `GET /v1/cluster_config/status`. No cluster-wide setting needs a restart, and invalid ones are never stored.
+pub(super) async fn status(State(state): State<AdminState>) -> Result<Json<Value>, Failure> {
+    let members = log(&state)?.overview().await.members.into_iter();
+    let one = |node_id: u64, version: Option<u64>| {
+        let version = version.unwrap_or_default();
+        json!({ "node_id": node_id, "restart": false, "config_version": version, "invalid": [], "unknown": [] })
+    };
+    Ok(Json(members.map(|member| one(member.node_id, member.matched)).collect()))
+}

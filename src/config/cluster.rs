@@ -1,0 +1,97 @@
+//! Validates changes of the cluster-wide settings, for AlterConfigs and for `/v1/cluster_config`.
+//!
+//! The replicated state holds them under Katomic's names. They override the settings that a node was started with.
+
+use super::settings::Settings;
+use super::{ConfigError, Mode};
+use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
+use crate::types::settings::{BATCH_BYTES_MAX, SETTING_BYTES_MAX, broker_setting, inherited, whole_number};
+
+/// The cluster-wide settings that nodes of the first release follow too.
+const OF_FIRST_RELEASE: [&str; 5] =
+    ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
+
+/// Those that need feature level 1, besides the defaults of topic settings. `api` and `leader` look them up.
+const LATER: [&str; 16] = [
+    "auto.create.topics.enable",
+    "num.partitions",
+    "delete.topic.enable",
+    "katomic.delete.topic.protected",
+    "transaction.max.timeout.ms",
+    "transactional.id.expiration.ms",
+    "producer.id.expiration.ms",
+    "offsets.retention.minutes",
+    "offset.metadata.max.bytes",
+    "group.min.session.timeout.ms",
+    "group.max.session.timeout.ms",
+    "group.initial.rebalance.delay.ms",
+    "group.max.size",
+    "group.consumer.session.timeout.ms",
+    "group.consumer.heartbeat.interval.ms",
+    "group.consumer.max.size",
+];
+
+/// Returns the settings that can be changed for the whole cluster while it runs.
+pub(crate) fn changeable() -> impl Iterator<Item = &'static str> {
+    OF_FIRST_RELEASE.into_iter().chain(LATER).chain(inherited().map(|(_, broker_name)| broker_name))
+}
+
+/// Validates the new value of a setting under Katomic's name, and returns the value to store.
+///
+/// A name whose promise already holds is stored too, so that it can be read back. `is_upgraded` says whether the
+/// cluster has feature level 1.
+///
+/// # Errors
+/// A message for the client.
+pub(crate) fn read(name: &str, value: &str, is_upgraded: bool) -> Result<String, String> {
+    let refused = |reason: &str| format!("Cannot update these configs dynamically: [{name}]: {reason}");
+    if name.len().max(value.len()) > SETTING_BYTES_MAX {
+        return Err(format!("A name and a value may have {SETTING_BYTES_MAX} bytes each."));
+    }
+    if let Some(setting) = broker_setting(name).filter(|_| changeable().any(|known| known == name)) {
+        if name == "message.max.bytes" && whole_number(name, value) > Some(BATCH_BYTES_MAX as i64) {
+            return Err(refused("a batch may have 100 MiB, the size of a request"));
+        }
+        if OF_FIRST_RELEASE.contains(&name) {
+            return setting.read(value);
+        }
+        let mut settings = Settings::for_mode(Mode::Production);
+        settings.set(name, value).map_err(|error| error.to_string())?;
+        let value = settings.get(name).filter(|_| is_upgraded);
+        return value.ok_or_else(|| refused("it needs feature level 1: upgrade every node"));
+    }
+    if Settings::is_known(name) {
+        return Err(refused("it is given to each node when it starts"));
+    }
+    match names::meaning(BROKER_NAMES, name) {
+        // Even `false` would be wrong if the node has it turned on.
+        Some(names::Meaning::Security) => Err(refused(names::SECURITY)),
+        Some(_) if ["secret", "password", "license"].iter().any(|word| name.contains(word)) => {
+            Err(refused("Katomic has no use for this secret, and does not store it"))
+        }
+        Some(meaning) => match meaning.accepts(value).map_err(|reason| refused(&reason))? {
+            Accepted::Holds(_) => Ok(value.trim().to_owned()),
+            Accepted::NoEffect(reason) => Err(refused(reason)),
+        },
+        None => Err(refused(&Settings::unknown(name).to_string())),
+    }
+}
+
+/// Returns `node` with the given settings applied in order. Skips those that are not settings of a node.
+pub(crate) fn overridden<'a>(mut node: Settings, by: impl IntoIterator<Item = (&'a str, &'a str)>) -> Settings {
+    for (name, value) in by {
+        // A value that a node would refuse has been accepted for retention only, where it means unlimited.
+        if node.set(name, value).is_err() && name.starts_with("log.retention.") {
+            drop(node.set(name, "-1"));
+        }
+    }
+    node
+}
+
+/// Checks that the settings of a node and the cluster's, in that order, are consistent with each other.
+///
+/// # Errors
+/// The first conflict.
+pub(crate) fn check_together<'a>(all: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), ConfigError> {
+    overridden(Settings::for_mode(Mode::Production), all).check_ranges()
+}

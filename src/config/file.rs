@@ -1,0 +1,120 @@
+//! Reads a configuration file: Katomic's TOML or Kafka's `server.properties`. Redpanda's YAML is read by `cli`.
+
+use std::io::Read;
+use std::path::Path;
+
+use serde::{Deserialize, Deserializer};
+
+use super::{Choices, ConfigError, SettingValue, kafka_file};
+use crate::types::settings::names;
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The keys of a TOML file outside `[set]`.
+const KEYS: &str = "data_dir node_id kafka_addr advertise_kafka_addr rpc_addr advertise_rpc_addr admin_addr seeds rack \
+                    mode unsafe_bypass_fsync log set";
+
+/// Returns the text of a file as editors save it: in UTF-8, with or without a byte order mark, or in UTF-16 with one.
+///
+/// # Errors
+/// If it cannot be read, or is larger than 1 MiB.
+pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    if std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)? as u64 == FILE_BYTES_MAX {
+        return Err(std::io::Error::other("larger than 1 MiB"));
+    }
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    Ok(match &bytes[..] {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        // What is not UTF-8 is taken as Latin-1, the encoding of Java's properties.
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            std::str::from_utf8(rest).map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned)
+        }
+    })
+}
+
+/// Replaces lists and fractions by their text, which is how settings take them.
+fn flatten(value: &mut toml::Value) {
+    let text = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    match value {
+        toml::Value::Table(table) => table.iter_mut().for_each(|(_, value)| flatten(value)),
+        toml::Value::Array(items) => *value = items.iter().map(text).collect::<Vec<_>>().join(",").into(),
+        toml::Value::Float(_) => *value = text(value).into(),
+        _ => {}
+    }
+}
+
+fn from_toml(text: &str) -> Result<Choices, String> {
+    let mut table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
+    if let Some(key) = table.keys().find(|key| !KEYS.split_whitespace().any(|known| known == *key)) {
+        return Err(match names::nearest(key, KEYS.split_whitespace()) {
+            Some(near) => format!("unknown field `{key}`; did you mean `{near}`?"),
+            None => format!("unknown field `{key}`; settings belong under [set]"),
+        });
+    }
+    table.iter_mut().for_each(|(_, value)| flatten(value));
+    table.try_into().map_err(|error: toml::de::Error| error.to_string())
+}
+
+/// Reads a mode as the flag does.
+pub(super) fn mode<'de, D: Deserializer<'de>>(from: D) -> Result<Option<super::Mode>, D::Error> {
+    Option::<String>::deserialize(from)?.map(|text| text.parse().map_err(serde::de::Error::custom)).transpose()
+}
+
+impl Choices {
+    /// Reads a file: Kafka's properties if its name ends in `.properties`, and otherwise TOML.
+    ///
+    /// # Errors
+    /// If it cannot be read, is not TOML, or has an unknown key.
+    pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        let failed = |reason: String| ConfigError::File { path: path.into(), reason };
+        let text = read_text(path).map_err(|error| failed(error.to_string()))?;
+        if path.extension().is_some_and(|end| end.eq_ignore_ascii_case("properties")) {
+            let mut set = kafka_file::parse(&text);
+            // Kafka reads an empty value as none.
+            set.retain(|_, value| *value != SettingValue::Text(String::new()));
+            return Ok(Self { set, ..Self::default() });
+        }
+        from_toml(&text).map_err(failed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Config, Mode};
+
+    #[test]
+    fn toml_takes_lists_fractions_and_any_spelling_of_a_mode() {
+        let text = "seeds = ['a', 'b:1']\nmode = 'Prod'\n[set]\nlog.cleaner.min.cleanable.ratio = 0.25\n\
+                    log.cleanup.policy = ['compact', 'delete']";
+        let config = Config::resolve(&[from_toml(text).unwrap()]).unwrap();
+        assert_eq!((config.seeds.len(), config.mode), (2, Mode::Production));
+        let values = ["log.cleaner.min.cleanable.ratio", "log.cleanup.policy"].map(|name| config.settings.get(name));
+        assert_eq!(values.map(Option::unwrap), ["0.25", "compact,delete"]);
+        assert!(from_toml("datadir = 'x'").unwrap_err().contains("did you mean `data_dir`?"));
+    }
+
+    #[test]
+    fn a_file_is_read_in_the_encodings_of_editors() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let utf16: Vec<u8> = "\u{feff}rack = 'é'\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in ["\u{feff}rack = 'é'\r\n".as_bytes(), b"rack = '\xe9'", &utf16] {
+            std::fs::write(file.path(), bytes).unwrap();
+            assert_eq!(Choices::from_file(file.path()).unwrap().rack.as_deref(), Some("é"));
+        }
+    }
+
+    #[test]
+    fn the_sample_is_valid_with_every_line_in_effect() {
+        let sample = include_str!("../../docs/katomic.toml");
+        assert_eq!(Config::resolve(&[from_toml(sample).unwrap()]), Config::resolve(&[]));
+        let is_key = |line: &&str| line.starts_with(|first: char| first.is_ascii_lowercase() || first == '"');
+        let lines = sample.lines().map(|line| line.strip_prefix('#').filter(is_key).unwrap_or(line));
+        let config = Config::resolve(&[from_toml(&lines.collect::<Vec<_>>().join("\n")).unwrap()]).unwrap();
+        assert_eq!((config.seeds.len(), config.settings.retention_ms()), (3, 7 * 24 * 3_600_000));
+    }
+}

@@ -1,0 +1,179 @@
+//! Reads Kafka's `server.properties`, and turns its names for a node's identity and addresses into flags.
+
+use std::collections::BTreeMap;
+
+use super::address::Address;
+use super::{Choices, ConfigError, SettingValue};
+
+/// Splits a file in the syntax of Java's `Properties` into names and values. A later value replaces an earlier one.
+pub(super) fn parse(text: &str) -> BTreeMap<String, SettingValue> {
+    let (mut all, mut lines) = (BTreeMap::new(), text.lines().map(str::trim));
+    while let Some(line) = lines.next() {
+        if line.is_empty() || line.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = line.to_owned();
+        // An odd number of backslashes at the end continues the line.
+        while (line.len() - line.trim_end_matches('\\').len()) % 2 == 1 {
+            line.pop();
+            line += lines.next().unwrap_or_default();
+        }
+        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        let rest = rest.trim_start();
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
+        all.insert(name.to_owned(), SettingValue::Text(unescaped(value)));
+    }
+    all
+}
+
+fn unescaped(value: &str) -> String {
+    let (mut out, mut letters) = (String::new(), value.chars());
+    while let Some(letter) = letters.next() {
+        out.extend(match (letter == '\\').then(|| letters.next()) {
+            None => Some(letter),
+            Some(Some('n')) => Some('\n'),
+            Some(Some('r')) => Some('\r'),
+            Some(Some('t')) => Some('\t'),
+            Some(Some('u')) => {
+                let code = u32::from_str_radix(&letters.by_ref().take(4).collect::<String>(), 16);
+                Some(code.ok().and_then(char::from_u32).unwrap_or(char::REPLACEMENT_CHARACTER))
+            }
+            Some(other) => other,
+        });
+    }
+    out
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+/// Returns Kafka's listeners as names and addresses, with `host` where they have none.
+fn listeners(list: &str, host: &str) -> Vec<(String, String)> {
+    let one = |item: &str| {
+        let (name, address) = item.split_once("://").unwrap_or(("", item));
+        (name.to_owned(), if address.starts_with(':') { format!("{host}{address}") } else { address.to_owned() })
+    };
+    items(list).map(one).collect()
+}
+
+fn joined(listeners: &[(String, String)]) -> Option<String> {
+    let one = |(name, address): &(String, String)| match name.as_str() {
+        "" => address.clone(),
+        _ => format!("{name}://{address}"),
+    };
+    Some(listeners.iter().map(one).collect::<Vec<_>>().join(",")).filter(|list| !list.is_empty())
+}
+
+/// Returns the name that Kafka advertises for a listener without a host.
+fn host_name() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    Some(name.trim()).filter(|name| !name.is_empty()).unwrap_or("localhost").to_owned()
+}
+
+impl Choices {
+    /// Returns this source with Kafka's names for flags moved from `set` to their fields. A field that is given stays.
+    ///
+    /// # Errors
+    /// If one of those settings has an invalid value.
+    pub(super) fn with_kafka_names(&self) -> Result<Self, ConfigError> {
+        let mut set = BTreeMap::new();
+        for (key, value) in &self.set {
+            value.each(key, &mut |key, value| {
+                set.insert(key.trim().to_ascii_lowercase(), value.to_owned());
+                Ok(())
+            })?;
+        }
+        let mut own = self.clone();
+        let mut take = |names: &[&str]| {
+            let given: Vec<String> = names.iter().filter_map(|name| set.remove(*name)).collect();
+            given.into_iter().map(|value| value.trim().to_owned()).find(|value| !value.is_empty() && value != "-1")
+        };
+        let id = take(&["node.id", "broker.id"]);
+        let id = id.map(|id| id.parse().map_err(|_| ConfigError::bad("node.id", &id, "a whole number"))).transpose()?;
+        let dirs = take(&["log.dirs", "log.dir"]).unwrap_or_default();
+        if items(&dirs).count() > 1 {
+            return Err(ConfigError::bad("log.dirs", &dirs, "one directory"));
+        }
+        own.node_id = own.node_id.or(id);
+        own.data_dir = own.data_dir.or(items(&dirs).next().map(Into::into));
+        own.rack = own.rack.or(take(&["broker.rack"]));
+        let voters = take(&["controller.quorum.voters", "controller.quorum.bootstrap.servers"]).unwrap_or_default();
+        let seeds: Vec<&str> = items(&voters).filter_map(|voter| voter.rsplit('@').next()).collect();
+        own.seeds = own.seeds.or((!seeds.is_empty()).then(|| seeds.join(",")));
+        let [listening, advertised, controllers] =
+            ["listeners", "advertised.listeners", "controller.listener.names"].map(|name| take(&[name]));
+        own.add_listeners([listening, advertised, controllers].map(Option::unwrap_or_default), &voters);
+        // Kafka 3's sample file names a ZooKeeper on the same machine, and means a single broker.
+        let is_local = |host: &str| {
+            Address::parse_or(host.split('/').next().unwrap_or(host), Some(2181)).is_ok_and(|at| at.is_loopback())
+        };
+        if set.get("zookeeper.connect").is_some_and(|hosts| own.seeds.is_some() || items(hosts).all(is_local)) {
+            let hosts = set.remove("zookeeper.connect").unwrap_or_default();
+            set.insert("zookeeper.connect.unused".to_owned(), hosts);
+        }
+        own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
+        Ok(own)
+    }
+
+    /// Takes the clients' listeners as Kafka listeners, and the controller's as the port between nodes.
+    fn add_listeners(&mut self, [listening, advertised, controllers]: [String; 3], voters: &str) {
+        if listening.is_empty() && advertised.is_empty() {
+            return;
+        }
+        let is_controller = |(name, _): &(String, String)| items(&controllers).any(|of| of.eq_ignore_ascii_case(name));
+        let split = |list: &str, host: &str| listeners(list, host).into_iter().partition::<Vec<_>, _>(is_controller);
+        let ((rpc, kafka), host) = (split(&listening, "0.0.0.0"), host_name());
+        let ((own_rpc, mut own_kafka), (usual_rpc, usual_kafka)) =
+            (split(&advertised, &host), split(&listening, &host));
+        let lacking = usual_kafka.into_iter().filter(|(name, _)| own_kafka.iter().all(|(own, _)| own != name));
+        own_kafka.extend(lacking.collect::<Vec<_>>());
+        let prefix = self.node_id.map(|id| format!("{id}@"));
+        let as_voter = items(voters).find_map(|voter| voter.strip_prefix(prefix.as_deref()?)).map(str::to_owned);
+        let first = |listeners: Vec<(String, String)>| listeners.into_iter().next().map(|(_, address)| address);
+        self.kafka_addr = self.kafka_addr.take().or(joined(&kafka));
+        self.advertise_kafka_addr = self.advertise_kafka_addr.take().or(joined(&own_kafka));
+        self.rpc_addr = self.rpc_addr.take().or(first(rpc));
+        self.advertise_rpc_addr = self.advertise_rpc_addr.take().or(first(own_rpc)).or(as_voter).or(first(usual_rpc));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    fn config(text: &str) -> Result<Config, String> {
+        Config::resolve(&[Choices { set: parse(text), ..Choices::default() }]).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn the_syntax_is_javas() {
+        let all = parse("# a\r\n ! b\r\na = 1\r\nb:x\\=y\\u00e9\r\nc 1,\\\r\n   2\r\nd\r\ne=back\\\\\r\n");
+        let expected = [("a", "1"), ("b", "x=yé"), ("c", "1,2"), ("d", ""), ("e", "back\\")];
+        assert_eq!(all, expected.map(|(name, value)| (name.to_owned(), SettingValue::Text(value.to_owned()))).into());
+    }
+
+    #[test]
+    fn a_kraft_nodes_file_gives_its_identity_addresses_and_seeds() {
+        let config = config(
+            "process.roles=broker,controller\nnode.id=2\nbroker.rack=b\nlog.dirs=/data\n\
+             controller.quorum.voters=1@a:9093,2@b:9093\ncontroller.listener.names=CONTROLLER\n\
+             listeners=PLAINTEXT://:9092,CONTROLLER://:9093\nadvertised.listeners=PLAINTEXT://b:9092\n",
+        );
+        let config = config.expect("valid");
+        assert_eq!((config.node_id, config.rack.as_deref(), config.data_dir.to_str()), (2, Some("b"), Some("/data")));
+        let [kafka] = &config.listeners[..] else { panic!("{:?}", config.listeners) };
+        let addresses = [&kafka.address, &kafka.advertised, &config.rpc_addr, &config.advertise_rpc_addr];
+        assert_eq!(addresses.map(ToString::to_string), ["0.0.0.0:9092", "b:9092", "0.0.0.0:9093", "b:9093"]);
+        assert_eq!(config.seeds.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:9093", "b:9093"]);
+    }
+
+    #[test]
+    fn what_would_form_another_cluster_than_meant_is_refused() {
+        assert!(config("broker.id=0\nzookeeper.connect=localhost:2181/kafka").is_ok());
+        assert!(config("zookeeper.connect=zk1:2181").unwrap_err().contains("--seeds"));
+        assert!(config("process.roles=controller").unwrap_err().contains("every node is broker and controller"));
+        assert!(config("log.dirs=/a,/b").unwrap_err().contains("one directory"));
+    }
+}

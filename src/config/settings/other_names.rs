@@ -1,0 +1,168 @@
+//! Settings without a field of their own: the defaults of topic settings, and the names of Kafka and Redpanda that
+//! are accepted without being followed.
+
+use std::collections::BTreeMap;
+
+use super::Settings;
+use crate::config::security::Given;
+use crate::config::{ConfigError, boolean};
+use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
+use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, inherited, topic_setting, whole_number};
+
+/// What was given under such names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Others {
+    /// Defaults of topic settings, by the names of the broker settings.
+    pub(super) topic_defaults: BTreeMap<&'static str, String>,
+    /// The names that change nothing, with the reasons.
+    unfollowed: BTreeMap<String, Accepted>,
+    /// Redpanda's `empty_seed_starts_cluster` is false.
+    pub(in crate::config) needs_seeds: bool,
+}
+
+/// Returns the broker settings that are kept in [`Others::topic_defaults`].
+pub(super) fn topic_default_names() -> impl Iterator<Item = &'static str> {
+    inherited().map(|(_, broker_name)| broker_name).chain(["log.roll.hours"])
+}
+
+impl Settings {
+    /// Handles a normalized name that has no field.
+    pub(super) fn set_other(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        if let Some(setting) = broker_setting(name).filter(|_| topic_default_names().any(|known| known == name)) {
+            let value = setting.read(value).map_err(|message| {
+                let reason = message.split_once(&format!("{name}: ")).map_or(&*message, |(_, reason)| reason);
+                ConfigError::bad(name, value, &format!("valid: {reason}"))
+            })?;
+            self.others.topic_defaults.insert(setting.name, setting.written(value.trim()));
+            return Ok(());
+        }
+        if name == "empty_seed_starts_cluster" {
+            let starts = boolean::parse(value).ok_or_else(|| ConfigError::bad(name, value, "true or false"))?;
+            self.others.needs_seeds = !starts;
+            return Ok(());
+        }
+        let meaning = names::meaning(BROKER_NAMES, name).ok_or_else(|| Self::unknown(name))?;
+        // The value is left out of the error, because it may be a secret.
+        let refused = |reason| ConfigError::bad(name, "…", &format!("left out: {reason}"));
+        self.others.unfollowed.insert(name.to_owned(), meaning.accepts(value).map_err(refused)?);
+        Ok(())
+    }
+
+    /// Returns whether a normalized name is that of a setting which Katomic follows.
+    pub(crate) fn is_known(name: &str) -> bool {
+        Self::names().any(|known| known == name) || Given::default().set(name, "")
+    }
+
+    /// Returns whether a value asks for the setting's default: it is `null`, and that does not mean unlimited.
+    pub(crate) fn is_reset(name: &str, value: &str) -> bool {
+        names::is_null(value) && whole_number(name, value).is_none()
+    }
+
+    /// Returns the error for a name that is in no table.
+    pub(crate) fn unknown(name: &str) -> ConfigError {
+        ConfigError::UnknownKey { key: name.to_owned() }
+    }
+
+    /// Returns what to add to that error: the name that was probably meant, if there is one.
+    pub(crate) fn suggestion(name: &str) -> String {
+        let of_topic = topic_setting(name).and_then(|setting| match setting.name {
+            "retention.ms" => Some("log.retention.ms"),
+            "segment.ms" => Some("log.roll.ms"),
+            _ => setting.broker_name,
+        });
+        let known = Self::names().chain(Given::names()).chain(names::all(BROKER_NAMES));
+        of_topic
+            .or_else(|| names::nearest(name, known))
+            .map_or_else(String::new, |near| format!("; did you mean {near}?"))
+    }
+
+    /// Returns this node's defaults for the topic settings in [`inherited`], by the names of the topic settings. A
+    /// value that only repeats the built-in default is left out.
+    pub(crate) fn defaults_for_topics(&self) -> BTreeMap<&'static str, String> {
+        let given = &self.others.topic_defaults;
+        let roll_ms = || Some((given.get("log.roll.hours")?.parse::<i64>().ok()? * 3_600_000).to_string());
+        let one = |(name, broker_name): (&'static str, &str)| {
+            let value = given.get(broker_name).cloned().or_else(|| roll_ms().filter(|_| name == "segment.ms"))?;
+            (topic_setting(name)?.default != Some(&value)).then_some((name, value))
+        };
+        inherited().filter_map(one).collect()
+    }
+
+    /// Lowers `message.max.bytes` to the size of a request. Earlier releases started with more, so it is not refused.
+    pub(in crate::config) fn limit_message_bytes(&mut self) {
+        if self.message_max_bytes > BATCH_BYTES_MAX as i32 {
+            self.message_max_bytes = BATCH_BYTES_MAX as i32;
+            let reason = Accepted::NoEffect("it is lowered to 100 MiB, the size of a request");
+            self.others.unfollowed.insert("message.max.bytes".to_owned(), reason);
+        }
+    }
+
+    /// Logs the names that were given and change nothing, one line for each reason.
+    pub(in crate::config) fn log_unfollowed(&self) {
+        let mut by_reason: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+        for (name, accepted) in &self.others.unfollowed {
+            let key = match accepted {
+                Accepted::Holds(reason) => (true, *reason),
+                Accepted::NoEffect(reason) => (false, *reason),
+            };
+            by_reason.entry(key).or_default().push(name);
+        }
+        for ((holds, reason), names) in by_reason {
+            let settings = names.join(", ");
+            match holds {
+                true => tracing::info!(settings, reason, "these settings are accepted and need no action"),
+                false => tracing::warn!(settings, reason, "these settings are not followed"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Mode;
+
+    fn set(name: &str, value: &str) -> Result<Settings, String> {
+        let mut settings = Settings::for_mode(Mode::Dev);
+        settings.set(name, value).map_err(|error| error.to_string()).map(|()| settings)
+    }
+
+    #[test]
+    fn names_and_values_are_taken_as_people_write_them() {
+        for (name, value, own, stored) in [
+            ("Transaction.Max.Timeout.MS ", " 1h", "transaction.max.timeout.ms", "3600000"),
+            ("redpanda.delete_retention_ms", "-1", "log.retention.ms", "-1"),
+            ("retention_bytes", "null", "log.retention.bytes", "-1"),
+            ("log.retention.bytes", "10GB", "log.retention.bytes", "10000000000"),
+            ("auto_create_topics_enabled", "False", "auto.create.topics.enable", "false"),
+            ("default_topic_partitions", "null", "num.partitions", "1"),
+            ("log_cleanup_policy", "Compact, delete", "log.cleanup.policy", "compact,delete"),
+            ("tombstone_retention_ms", "null", "log.cleaner.delete.retention.ms", "9223372036854775807"),
+            ("katomic.txn.staging", " Replicated", "katomic.txn.staging", "replicated"),
+        ] {
+            assert_eq!(set(name, value).expect(name).get(own).as_deref(), Some(stored), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_has_its_reason_and_a_near_miss_a_suggestion() {
+        for (name, value, expected) in [
+            ("num.partition", "1", "num.partition: no such setting; did you mean num.partitions?"),
+            ("retention.ms", "1", "did you mean log.retention.ms?"),
+            ("log.cleaner.enable", "false", "compacted topics are always compacted"),
+            ("log.cleanup.policy", "burn", "must be one of: compact, delete"),
+            ("ssl.keystore.password", "hunter2", "no such security setting"),
+        ] {
+            let error = set(name, value).expect_err(name);
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_finest_unit_gives_the_age_of_segments() {
+        let mut settings = set("log.roll.hours", "2").unwrap();
+        assert_eq!(settings.defaults_for_topics(), [("segment.ms", "7200000".to_owned())].into());
+        settings.set("log_segment_ms", "7d").unwrap();
+        assert!(settings.defaults_for_topics().is_empty(), "it is the built-in default");
+    }
+}

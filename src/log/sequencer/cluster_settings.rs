@@ -1,0 +1,31 @@
+//! Keeps the leader's settings current with those that were set for the whole cluster.
+
+use std::sync::Arc;
+
+use super::{Sequencer, State};
+use crate::state::Machine;
+use crate::state::command::FeatureLevel;
+use crate::state::configs::Configs;
+use crate::types::{Now, Term};
+
+/// What the leader's settings were last derived from.
+pub(super) struct Followed {
+    configs: Configs,
+    level: FeatureLevel,
+    term: Option<Term>,
+}
+
+impl Sequencer {
+    /// Lets the leader derive its settings again if anything that they depend on has changed. It runs before every
+    /// decision, so a change is in effect by the time its client has the response.
+    #[inline]
+    pub(super) fn follow_cluster_settings(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
+        let (configs, level, term) = (machine.configs(), machine.feature_level(), state.term);
+        let is_current = |of: &Followed| of.configs.is_same(configs) && of.level == level && of.term == term;
+        if !state.followed.as_ref().is_some_and(is_current) {
+            state.followed = Some(Followed { configs: configs.clone(), level, term });
+            let actions = state.leader.follow_cluster(machine, now);
+            self.execute(state, machine, now, actions);
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! The broker settings of Kafka 3 and Kafka 4, and Redpanda's node and cluster properties, that are not settings of
+//! Katomic under the same name. Kafka's names have dots, and Redpanda's underscores.
+
+use super::Meaning::{Alias, Flag, Holds, InSeconds, Needs, Prefers, Security};
+use super::{OFF, Row};
+
+const NO_TIERS: &str = "there is no tiered storage, so all records stay on the nodes' disks";
+const NO_PLUGINS: &str = "Katomic loads no Java classes";
+const NO_REGISTRY: &str = "Katomic has no schema registry (port 8081) and no HTTP proxy (port 8082)";
+
+/// What each of those names means.
+pub(crate) const BROKER_NAMES: &[Row] = &[
+    // Other names for settings.
+    ("auto_create_topics_enabled", Alias("auto.create.topics.enable")),
+    ("default_topic_partitions", Alias("num.partitions")),
+    ("delete_topic_enable", Alias("delete.topic.enable")),
+    ("kafka_nodelete_topics", Alias("katomic.delete.topic.protected")),
+    ("log_retention_ms delete_retention_ms", Alias("log.retention.ms")),
+    ("retention_bytes", Alias("log.retention.bytes")),
+    ("log_cleanup_policy", Alias("log.cleanup.policy")),
+    ("log_compression_type", Alias("compression.type")),
+    ("log_segment_size", Alias("log.segment.bytes")),
+    ("log_segment_ms", Alias("log.roll.ms")),
+    ("log_message_timestamp_type", Alias("log.message.timestamp.type")),
+    ("log_message_timestamp_after_max_ms", Alias("log.message.timestamp.after.max.ms")),
+    ("log_message_timestamp_before_max_ms", Alias("log.message.timestamp.before.max.ms")),
+    ("tombstone_retention_ms", Alias("log.cleaner.delete.retention.ms")),
+    ("min_cleanable_dirty_ratio", Alias("log.cleaner.min.cleanable.ratio")),
+    ("min_compaction_lag_ms", Alias("log.cleaner.min.compaction.lag.ms")),
+    ("max_compaction_lag_ms", Alias("log.cleaner.max.compaction.lag.ms")),
+    ("log_compaction_interval_ms", Alias("log.cleaner.backoff.ms")),
+    ("kafka_batch_max_bytes", Alias("message.max.bytes")),
+    ("transaction_max_timeout_ms", Alias("transaction.max.timeout.ms")),
+    ("transactional_id_expiration_ms", Alias("transactional.id.expiration.ms")),
+    ("group_initial_rebalance_delay", Alias("group.initial.rebalance.delay.ms")),
+    ("group_min_session_timeout_ms", Alias("group.min.session.timeout.ms")),
+    ("group_max_session_timeout_ms", Alias("group.max.session.timeout.ms")),
+    ("group_offset_retention_sec", InSeconds("offsets.retention.minutes")),
+    ("storage_min_free_bytes", Alias("katomic.disk.free.bytes.min")),
+    ("raft_learner_recovery_rate", Alias("katomic.recovery.bytes.per.second")),
+    ("kafka_connections_max", Alias("max.connections")),
+    ("kafka_connections_max_per_ip", Alias("max.connections.per.ip")),
+    ("kafka_connection_rate_limit", Alias("max.connection.creation.rate")),
+    // The node's identity and addresses.
+    ("node.id broker.id node_id", Flag("--node-id")),
+    ("broker.rack rack", Flag("--rack")),
+    ("log.dirs log.dir data_directory", Flag("--data-dir")),
+    ("listeners kafka_api", Flag("--kafka-addr")),
+    ("advertised.listeners advertised_kafka_api", Flag("--advertise-kafka-addr")),
+    ("controller.listener.names rpc_server", Flag("--rpc-addr")),
+    ("advertised_rpc_api", Flag("--advertise-rpc-addr")),
+    ("admin", Flag("--admin-addr")),
+    ("controller.quorum.voters controller.quorum.bootstrap.servers seed_servers", Flag("--seeds")),
+    ("process.roles", Needs("broker,controller controller,broker broker", "every node is broker and controller")),
+    ("zookeeper.connect", Needs("", "nodes find each other through --seeds, and not through ZooKeeper")),
+    ("empty_seed_starts_cluster", Holds("a node without seeds starts a cluster; with false it refuses to start")),
+    // What decides which data is kept or served.
+    ("log.cleaner.enable", Needs("true", "compacted topics are always compacted")),
+    ("log_disable_housekeeping_for_tests", Needs(OFF, "retention and compaction cannot be turned off")),
+    ("kafka_noproduce_topics cordoned.log.dirs", Needs("", "writes are restricted with ACLs only")),
+    ("storage_ignore_timestamps_in_future_sec", Needs("", "a timestamp in the future delays retention")),
+    (
+        "retention_local_strict retention_local_target_capacity_bytes",
+        Needs(OFF, "only log.retention.ms and log.retention.bytes delete records"),
+    ),
+    ("storage_strict_data_init", Needs(OFF, "a node starts in an empty data directory")),
+    ("recovery_mode_enabled", Needs(OFF, "there is no recovery mode; see `katomic check`")),
+    ("node_id_overrides", Needs("", "a data directory keeps its node id")),
+    ("cloud_storage_enabled cloud_topics_enabled remote.log.storage.system.enable", Needs(OFF, NO_TIERS)),
+    ("iceberg_enabled", Needs(OFF, "topics are not written to Iceberg tables")),
+    ("enable_shadow_linking", Needs(OFF, "clusters are mirrored with MirrorMaker 2")),
+    ("enable_schema_id_validation schema_registry_enable_authorization", Needs(OFF, NO_REGISTRY)),
+    (
+        "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*
+         security.providers",
+        Needs("", NO_PLUGINS),
+    ),
+    // Security.
+    ("fips_mode", Needs(OFF, "Katomic has no FIPS mode")),
+    ("tls_min_version", Needs("v1.0 v1.1 v1.2", "ssl.enabled.protocols chooses the versions of TLS")),
+    ("security.inter.broker.protocol", Needs("PLAINTEXT", "katomic.rpc.tls secures the connections between nodes")),
+    (
+        "audit_enabled_event_types audit_excluded_* audit_failure_policy audit_log_* audit_queue_* audit_client_*
+         audit_use_rpc",
+        Holds("it applies only to audit logging, which is off"),
+    ),
+    (
+        "admin_api_require_auth admin_api_tls audit_enabled enable_sasl http_auth* kafka_api_tls kafka_connection*
+         kafka_enable_authorization kafka_mtls* kafka_sasl* nested_group_behavior oidc_* rpc_server_tls sasl_*
+         superusers tls_* ssl.* sasl.* listener.name.* delegation.token.secret.key principal.builder.class
+         max.connections.per.ip.overrides",
+        Security,
+    ),
+    // What is not provided, but puts no data at risk.
+    ("pandaproxy* advertised_pandaproxy_api schema_registry* kafka_schema_id_* pp_sr_*", Prefers("", NO_REGISTRY)),
+    ("data_transforms_enabled", Prefers(OFF, "Katomic runs no data transforms")),
+    ("enable_idempotence enable_transactions", Prefers("true", "idempotence and transactions are always available")),
+    ("transaction.two.phase.commit.enable", Prefers(OFF, "transactions cannot be prepared for an outside coordinator")),
+    (
+        "socket.request.max.bytes kafka_request_max_bytes kafka_max_message_size_upper_limit_bytes",
+        Prefers("104857600", "a request may have 100 MiB"),
+    ),
+    (
+        "fetch.max.bytes fetch_max_bytes kafka_max_bytes_per_fetch",
+        Prefers("57671680 67108864", "a fetch returns 55 MiB at most, or one larger batch"),
+    ),
+    ("max.decompressed.message.bytes", Prefers("2147483639", "a batch may have 256 MiB once it is decompressed")),
+    (
+        "kafka_throughput_limit_* kafka_throughput_control target_quota_byte_rate target_fetch_quota_byte_rate
+         kafka_client_group_* kafka_admin_topic_api_rate",
+        Prefers("", "rates are limited with client quotas"),
+    ),
+    (
+        "leader.replication.throttled.rate follower.replication.throttled.rate",
+        Prefers("", "katomic.recovery.bytes.per.second limits the traffic of nodes that catch up"),
+    ),
+    ("kafka_topics_max", Prefers("", "a cluster may have 200,000 partitions")),
+    ("minimum_topic_replications", Prefers("1", "every node stores every topic, however few nodes there are")),
+    ("cluster_id cluster.id", Prefers("", "a cluster chooses its own id")),
+    ("disable_metrics disable_public_metrics", Prefers(OFF, "metrics are always served")),
+    ("metric.reporters kafka.metrics.*", Prefers("", NO_PLUGINS)),
+    (
+        "group.coordinator.rebalance.protocols group.consumer.assignors group.consumer.migration.policy
+         group.coordinator.new.enable",
+        Prefers("", "the classic and the consumer protocol are always available, with uniform and range assignors"),
+    ),
+    // What already holds.
+    (
+        "default.replication.factor default_topic_replications internal_topic_replication_factor
+         offsets.topic.replication.factor transaction.state.log.replication.factor id_allocator_replication
+         transaction_coordinator_replication",
+        Holds("every node stores every topic, offset and transaction"),
+    ),
+    (
+        "log.flush.* write_caching_default raft_replica_max_* segment_appender_* transaction.state.log.min.isr
+         offsets.commit.required.acks",
+        Holds("a write is acknowledged once a majority of the nodes has it on disk"),
+    ),
+    ("unclean.leader.election.*", Holds("a node that lacks acknowledged writes cannot be elected")),
+    (
+        "offsets.topic.* offsets.load.* transaction.state.log.* transaction_coordinator_* group_topic_partitions
+         consumer_offsets_* unsafe_enable_consumer_offsets_delete_retention legacy_group_offset_retention_enabled",
+        Holds("offsets and transactions are kept in the Raft log, and not in topics"),
+    ),
+    (
+        "auto.leader.rebalance.enable leader.imbalance.* enable_leader_balancer leader_balancer_* core_balancing_*
+         default_leaders_preference partition_autobalancing_* enable_rack_awareness enable_auto_rebalance_on_node_add
+         kafka_enable_partition_reassignment",
+        Holds("one node leads every partition, and every node has a replica"),
+    ),
+    ("controlled.shutdown.*", Holds("a node that is stopped hands over its leadership first")),
+    (
+        "transaction.partition.verification.enable kafka_produce_batch_validation",
+        Holds("every produced batch is validated"),
+    ),
+    (
+        "inter.broker.protocol.version log.message.format.version log.message.downconversion.enable features_auto_*
+         unstable.* upgrade_override_checks",
+        Holds("records are stored in format 2, and the nodes agree on their feature level themselves"),
+    ),
+    (
+        "cloud_storage_* cloud_topics_* cloud_io_* remote.* log.remote.* log.local.retention.* retention_local_*
+         initial_retention_local_* default_redpanda_storage_mode* space_management_* disk_reservation_percent
+         follower.fetch.last.tiered.offset.enable enable_cluster_metadata_upload_loop
+         kafka_enable_describe_log_dirs_remote_storage",
+        Holds(NO_TIERS),
+    ),
+    (
+        "group.share.* group.streams.* share.* errors.deadletterqueue.* delegation.token.* zookeeper.* telemetry.*
+         iceberg_* datalake_* data_transforms_* emergency_disable_data_transforms shadow_link_* max_in_flight_*
+         enable_mpx_extensions virtual_cluster_* enable_usage usage_* debug_* cpu_profiler_* openssl_* coproc_*
+         enable_coproc",
+        Holds("it tunes a feature that Katomic does not have"),
+    ),
+    (
+        "enable_metrics_reporter metrics_reporter_* confluent.support.* license_key organization node_uuid",
+        Holds("Katomic reports to no vendor and needs no licence"),
+    ),
+    (
+        "metrics.* aggregate_metrics enable_consumer_group_metrics enable_development_metrics enable_host_metrics
+         consumer_group_lag_* kafka_handler_latency_all kafka_per_entity_quota_metrics topic_label_aggregation_limit
+         storage_space_alert_*",
+        Holds("Katomic has one set of metrics, and its alerts are Prometheus rules"),
+    ),
+    ("rpk rpk_path config_file", Holds("it is read by the rpk commands, and not by the node")),
+    (
+        "add.partitions.to.txn.* alter.log.dirs.* background.threads broker.heartbeat.interval.ms
+         broker.session.timeout.ms broker.id.generation.enable reserved.broker.max.id connection.failed.*
+         control.plane.listener.name controller.* early.start.listeners delete.records.purgatory.* fetch.purgatory.*
+         producer.purgatory.* group.consumer.assign* group.consumer.max.assignment.* group.consumer.min.*
+         group.consumer.max.heartbeat.interval.ms group.consumer.max.session.timeout.ms group.consumer.regex.*
+         group.coordinator.* initial.broker.registration.timeout.ms inter.broker.listener.name internal.metadata.*
+         log.cleaner.dedupe.buffer.size log.cleaner.io.* log.cleaner.threads log.dir.failure.timeout.ms
+         log.index.interval.bytes log.initial.task.delay.ms log.preallocate log.roll.jitter.*
+         log.segment.delete.delay.ms max.request.partition.size.limit metadata.* num.io.threads num.network.threads
+         num.recovery.threads.per.data.dir num.replica.* offsets.commit.timeout.ms offsets.retention.check.interval.ms
+         password.encoder.* producer.id.expiration.check.interval.ms queued.max.requests quota.window.* replica.fetch.*
+         replica.high.* replica.lag.time.max.ms replica.socket.* replication.quota.* request.timeout.ms
+         server.max.startup.time.ms socket.connection.* socket.listen.* socket.receive.* socket.send.*
+         transaction.abort.* transaction.remove.*",
+        Holds("it tunes threads, buffers or timers that are internal to Kafka"),
+    ),
+    (
+        "abort_* admin_api_doc_dir alive_timeout_ms append_chunk_size code_hugepages_enabled compacted_log_segment_size
+         compaction_ctrl_* controller_* crash_loop_* dashboard_dir default_num_windows default_window_sec
+         developer_mode disable_batch_cache disable_cluster_recovery_loop_for_tests election_timeout_ms
+         enable_central_config enable_controller_log_rate_limiting enable_developmental_* enable_pid_file fetch_max_r*
+         fetch_pid_* fetch_read* fetch_session_* group_new_member_join_timeout group_offset_retention_check_ms health_*
+         id_allocator_* internal_rpc_* join_retry_timeout_ms kafka_fetch_* kafka_group_recovery_timeout_ms
+         kafka_memory_* kafka_qdc_* kafka_rpc_* kafka_tcp_* kafka_throughput_controlled_api_keys
+         kafka_throughput_replenish_threshold kvstore_* legacy_permit_* legacy_unsafe_* log_compaction_*
+         log_segment_ms_m* log_segment_size_* lz4_* max_compacted_log_segment_size max_concurrent_producer_ids
+         max_kafka_throttle_delay_ms max_transactions_per_coordinator members_backend_retry_ms memory_*
+         metadata_dissemination_* node_isolation_* node_status_* partition_manager_* quota_manager_gc_sec raft_*
+         readers_cache_* reclaim_* release_cache_on_segment_roll replicate_append_timeout_ms rpc_client_* rpc_server_*
+         rps_limit_* sampled_memory_profile segment_fallocation_step storage_compaction_* storage_failure_*
+         storage_ignore_cstore_hints storage_max_* storage_read_* storage_reserve_* storage_target_*
+         topic_fds_per_partition topic_memory_per_partition topic_partitions_* tx_* use_* verbose_logging_* zstd_*",
+        Holds("it tunes threads, buffers or timers that are internal to Redpanda"),
+    ),
+];
