@@ -79,7 +79,7 @@ PYTHON
   say "each has a record after, s" "$(since "$from")"
   from=$(now)
   "$katomic" topic create work --partitions 10 >/dev/null
-  for n in $(seq "$groups"); do "$katomic" group reset "g$n" --topic work --to earliest --execute; done >/dev/null
+  for n in $(seq "$groups"); do "$katomic" group reset "g$n" --topic work --to earliest --create --execute; done >/dev/null
   say "$groups groups have offsets in 10 partitions each after, s" "$(since "$from")"
 }
 

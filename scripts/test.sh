@@ -123,11 +123,14 @@ stage "10,000 partitions, three nodes" scripts/partitions.sh --nodes 3
 stage "lost leaders"             scripts/failover.sh
 stage "two hours of transactions" scripts/soak.sh --seconds 7200 --kill-every 300
 stage "upgrade"                  scripts/upgrade.sh --from "${UPGRADE_FROM:-11dadd3}"
+stage "MirrorMaker 2"            compat-tests/mirror/run.sh
+stage "MirrorMaker 2, killed"    compat-tests/mirror/run.sh --exactly-once
 stage "the page for people"      scripts/status_page.sh
 stage "others' suites"           compat-tests/run.sh upstream
 # Four nodes with 8 GiB each, and their logs.
 stage "a node joins"             scripts/join.sh
 # Only that every run gives figures. No test depends on how fast the machine is.
 stage "benchmark, quick form"    scripts/bench.sh --quick
+stage "benchmark, piping"        scripts/pipe_bench.sh --rounds 11
 stage "benchmark, security"      scripts/security_bench.sh --rounds 1
 end

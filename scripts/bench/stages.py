@@ -188,7 +188,8 @@ def flat(stage: Stage) -> None:
         sizes[label] = {"mb": store(stage, server, megabytes, "1MB"), "partitions": partitions, "groups": groups}
         server.cli("topic", "create", "wide", "--partitions", partitions)
         for group in range(groups):
-            server.cli("group", "reset", f"g{group}", "--topic", "wide", "--partition", 0, "--to", "0", "--execute")
+            position = ("--topic", "wide", "--partition", 0, "--to", "0")
+            server.cli("group", "reset", f"g{group}", *position, "--create", "--execute")
     stage.note("flat-sizes", sizes)
     stage.compare("flat", "txn", {"much": much, "little": little})
 
