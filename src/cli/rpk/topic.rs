@@ -221,7 +221,8 @@ pub(super) fn summaries(metadata: &MetadataResponse) -> Result<Vec<Value>, Strin
         let partitions = topic.partitions.iter().map(|of| {
             let mut replicas: Vec<i32> = of.replica_nodes.iter().map(|id| id.0).collect();
             replicas.sort_unstable();
-            json!({ "partition": of.partition_index, "leader": of.leader_id.0, "epoch": of.leader_epoch, "replicas": replicas })
+            let (index, leader) = (of.partition_index, of.leader_id.0);
+            json!({ "partition": index, "leader": leader, "epoch": of.leader_epoch, "replicas": replicas })
         });
         let mut list: Vec<Value> = partitions.collect();
         list.sort_by_key(|of| of["partition"].as_i64());

@@ -155,7 +155,8 @@ fn records_and_groups_have_the_flags_of_rpk() {
     assert!(first["timestamp"].take().is_i64());
     let headers = json!([{ "key": "a", "value": "1" }]);
     let expected = json!({
-        "topic": "t", "key": "fixed", "value": "one", "headers": headers, "timestamp": null, "partition": 0, "offset": 0,
+        "topic": "t", "key": "fixed", "value": "one", "headers": headers, "timestamp": null,
+        "partition": 0, "offset": 0,
     });
     assert_eq!(first, expected);
     let last = rpk.ok("topic consume t -o -1 -n 1 --pretty-print=false");
@@ -205,6 +206,27 @@ fn users_and_acls_are_managed_under_both_names() {
 }
 
 #[test]
+fn cluster_settings_are_set_exported_and_imported() {
+    let Some((rpk, _broker)) = Rpk::with_node(&[]) else { return };
+    rpk.shows("cluster config set default_topic_partitions 3", "Successfully updated configuration.");
+    rpk.ok("cluster config set log_retention_ms -1");
+    assert_eq!(rpk.ok("cluster config get default_topic_partitions"), "3\n");
+    rpk.fails("cluster config set default_topic_partitions=many", "default_topic_partitions");
+    rpk.fails("cluster config get no_such_thing", "no_such_thing");
+    rpk.shows("cluster config status", "NODE CONFIG-VERSION NEEDS-RESTART INVALID UNKNOWN\n0 ");
+    rpk.ok("cluster config export -f all.yml");
+    assert_eq!(rpk.ok("cluster config import -f all.yml"), "No changes were made.\n");
+    rpk.ok("redpanda config set --config all.yml default_topic_partitions 5");
+    rpk.shows("cluster config import -f all.yml", "PROPERTY PRIOR NEW\ndefault_topic_partitions 3 5\n\n");
+    rpk.ok("topic create five");
+    rpk.shows("topic list", "five 5 1");
+    rpk.write("few.yml", "log_retention_ms: -1\n");
+    rpk.shows("cluster config import -f few.yml", "default_topic_partitions 5 1\n");
+    rpk.ok("cluster config set log_retention_ms ''");
+    assert_eq!(rpk.ok("cluster config get log_retention_ms"), "604800000\n");
+}
+
+#[test]
 fn the_file_of_a_node_is_edited_by_keys() {
     let rpk = Rpk::new(&[]);
     rpk.write("r.yaml", "\u{feff}redpanda:\r\n  admin: {address: 0.0.0.0, port: 1}\r\n  rack: 'true'\r\n");
@@ -216,7 +238,8 @@ fn the_file_of_a_node_is_edited_by_keys() {
     let at = |address: &str, port: u16| json!({ "address": address, "port": port });
     let expected = json!({
         "rack": "true", "admin": [at("127.0.0.5", 1)],
-        "kafka_api": [{ "name": "in", "address": "h.", "port": 3 }, { "port": 4 }], "advertised_kafka_api": [at("k", 7)],
+        "kafka_api": [{ "name": "in", "address": "h.", "port": 3 }, { "port": 4 }],
+        "advertised_kafka_api": [at("k", 7)],
         "rpc_server": at("127.0.0.5", 33145), "advertised_rpc_api": at("127.0.0.5", 33145),
         "seed_servers": [{ "host": at("a", 33145) }, { "host": at("b", 6) }],
     });
