@@ -12,6 +12,7 @@ use super::{assignments, yaml};
 const PATH: &str = "/v1/cluster_config";
 /// Belongs to one cluster, so it is neither exported nor imported.
 const CLUSTER_ID: &str = "cluster_id";
+const UNCHANGED: &str = "No changes were made.\n";
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -53,12 +54,7 @@ pub(super) enum Command {
 
 pub(super) fn run(admin: &Admin, command: Command) -> Result<String, String> {
     match command {
-        Command::Get { key } => {
-            let found = admin.get(&format!("{PATH}?key={}", escaped(&key)))?;
-            // The response may have the property under its current name, if `key` is an older one.
-            let value = found.as_object().and_then(|found| found.values().next());
-            value.map(yaml::format).ok_or(format!("there is no property {key}"))
-        }
+        Command::Get { key } => get(admin, &key).map(|value| yaml::format(&value)),
         Command::Set { words, .. } => set(admin, &words),
         Command::Status => {
             let row =
@@ -71,6 +67,13 @@ pub(super) fn run(admin: &Admin, command: Command) -> Result<String, String> {
         }
         Command::Import { filename, .. } => import(admin, &filename),
     }
+}
+
+fn get(admin: &Admin, key: &str) -> Result<Value, String> {
+    let found = admin.get(&format!("{PATH}?key={}", escaped(key)))?;
+    // The response may have the property under its current name, if `key` is an older one.
+    let value = found.as_object().and_then(|found| found.values().next());
+    value.cloned().ok_or(format!("there is no property {key}"))
 }
 
 fn status(admin: &Admin) -> Result<Vec<Value>, String> {
@@ -101,7 +104,11 @@ fn set(admin: &Admin, words: &[String]) -> Result<String, String> {
         };
         upsert.insert(key, value);
     }
-    update(admin, &upsert, &remove)
+    update(admin, &upsert, &remove).or_else(|refusal| {
+        // Some properties are fixed when a node starts. Jobs repeat those of `.bootstrap.yaml`, which is no error.
+        let holds = |(key, value): (&String, &Value)| get(admin, key).is_ok_and(|now| plain(&now) == plain(value));
+        if remove.is_empty() && upsert.iter().all(holds) { Ok(UNCHANGED.to_owned()) } else { Err(refusal) }
+    })
 }
 
 fn import(admin: &Admin, path: &Path) -> Result<String, String> {
@@ -110,7 +117,7 @@ fn import(admin: &Admin, path: &Path) -> Result<String, String> {
     dropped.retain(|key, _| !upsert.contains_key(key));
     upsert.retain(|key, value| key != CLUSTER_ID && current.get(key).is_none_or(|old| plain(old) != plain(value)));
     if upsert.is_empty() && dropped.is_empty() {
-        return Ok("No changes were made.\n".to_owned());
+        return Ok(UNCHANGED.to_owned());
     }
     let done = update(admin, &upsert, &dropped.keys().cloned().collect::<Vec<_>>())?;
     // Read the values back, because the node hides secrets.
