@@ -79,6 +79,7 @@ stage "compat, three nodes"  compat-tests/run.sh all --nodes 3 --failover
 stage "security, the manual" compat-tests/security/operations/run.sh manual
 stage "security, ACL matrix" compat-tests/security/matrix/run.sh
 stage "security, clients"    compat-tests/security/clients/run.sh
+stage "Redpanda's set-ups"   docker/setups/run.sh
 stage "Flink, planned restarts" compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
 stage "Flink, kills before commits" compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
 stage "Kafka Streams, restarts" compat-tests/apps/run.sh streams --restarts 2

@@ -141,6 +141,12 @@ pub async fn broker(State(state): State<AdminState>, Path(id): Path<u64>) -> (St
     }
 }
 
+/// `/v1/maintenance`: this node's own status, which the stop hook of Redpanda's Helm chart waits for.
+pub(super) async fn own_maintenance(State(state): State<AdminState>) -> Json<Value> {
+    let own = status(&state).map(|status| status.node_id);
+    Json(maintenance_status(maintenance(&state).filter(|of| Some(of.node_id) == own)))
+}
+
 fn maintenance(state: &AdminState) -> Option<Maintenance> {
     state.rooms.get().and_then(|rooms| rooms.log.maintenance())
 }

@@ -12,6 +12,7 @@
 //! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,entries}` | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
+//! | `/v1/maintenance` | whether this node is in maintenance, as in Redpanda |
 //! | `/v1/cluster_config`, `/v1/cluster_config/status` | cluster-wide settings, as in Redpanda |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
@@ -103,6 +104,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/cluster/health_overview", get(health::overview))
         .route("/v1/brokers", get(health::brokers))
         .route("/v1/brokers/{id}", get(health::broker))
+        .route("/v1/maintenance", get(health::own_maintenance))
         .route("/v1/cluster_view", get(health::cluster_view))
         .route("/v1/groups/retention", get(groups::retention))
         .route("/v1/cluster/status", get(cluster::status))

@@ -169,6 +169,9 @@ impl ServeArgs {
             properties.read(&path.with_file_name(".bootstrap.yaml"))?;
         }
         let mut flags = self.choices()?;
+        if flags.kafka_addr.is_some() {
+            properties.drop_default_listener();
+        }
         let is_property = |key: &str| {
             let is_structured = matches!(names::meaning(BROKER_NAMES, key), Some(Meaning::Security | Meaning::Flag(_)));
             key.starts_with("redpanda.") || (is_structured && !key.contains('.'))

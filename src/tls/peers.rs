@@ -62,8 +62,13 @@ impl PeerTransport {
     /// Creates the transport. `tls` holds the certificates of `settings`.
     pub fn new(settings: &PeerSettings, tls: Arc<Tls>) -> Result<Self, String> {
         let own = tls.principal(Some(std::slice::from_ref(&tls.loaded.read().certificate)));
-        let secured = Secured { step: settings.step, tls, principals: settings.principals.clone() };
-        own.and_then(|own| secured.admit(own)).map_err(|error| format!("this node's own certificate: {error}"))?;
+        let own = own.map_err(|error| format!("this node's own certificate: {error}"))?;
+        let mut principals = settings.principals.clone();
+        if principals.is_empty() {
+            principals.extend(own.clone());
+        }
+        let secured = Secured { step: settings.step, tls, principals };
+        secured.admit(own).map_err(|error| format!("this node's own certificate: {error}"))?;
         Ok(Self(Some(Arc::new(secured))))
     }
 

@@ -117,6 +117,15 @@ async fn neighbouring_steps_work_together() {
 }
 
 #[tokio::test]
+async fn without_a_list_only_the_nodes_own_subject_is_a_peer() {
+    let authority = Authority::new();
+    let settings = |name| authority.settings(&authority.issue(name), "require");
+    let node = transport(&PeerSettings { principals: Default::default(), ..settings("node") });
+    assert!(reaches(&authority.node(PeerTls::Require), &node).await);
+    assert!(!reaches(&transport(&settings("client")), &node).await);
+}
+
+#[tokio::test]
 async fn only_a_listed_subject_of_the_trusted_authority_is_a_peer() {
     let (authority, other) = (Authority::new(), Authority::new());
     let node = authority.node(PeerTls::Require);

@@ -40,6 +40,8 @@ fn a_leader_is_drained_and_shown_as_such_by_every_node() {
     });
     let idle = json!({ "draining": false, "finished": false, "errors": false });
     assert_eq!(broker(&cluster, leader, other)["maintenance_status"], idle);
+    let own = |node: usize| asked(&cluster.admin[node - 1], "GET", "/v1/maintenance").expect("it runs").1;
+    assert!(own(leader).contains(r#""draining":true"#) && own(other).contains(r#""draining":false"#));
     until("another one serves", || cluster.leader().is_some_and(|now| now != leader));
     let (_, table) = katomic(&cluster, other, &["status"]);
     assert_eq!(table.matches("voter, in maintenance").count(), 1, "{table}");

@@ -7,8 +7,7 @@ x-init: &init
 
 x-broker: &broker
   image: katomic:redpanda
-  # The one addition to the chart's defaults: with TLS between nodes, Katomic must be told whose certificate is a node's.
-  entrypoint: [rpk, redpanda, start, --set=katomic.rpc.principals=User:CN=redpanda]
+  entrypoint: [rpk, redpanda, start]
   healthcheck:
     test: [CMD, /bin/sh, /chart/probes.sh]
     interval: 2s

@@ -109,6 +109,16 @@ impl Properties {
         Ok(())
     }
 
+    /// Drops a Kafka listener that has only an address, such as the image's, because `--kafka-addr` replaces it.
+    pub fn drop_default_listener(&mut self) {
+        if let Some(listeners) = self.0.get_mut("kafka_api") {
+            let says_more = |listener: &Value| {
+                listener.as_object().is_none_or(|fields| fields.keys().any(|key| key != "address" && key != "port"))
+            };
+            *listeners = items(listeners.take()).into_iter().filter(says_more).collect();
+        }
+    }
+
     /// Translates the properties. Also returns the unknown ones, which Redpanda would skip with a warning too.
     pub fn translate(self) -> Result<(Choices, Vec<String>), ConfigError> {
         let mut to = Translation { from: self.0, set: BTreeMap::new() };
@@ -117,6 +127,9 @@ impl Properties {
         to.listeners()?;
         to.rights()?;
         choices.admin_addr = to.addresses("admin", false);
+        let further = to.from.get("admin").and_then(Value::as_array).into_iter().flatten().skip(1);
+        let further: Vec<String> = further.filter_map(endpoint_address).collect();
+        to.put("admin_further_listeners", further.join(","));
         choices.rpc_addr = to.addresses("rpc_server", false);
         choices.advertise_kafka_addr = to.addresses("advertised_kafka_api", true);
         choices.advertise_rpc_addr = to.addresses("advertised_rpc_api", false);
@@ -265,6 +278,8 @@ impl Translation {
         }
         if self.port_tls("rpc_server_tls", "rpc")? {
             self.put("katomic.rpc.tls", "require");
+            // Redpanda has no such list. Its Helm chart gives all nodes one certificate.
+            self.put("katomic.rpc.principals", "self");
         }
         self.sasl(map.iter().any(|entry| entry.contains("SASL_")))?;
         if map.iter().any(|entry| entry.contains("SASL_") || entry.ends_with("SSL")) {

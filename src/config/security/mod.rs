@@ -54,7 +54,7 @@ pub(crate) enum PeerTls {
 pub(crate) struct PeerSettings {
     pub step: PeerTls,
     pub tls: TlsSettings,
-    /// The principals of the nodes' certificates.
+    /// The principals of the nodes' certificates. If it is empty, only this node's own is admitted.
     pub principals: BTreeSet<String>,
 }
 
@@ -222,9 +222,10 @@ fn peers(from: Reader<'_>) -> Result<Option<PeerSettings>, ConfigError> {
     use PeerTls::{Accept, Require, Use};
     let steps = [("off", None), ("accept", Some(Accept)), ("use", Some(Use)), ("require", Some(Require))];
     let Some(step) = from.one_of("katomic.rpc.tls", &steps)? else { return Ok(None) };
-    let principals = principals(from, "katomic.rpc.principals")?;
-    if principals.is_empty() {
-        let expected = "the subjects of the nodes' certificates, such as User:CN=katomic, separated by semicolons";
+    let is_own = from.text("katomic.rpc.principals").is_some_and(|text| text.eq_ignore_ascii_case("self"));
+    let principals = if is_own { BTreeSet::new() } else { principals(from, "katomic.rpc.principals")? };
+    if principals.is_empty() && !is_own {
+        let expected = "self, or the subjects of the nodes' certificates, such as User:CN=a;User:CN=b";
         return Err(from.bad("katomic.rpc.principals", expected));
     }
     Ok(Some(PeerSettings { step, tls: TlsSettings::read(from, Some(ClientAuth::Required))?, principals }))

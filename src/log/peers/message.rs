@@ -133,7 +133,7 @@ pub enum PeerRequest {
     CrossCheck(Report),
     /// Requests data to repair a segment, from version 3 on. The answers are those to [`PeerRequest::Piece`].
     Repair(RepairRequest),
-    /// Asks the leader to apply the attached change of users. The answer is [`Answer::Noted`].
+    /// Asks the leader to apply the attached change of users or settings. The answer is [`Answer::Noted`].
     Security,
     /// Asks the leader to add the caller, from version 3 on. The answer is [`Answer::Changed`], with the caller's id.
     Join(Node),

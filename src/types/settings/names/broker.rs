@@ -93,6 +93,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ),
     // What is not provided, but puts no data at risk.
     ("pandaproxy* advertised_pandaproxy_api schema_registry* kafka_schema_id_* pp_sr_*", Prefers("", NO_REGISTRY)),
+    ("admin_further_listeners", Prefers("", "a node has one admin port, the first of Redpanda's `admin` list")),
     ("data_transforms_enabled", Prefers(OFF, "Katomic runs no data transforms")),
     ("enable_idempotence enable_transactions", Prefers("true", "idempotence and transactions are always available")),
     ("transaction.two.phase.commit.enable", Prefers(OFF, "transactions cannot be prepared for an outside coordinator")),
