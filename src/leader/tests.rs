@@ -49,7 +49,7 @@ fn with_large_batches() -> (player::Player, TopicPartition) {
     let mut player = player::Player::new();
     let topic = player.topic("a", 1);
     let resource = ConfigResource::Topic(topic);
-    let change = ConfigChange { resource, name: "max.message.bytes".into(), value: Some((64 << 20).to_string()) };
+    let change = ConfigChange { resource, name: "max.message.bytes".into(), value: Some((1 << 30).to_string()) };
     let entry = Entry { now_ms: 0, command: Command::AlterConfigs(vec![change]) };
     player.machine.apply(LogIndex(1_000), Term(1), &entry);
     (player, TopicPartition { topic, partition: 0 })
