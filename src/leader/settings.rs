@@ -96,7 +96,7 @@ impl LeaderSettings {
 }
 
 impl Leader {
-    /// Replaces this node's settings. The cluster's override them again at the next [`Leader::follow_cluster`].
+    /// Replaces this node's settings. The cluster's override them again before the next decision.
     pub fn change_settings(&mut self, settings: LeaderSettings) {
         self.node_settings = settings.clone();
         self.use_settings(settings);

@@ -32,7 +32,7 @@ pub(super) enum Command {
 
 #[derive(Subcommand)]
 pub(super) enum Edit {
-    /// Sets a key, such as redpanda.kafka_api[0].port, to a value in YAML or JSON.
+    /// Sets a key, such as `redpanda.kafka_api[0].port`, to a value in YAML or JSON.
     Set {
         /// KEY VALUE, or one or more KEY=VALUE.
         #[arg(required = true, allow_negative_numbers = true)]

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::{Sequencer, State};
+use crate::leader::Action;
 use crate::state::Machine;
-use crate::state::command::FeatureLevel;
+use crate::state::command::{Command, ConfigChange, Entry, FeatureLevel};
 use crate::state::configs::Configs;
 use crate::types::{Now, Term};
 
@@ -25,7 +26,20 @@ impl Sequencer {
         if !state.followed.as_ref().is_some_and(is_current) {
             state.followed = Some(Followed { configs: configs.clone(), level, term });
             let actions = state.leader.follow_cluster(machine, now);
+            actions.iter().for_each(|action| log_defaults(action, configs));
             self.execute(state, machine, now, actions);
+        }
+    }
+}
+
+/// Warns of each default for topics that this leader replaces. Nodes with different values replace them at every leader
+/// change, which can turn compaction off for existing topics.
+fn log_defaults(action: &Action, configs: &Configs) {
+    let Action::Propose(_, Entry { command: Command::AlterConfigs(changes), .. }) = action else { return };
+    for ConfigChange { name, value, .. } in changes {
+        if let Some(previous) = configs.get(name) {
+            let value = value.as_deref().unwrap_or("the built-in default");
+            tracing::warn!(name, previous, value, "this leader replaces a default for topics with its own");
         }
     }
 }

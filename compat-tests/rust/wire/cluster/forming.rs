@@ -50,7 +50,7 @@ impl Nodes {
         command
     }
 
-    /// Starts a node with these words, its addresses and these seeds. Its log starts anew.
+    /// Starts a node with these words, its addresses and these seeds. Its earlier output is discarded.
     fn start(&mut self, at: usize, words: &str, seeds: &[usize]) {
         self.kill(at);
         let Node { kafka, admin, rpc, .. } = &self.all[at];

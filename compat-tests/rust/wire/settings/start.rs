@@ -5,7 +5,7 @@ use std::process::Command;
 use kafka_protocol::error::ResponseError as E;
 
 use super::{BROKER, TOPIC, delete, described, init, is_foreign, produced};
-use crate::client::{Broker, port};
+use crate::client::{Broker, port, until};
 
 const KATOMIC: &str = env!("CARGO_BIN_EXE_katomic");
 
@@ -96,6 +96,23 @@ fn a_broker_wide_segment_size_rolls_segments_before_and_after_a_restart() {
     }
     let files = std::fs::read_dir(broker.data_dir().unwrap().join(format!("topics/{}-0", topic.as_str()))).unwrap();
     assert_eq!(files.filter(|file| file.as_ref().unwrap().path().extension().unwrap() == "log").count(), 4);
+}
+
+#[test]
+fn a_reload_changes_a_default_for_existing_topics_with_a_warning() {
+    if is_foreign() {
+        return;
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[set]\nlog.cleanup.policy = 'compact'").unwrap();
+    let broker = Broker::start_with_file(file.path());
+    let (topic, mut client) = (broker.topic(1), broker.connect());
+    assert_eq!(produced(&mut client, &topic, "no key").error_code, E::InvalidRecord.code());
+    std::fs::write(&file, "").unwrap();
+    broker.signal("-HUP");
+    until("a record needs no key", || produced(&mut client, &topic, "no key").error_code == 0);
+    assert_eq!(described(&mut client, TOPIC, &topic, "cleanup.policy"), "delete");
+    assert!(broker.log().contains("replaces a default for topics"), "{}", broker.log());
 }
 
 #[test]

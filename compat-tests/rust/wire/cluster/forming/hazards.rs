@@ -24,7 +24,7 @@ fn a_first_node_that_lost_its_disk_founds_nothing_and_comes_back_under_a_new_id(
 }
 
 #[test]
-fn a_first_node_that_started_anew_while_the_others_were_down_stops_when_they_return() {
+fn a_first_node_that_founded_a_cluster_while_the_others_were_down_stops_when_they_return() {
     let mut nodes = Nodes::formed(3, 0);
     (1..3).for_each(|at| nodes.kill(at));
     nodes.wipe(0);
