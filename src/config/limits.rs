@@ -49,11 +49,13 @@ pub const GROUP_NEW_MEMBER_JOIN_MS: u64 = 5 * 60_000;
 /// Metadata that an entry may have on top of [`ENTRY_BYTES_MAX`] of records. A larger proposal is discarded unsent.
 pub const ENTRY_METADATA_BYTES_MAX: usize = 1 << 20;
 
-/// How much more an entry may grow when deduplication recompresses its batches, which may be less tight than the
-/// client's compression. The highest level saves a fifth over the default for zstd, and a quarter for lz4.
+/// Unused. It remains for programs that refer to it.
 pub const ENTRY_REPACKED_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
 /// Returns the size above which a proposal is discarded unsent, given the size limit of a batch.
+///
+/// It allows half as much again, because deduplication may recompress batches less tightly than the client did. The
+/// highest level saves a fifth over the default for zstd, and a quarter for lz4.
 pub(crate) const fn proposal_bytes_max(batch_bytes_max: usize) -> usize {
     batch_bytes_max + ENTRY_METADATA_BYTES_MAX + batch_bytes_max / 2
 }
