@@ -535,7 +535,7 @@ def raft():
             graph(
                 "Size of topics",
                 "bytes",
-                "Bytes of each topic's segments on one node; the ten largest. Every node holds all of them.",
+                "Bytes of each topic's segments; the ten largest. Every node holds all of them, unless a topic is tiered.",
                 ("{{topic}}", "topk(10, max by (topic) (katomic_log_size_bytes{@}))"),
             ),
             graph(
@@ -567,6 +567,51 @@ def raft():
                 "Partitions of compacted topics whose turn has not come. It should return to 0; if not, compaction is "
                 "slower than what is written.",
                 ("{{instance}}", "katomic_compactions_waiting{@node}"),
+            ),
+            row("Backup and tiered storage"),
+            graph(
+                "Backup age",
+                "s",
+                "What a restore would lose now: the age of the oldest write that the store lacks. About a second is "
+                "normal. Rising: the leader cannot upload, or has no base yet. This row is empty without a store.",
+                ("age", "max(katomic_backup_age_seconds{@})"),
+            ),
+            graph(
+                "Archive lag",
+                "s",
+                "How long the oldest sealed segment has waited for its upload. While it rises, segments cannot leave "
+                "the disks.",
+                ("lag", "max(katomic_archive_lag_seconds{@})"),
+            ),
+            graph(
+                "Archived and waiting bytes",
+                "bytes",
+                "Segments in the store, and sealed ones that are not uploaded yet. If the waiting bytes only grow, "
+                "uploads are blocked or slower than the producers.",
+                ("archived", "max(katomic_archive_bytes{@})"),
+                ("waiting", "max(katomic_archive_pending_bytes{@})"),
+            ),
+            graph(
+                "Store requests",
+                "ops",
+                "Per second, by operation and result. If errors go on, the node's log has the store's answer.",
+                (
+                    "{{operation}} {{result}}",
+                    "sum by (operation, result) (rate(katomic_store_requests_total{@node}[$__rate_interval]))",
+                ),
+            ),
+            graph(
+                "Store traffic",
+                "Bps",
+                "Uploads (put) share the leader's link with replication. Downloads (get) well above what consumers "
+                "fetch mean that the cache is too small for them.",
+                ("{{operation}}", "sum by (operation) (rate(katomic_store_bytes_total{@node}[$__rate_interval]))"),
+            ),
+            graph(
+                "Store cache",
+                "bytes",
+                "Downloaded blocks on each node's disk. It stays at katomic.store.cache.bytes once it is full.",
+                ("{{instance}}", "katomic_store_cache_bytes{@node}"),
             ),
             row("Process"),
             graph(

@@ -98,7 +98,7 @@ start_nodes() {
   python=$(python_venv)
   program=$(katomic_bin)
   bootstrap=$(KATOMIC_BIN=$program "$cluster" --dir "$dir" up --no-clock --set katomic.checkpoint.interval.ms=2000 \
-    --set outbox.fused.enabled=true "$@")
+    --set outbox.fused.enabled=true --set "katomic.store.url=file://$dir/store" --set katomic.backup.retention.ms=3600000 "$@")
   start_prometheus
 }
 

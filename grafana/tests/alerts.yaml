@@ -1,7 +1,7 @@
 # promtool test rules: every alert fires when it should, and when nearly so, none does. All rules see every series here, and
 # `firing` counts the alerts that fire, so a test fails by a false alarm of another rule, too.
 rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml,
-  ../alerts/security.yaml]
+  ../alerts/security.yaml, ../alerts/backup.yaml]
 evaluation_interval: 30s
 tests:
   # ---- a healthy cluster, for three hours -------------------------------------------------------------------------------------
@@ -43,6 +43,14 @@ tests:
       - {series: 'katomic_outbox_fused_commits_total{job="katomic",instance="a"}', values: '0+60x180'}
       - {series: 'katomic_outbox_flushes_total{job="katomic",instance="a"}', values: '0x30 1x30 2x30 3x30 4x30 5x30'}
       - {series: 'katomic_outbox_evictions_total{job="katomic",instance="a"}', values: '0x90 4x90'}
+      # The store is away for three minutes, and a single request fails later.
+      - {series: 'katomic_backup_age_seconds{job="katomic",instance="a"}', values: '1x60 60 120 180 1x120'}
+      - {series: 'katomic_archive_lag_seconds{job="katomic",instance="a"}', values: '1x60 60 120 180 1x120'}
+      - {series: 'katomic_archive_blocked{job="katomic",instance="a",reason="store"}', values: '0x60 1 1 1 0x120'}
+      - {series: 'katomic_store_requests_total{job="katomic",instance="a",operation="put",result="error"}', values: '0x60 5 10 15x60 16x60'}
+      - {series: 'katomic_store_requests_total{job="katomic",instance="a",operation="put",result="ok"}', values: '0+120x180'}
+      - {series: 'katomic_backup_gaps_total{job="katomic",instance="a"}', values: '0x180'}
+      - {series: 'katomic_retention_paused{job="katomic",instance="a"}', values: '1x60 0x120'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[3h])', eval_time: 3h, exp_samples: []}
 
@@ -425,3 +433,82 @@ tests:
       - expr: *firing
         eval_time: 7m
         exp_samples: [{labels: '{alertname="KatomicCertificateReloadFailed",instance="a",severity="warning"}', value: 1}]
+
+  # ---- backup and tiered storage ----------------------------------------------------------------------------------------
+  - name: the backup falls behind, and the leader changes meanwhile
+    interval: 1m
+    input_series:
+      - {series: 'katomic_backup_age_seconds{job="katomic",instance="a"}', values: '0 60 120 180 240 0x10'}
+      - {series: 'katomic_backup_age_seconds{job="katomic",instance="b"}', values: '0x4 300 360 420 480 1x5'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 6m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="KatomicBackupBehind",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 9m, exp_samples: []}
+  - name: one node counts a gap, and another has counted one before its first scrape
+    interval: 1m
+    input_series:
+      - {series: 'katomic_backup_gaps_total{job="katomic",instance="a"}', values: '0x9 1x90'}
+      - {series: 'katomic_backup_gaps_total{job="katomic",instance="b"}', values: '_x10 1x90'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="KatomicBackupGap",instance="a",severity="warning"}', value: 1}
+          - {labels: '{alertname="KatomicBackupGap",instance="b",severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 75m, exp_samples: []}
+  - name: a node has the backup off, or no store; clusters that agree are quiet, also without a store
+    interval: 1m
+    input_series:
+      - {series: 'katomic_raft_term{job="katomic-off",instance="a"}', values: '1x20'}
+      - {series: 'katomic_raft_term{job="katomic-off",instance="b"}', values: '1x20'}
+      - {series: 'katomic_backup_enabled{job="katomic-off",instance="a"}', values: '1x20'}
+      - {series: 'katomic_backup_enabled{job="katomic-off",instance="b"}', values: '0x20'}
+      - {series: 'katomic_raft_term{job="katomic-absent",instance="a"}', values: '1x20'}
+      - {series: 'katomic_raft_term{job="katomic-absent",instance="b"}', values: '1x20'}
+      - {series: 'katomic_backup_enabled{job="katomic-absent",instance="a"}', values: '1x20'}
+      - {series: 'katomic_raft_term{job="katomic-all",instance="a"}', values: '1x20'}
+      - {series: 'katomic_backup_enabled{job="katomic-all",instance="a"}', values: '1x20'}
+      - {series: 'katomic_raft_term{job="katomic-tiered",instance="a"}', values: '1x20'}
+      - {series: 'katomic_backup_enabled{job="katomic-tiered",instance="a"}', values: '0x20'}
+      - {series: 'katomic_raft_term{job="katomic-plain",instance="a"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 14m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="KatomicBackupOnSomeNodesOnly",job="katomic-off"}', value: 1}
+          - {labels: '{alertname="KatomicBackupOnSomeNodesOnly",job="katomic-absent"}', value: 1}
+  - name: the store fails for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'katomic_archive_lag_seconds{job="katomic",instance="a"}', values: '0+60x30 0x10'}
+      - {series: 'katomic_archive_blocked{job="katomic",instance="a",reason="store"}', values: '0 1x29 0x10'}
+      - {series: 'katomic_archive_blocked{job="katomic",instance="a",reason="copy"}', values: '0x41'}
+      - {series: 'katomic_store_requests_total{job="katomic",instance="a",operation="put",result="error"}', values: '0+6x30 180x10'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 10m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KatomicArchiveBlocked",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicStoreErrors",job="katomic"}', value: 1}
+      - expr: *jobs
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="KatomicArchiveBehind",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicArchiveBlocked",job="katomic"}', value: 1}
+          - {labels: '{alertname="KatomicStoreErrors",job="katomic"}', value: 1}
+      - {expr: *jobs, eval_time: 37m, exp_samples: []}
+  - name: retention stays paused after a restore
+    interval: 5m
+    input_series:
+      - {series: 'katomic_retention_paused{job="katomic",instance="a"}', values: '1x84 0x5'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 359m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 361m
+        exp_samples: [{labels: '{alertname="KatomicRetentionPaused",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 430m, exp_samples: []}
