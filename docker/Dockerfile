@@ -16,6 +16,8 @@ FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN docker/image.sh /image
+# The authorities that an S3 server's certificate is checked against.
+RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt
 
 FROM ${FILES} AS files
 

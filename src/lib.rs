@@ -31,6 +31,13 @@ mod tls;
 #[cfg(not(feature = "simulation"))]
 mod sasl;
 
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(not(feature = "simulation"))]
+mod store;
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(feature = "simulation")]
+pub mod store;
+
 pub mod state;
 
 pub mod leader;

@@ -30,24 +30,26 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("traces", &["types", "config", "os"]),
     ("tls", &["types", "config"]),
     ("sasl", &["types", "config", "tls"]),
+    ("store", &["types", "disk", "os", "tls"]),
     // `state::command::Effects` is what the segments follow; nothing else of the state.
-    ("segments", &["types", "config", "disk", "os", "state"]),
+    ("segments", &["types", "config", "disk", "os", "state", "store"]),
     // `disk`: the log opens the wal on the node's disk, and keeps `node.json` beside it.
-    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls"]),
+    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls", "store"]),
     ("read", &["types", "config", "state", "segments"]),
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
     ("admin", &["types", "config", "log", "state", "leader", "read", "sasl", "tls"]),
-    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "sasl", "tls"]),
+    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "sasl", "tls", "store"]),
 ];
 
 /// Crates that only these modules may name.
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
     ("kafka_protocol", &["api", "segments", "cli"]),
-    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl"]),
+    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store"]),
+    ("object_store", &["store"]),
     ("dashmap", &["segments", "read", "log", "net"]),
-    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl"]),
+    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store"]),
 ];
 
 /// File and folder names that say nothing.
