@@ -11,3 +11,4 @@ pub(crate) mod recent;
 pub mod replica;
 pub mod state_machine;
 pub mod types;
+pub(super) mod write;

@@ -4,14 +4,13 @@
 //! then precedes the term, and no client is served at the lower level. Any other cluster does not wait, because a
 //! member that is down would delay every failover; there the leader proposes the raise during its term.
 
-use std::future::IntoFuture;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
 use super::{Sequencer, State};
 use crate::log::raft::types::{Completer, Proposal};
+use crate::log::raft::write::write_now;
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::Term;
@@ -74,9 +73,9 @@ impl Sequencer {
             let _ = sender.send(());
         }));
         let entry = Entry { now_ms: self.clock.now().wall_ms, command: Command::RaiseFeatureLevel(level) };
-        let write = self.running.get()?.raft.write(Proposal::new(entry, None)).with_leader(term.0).responder(completer);
-        // If Raft does not take it at once, the dropped completer ends the wait, and the next check tries again.
-        let _ = tokio::task::unconstrained(write.into_future()).now_or_never();
+        let running = self.running.get()?;
+        // If Raft does not take it, the dropped completer ends the wait.
+        write_now((&running.raft, &running.runtime), Some(term), Proposal::new(entry, None), completer);
         Some(ended)
     }
 

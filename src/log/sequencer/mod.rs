@@ -10,12 +10,10 @@
 //! - After its deadline, a proposal's result counts as unknown. It stays in flight until it or the term ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::future::IntoFuture;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -25,6 +23,7 @@ use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::state_machine::StateMachine;
 use super::raft::types::{Completer, Proposal, TypeConfig};
+use super::raft::write::write_now;
 use crate::config::limits::{REQUESTS_WAITING_MAX, proposal_bytes_max};
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{Action, Leader, Ticket};
@@ -412,10 +411,7 @@ impl Sequencer {
             drop(share);
             completions.push(Completion { term, ticket, fate: ProposalResult::of(result) });
         }));
-        let sending = running.raft.write(proposal).with_leader(term.0).responder(completer).into_future();
-        // The channel holds more proposals than may be in flight, so sending never waits. If it does, or Raft has
-        // stopped, the completer is dropped and reports an unknown result.
-        if !matches!(tokio::task::unconstrained(sending).now_or_never(), Some(Ok(()))) {
+        if !write_now((&running.raft, &running.runtime), Some(term), proposal, completer) {
             tracing::warn!(?ticket, "raft did not accept a proposal");
         }
         true
