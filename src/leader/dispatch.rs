@@ -64,11 +64,14 @@ impl Leader {
             Request::AlterConfigs(changes) => {
                 self.proposals.propose(cx, Command::AlterConfigs(changes), Purpose::Configs(token));
             }
-            Request::Security(_) if cx.machine.feature_level() < FeatureLevel::RESTARTS => {
+            Request::Security(_) | Request::Archive(_) if cx.machine.feature_level() < FeatureLevel::RESTARTS => {
                 cx.reply(token, Response::Refused(Refusal::PolicyViolation));
             }
             Request::Security(change) => {
                 self.proposals.propose(cx, Command::Security(change), Purpose::Configs(token));
+            }
+            Request::Archive(change) => {
+                self.proposals.propose(cx, Command::Archive(change), Purpose::Configs(token));
             }
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),

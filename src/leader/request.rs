@@ -136,6 +136,8 @@ pub enum Request {
     DescribeTransactions(Vec<Arc<str>>),
     /// Changes users, ACLs or quotas. Refused with `PolicyViolation` at feature level 0.
     Security(crate::state::security::SecurityChange),
+    /// Changes the catalogue of the object store. Refused with `PolicyViolation` at feature level 0.
+    Archive(crate::state::archive::ArchiveChange),
     /// Aborts the open transaction of this transactional id and producer, because the ACLs denied one of its batches.
     AbortDenied(Arc<str>, ProducerIdAndEpoch),
 }

@@ -121,6 +121,7 @@ impl LogMetrics {
 
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
+    super::archive::describe_metrics();
     super::checkpoint::catch_up::describe_metrics();
     super::cross_check::status::describe_metrics();
     super::peers::describe_metrics();

@@ -22,6 +22,7 @@ use crate::state::snapshot::SnapshotError;
 use crate::types::{ConnectionId, LogIndex, Term};
 use crate::wal::{WalError, WalStats};
 
+pub(crate) mod archive;
 pub mod checkpoint;
 pub mod cleanup;
 pub mod clock;
@@ -52,6 +53,7 @@ pub use self::{
     sequencer::in_flight,
 };
 
+pub use archive::Archiving;
 use checkpoint::Checkpoints;
 use checkpoint::catch_up::CatchUp;
 use cluster::identity::{Identity, IdentityError};
@@ -222,6 +224,8 @@ struct Node {
     times: checkpoint::scheduler::CheckpointTimes,
     raft: Raft,
     runtime: RaftRuntime,
+    /// None without an object store, and after a shutdown.
+    archive: Mutex<Option<archive::ArchiveRuntime>>,
     fatal: Fatal,
     meters: Arc<LogMetrics>,
     transfer_drain: Duration,
@@ -262,6 +266,7 @@ impl Log {
         if let Some(runtime) = &node.runtime.0 {
             runtime.spawn(cluster::second_cluster::watch(node.peers.clone(), watched.0, watched.1, node.fatal.clone()));
         }
+        node.archive.lock().iter().for_each(|archive| archive.start(&node));
         Ok(Self { node: Arc::new(node) })
     }
 
@@ -281,6 +286,7 @@ impl Log {
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) =
             (Fatal::default(), Arc::new(LogMetrics::default()), raft::executor::SoleMember::default());
+        let archive = archive::ArchiveRuntime::open(&options, &identity, &disk, &segments)?;
         let (wal, recovered) = start::wal(disk, &options, &identity)?;
         segments.refer_to_log(start::locate_in(&wal, options.log_file_bytes_max));
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
@@ -325,6 +331,7 @@ impl Log {
             peers,
             raft,
             runtime: raft_runtime,
+            archive: Mutex::new(archive),
             times,
             fatal,
             meters,
@@ -455,6 +462,7 @@ impl Log {
                 tracing::warn!(%error, "stopping without a checkpoint; the next start replays the log");
             }
         }
+        drop(node.archive.lock().take());
         let peers = node.peers.clone();
         if spawn_blocking(move || peers.catch_up().stop()).await.is_err() {
             tracing::error!("stopping the checkpoint transfer panicked");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::checkpoint::recovery::ReplayProgress;
 use super::checkpoint::scheduler::CheckpointTimes;
 use super::raft::executor::AfterSync;
-use super::{Log, Member, RaftTiming};
+use super::{Archiving, Log, Member, RaftTiming};
 use crate::leader::{LeaderSettings, StagingSettings};
 use crate::os::net;
 use crate::state::command::FeatureLevel;
@@ -64,6 +64,8 @@ pub struct LogOptions {
     pub transport: Transport,
     /// How this node enters a cluster, and whether it lets others in.
     pub forming: Forming,
+    /// How this node uses an object store.
+    pub archive: Archiving,
 }
 
 /// How a node enters a cluster, and whether it lets others in. By default its id is given, and only an operator adds
@@ -122,6 +124,7 @@ impl LogOptions {
             progress: Arc::default(),
             transport: Transport::default(),
             forming: Forming::default(),
+            archive: Archiving::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! All partitions of a response are read at one visible index, the Raft log index up to which readers can see entries.
 
+mod cold;
 mod memory;
 mod plan;
 pub mod sessions;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use cold::ColdReads;
 use memory::Memory;
 pub use memory::Share;
 use plan::{Answer, Gathered, ReadParams, gather};
@@ -86,6 +88,7 @@ impl std::ops::Deref for Answered {
 pub struct Reader {
     segments: Segments,
     waiters: Arc<Waiters>,
+    cold: Arc<ColdReads>,
     memory: Arc<Memory>,
     sessions: Arc<Sessions>,
 }
@@ -93,9 +96,11 @@ pub struct Reader {
 impl Reader {
     /// Creates a reader over the partition logs that keeps at most `sessions_max` fetch sessions.
     pub fn new(segments: Segments, sessions_max: usize) -> Self {
+        let waiters = Arc::<Waiters>::default();
         Self {
+            cold: ColdReads::new(segments.clone(), waiters.clone()),
             segments,
-            waiters: Arc::default(),
+            waiters,
             memory: Memory::new(ANSWERS_BYTES_MAX),
             sessions: Arc::new(Sessions::new(sessions_max)),
         }
@@ -179,12 +184,13 @@ impl Reader {
         if let Some(gathered) = in_memory {
             return gathered.holding(share);
         }
-        let (segments, of) = (self.segments.clone(), fetch.clone());
+        let (segments, cold, of) = (self.segments.clone(), self.cold.clone(), fetch.clone());
         let read = tokio::task::spawn_blocking(move || {
             let gathered = gather(&of, bytes_max, |params| {
                 answer(&segments, params, of.may_be_ahead, pin.visible(), |params, visible| {
                     let ReadParams { of, bytes_max, at_least_one } = params;
-                    Some(segments.read(of.partition, visible, of.from, bytes_max, at_least_one))
+                    let local = segments.read_local(of.partition, visible, of.from, bytes_max, at_least_one);
+                    Some(local.transpose().unwrap_or_else(|| cold.take(params)))
                 })
             });
             gathered.expect("a read that may use files always has an answer").holding(share)

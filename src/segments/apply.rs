@@ -12,7 +12,7 @@ use super::linked::BATCH_BYTES_MIN;
 use super::partition::staged_run::StagedRun;
 use super::partition::{Partition, TailBatch, TailItem};
 use super::reader::staged::{HIDDEN_ROLL, hidden_name};
-use super::writer::queue::Job;
+use super::writer::queue::{ArchiveJob, Job};
 use crate::state::command::{Appended, Effects};
 use crate::state::stage_storage::stage_of;
 use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};
@@ -59,6 +59,9 @@ impl Segments {
             let (upto, delete_retention_ms) = (compact.upto.0, compact.delete_retention_ms);
             let pending = Pending { index, upto, now_ms: effects.now_ms, delete_retention_ms };
             jobs.push(Job::Compact(self.known(compact.of), pending));
+        }
+        if !effects.archive.is_empty() {
+            jobs.push(Job::Archive(Box::new(ArchiveJob::Follow(effects.archive.clone()))));
         }
         for topic in effects.deleted.iter().chain(&stages.released) {
             let table = self.shared.table.read();

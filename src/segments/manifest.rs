@@ -9,11 +9,13 @@
 //! ```
 //!
 //! The integers are little-endian, and each CRC is a CRC-32C. `tables` is encoded with postcard: the applied log id,
-//! the `received` flag, and the topics with their partitions and segments. In format 4 the compaction state follows.
+//! the `received` flag, and the topics with their partitions and segments. From format 4 on the compaction state
+//! follows, and in format 5 then the archived segments.
 //!
 //! Every segment that a manifest lists is synced first. A rename makes the manifest the current one, and a directory
 //! sync makes that durable. Only then may files that it does not list be removed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::archive::Archived;
 use super::compaction::jobs::Pending;
 use super::files::Files;
 use super::format::offset_index::read_exact;
@@ -34,6 +37,7 @@ const MAGIC: &[u8; 8] = b"KATOMANI";
 /// The format of a manifest without compaction state.
 const FORMAT: u32 = 3;
 const FORMAT_COMPACTED: u32 = 4;
+const FORMAT_ARCHIVED: u32 = 5;
 const HEADER_BYTES: usize = 40;
 const CRC_BYTES: usize = 4;
 /// The file name of the newest durable manifest.
@@ -72,6 +76,33 @@ pub(super) struct Partition {
     /// Unfinished compactions, in log order.
     #[serde(skip)]
     pub pending: Vec<Pending>,
+    /// The segments that the object store has, by base offset.
+    #[serde(skip)]
+    pub archived: BTreeMap<i64, Archived>,
+}
+
+impl Partition {
+    /// Returns the segments that have files.
+    pub fn local(&self) -> impl Iterator<Item = &Segment> {
+        self.segments.iter().filter(|segment| self.archived.get(&segment.base).is_none_or(|archived| archived.is_local))
+    }
+}
+
+impl Manifest {
+    fn partition_mut(&mut self, topic: TopicId, partition: PartitionId) -> Option<&mut Partition> {
+        let topic = self.topics.binary_search_by_key(&topic, |topic| topic.id).ok()?;
+        let partitions = &mut self.topics[topic].partitions;
+        let at = partitions.binary_search_by_key(&partition, |partition| partition.partition).ok()?;
+        partitions.get_mut(at)
+    }
+}
+
+/// The archived segments of one partition, which format 5 adds.
+type ArchivedOf = (TopicId, PartitionId, Vec<(i64, Archived)>);
+
+fn archived_of(topic: &Topic) -> impl Iterator<Item = ArchivedOf> {
+    let with_rows = topic.partitions.iter().filter(|of| !of.archived.is_empty());
+    with_rows.map(|of| (topic.id, of.partition, of.archived.iter().map(|(base, it)| (*base, *it)).collect()))
 }
 
 /// The compaction state of one partition, which format 4 adds.
@@ -95,12 +126,10 @@ impl Addition {
 
     /// Adds the state to its partition. Returns None if the manifest has no such partition or segment.
     fn add_to(self, manifest: &mut Manifest) -> Option<()> {
-        let topic = manifest.topics.binary_search_by_key(&self.topic, |topic| topic.id).ok()?;
-        let partitions = &mut manifest.topics[topic].partitions;
-        let at = partitions.binary_search_by_key(&self.partition, |partition| partition.partition).ok()?;
-        partitions[at].pending = self.pending;
+        let partition = manifest.partition_mut(self.topic, self.partition)?;
+        partition.pending = self.pending;
         for (number, compacted) in self.segments {
-            partitions[at].segments.get_mut(number as usize)?.compacted = compacted;
+            partition.segments.get_mut(number as usize)?.compacted = compacted;
         }
         Some(())
     }
@@ -140,9 +169,17 @@ pub(super) fn write_to(
     let mut tables = postcard::to_stdvec(&tables).expect(encodes);
     let of = |topic: &'_ Topic| topic.partitions.iter().filter_map(|of| Addition::of(topic.id, of)).collect::<Vec<_>>();
     let additions: Vec<Addition> = manifest.topics.iter().flat_map(of).collect();
-    let format = if additions.is_empty() { FORMAT } else { FORMAT_COMPACTED };
-    if format == FORMAT_COMPACTED {
+    let archived: Vec<ArchivedOf> = manifest.topics.iter().flat_map(archived_of).collect();
+    let format = match (archived.is_empty(), additions.is_empty()) {
+        (false, _) => FORMAT_ARCHIVED,
+        (true, false) => FORMAT_COMPACTED,
+        (true, true) => FORMAT,
+    };
+    if format >= FORMAT_COMPACTED {
         tables = postcard::to_extend(&additions, tables).expect(encodes);
+    }
+    if format >= FORMAT_ARCHIVED {
+        tables = postcard::to_extend(&archived, tables).expect(encodes);
     }
     let sections: [&[u8]; 3] = [&tables, &checkpoint.raft, &checkpoint.state];
     let header = header(format, sections.map(|section| section.len() as u64));
@@ -235,7 +272,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
     }
     let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     let format = u32_at(8);
-    if ![FORMAT, FORMAT_COMPACTED].contains(&format) {
+    if !(FORMAT..=FORMAT_ARCHIVED).contains(&format) {
         return Err(damaged(8, "the manifest has a format that this build does not know"));
     }
     if crc32c(&bytes[16..HEADER_BYTES]) != u32_at(12) {
@@ -259,16 +296,26 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
         return Err(damaged(at, "bytes follow the manifest"));
     }
     let [tables, raft, state] = sections;
-    let undecodable = |error: postcard::Error| damaged(HEADER_BYTES, &error.to_string());
-    let (mut tables, rest): (Tables, &[u8]) = postcard::take_from_bytes(&tables).map_err(undecodable)?;
-    let additions: Vec<Addition> = match format {
-        FORMAT_COMPACTED => postcard::from_bytes(rest).map_err(undecodable)?,
-        _ => Vec::new(),
-    };
-    for addition in additions {
-        let added = addition.add_to(&mut tables.manifest);
-        added.ok_or_else(|| damaged(HEADER_BYTES, "the compaction state refers to an unknown segment"))?;
-    }
+    let tables = decode_tables(&tables, format).map_err(|what| damaged(HEADER_BYTES, &what))?;
     let (applied, received) = (tables.applied, tables.received);
     Ok((tables.manifest, Checkpoint { applied, raft, state, received, written: None }))
+}
+
+fn decode_tables(bytes: &[u8], format: u32) -> Result<Tables, String> {
+    let undecodable = |error: postcard::Error| error.to_string();
+    let (mut tables, mut rest): (Tables, &[u8]) = postcard::take_from_bytes(bytes).map_err(undecodable)?;
+    if format >= FORMAT_COMPACTED {
+        let additions: Vec<Addition>;
+        (additions, rest) = postcard::take_from_bytes(rest).map_err(undecodable)?;
+        for addition in additions {
+            addition.add_to(&mut tables.manifest).ok_or("the compaction state refers to an unknown segment")?;
+        }
+    }
+    if format >= FORMAT_ARCHIVED {
+        for (topic, partition, archived) in postcard::from_bytes::<Vec<ArchivedOf>>(rest).map_err(undecodable)? {
+            let partition = tables.manifest.partition_mut(topic, partition);
+            partition.ok_or("an archived segment belongs to an unknown partition")?.archived.extend(archived);
+        }
+    }
+    Ok(tables)
 }

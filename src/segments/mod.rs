@@ -9,6 +9,7 @@
 //! of it, so all batches of an entry become visible together.
 
 mod apply;
+mod archive;
 mod compaction;
 mod files;
 mod format;
@@ -27,7 +28,8 @@ mod writer;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -39,17 +41,18 @@ use crate::os::thread::{self, JoinHandle};
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
+pub(crate) use archive::{Active, Evictable, LocalLimits, Sealed, Upload};
 use compaction::Compactor;
 use files::Files;
 use format::segment::Roll;
 pub(crate) use linked::{EntryPlace, Locate};
-use partition::{Partition, TailRead};
+use partition::Partition;
 use pins::Pins;
-use reader::Reading;
 pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
 use repair::damage::Damage;
 use repair::scrub::Scrub;
 pub(crate) use repair::{RepairRequest, Replicas};
+pub(crate) use transfer::base;
 pub use transfer::receive::{Incoming, PieceRequest, Staged, TransferProgress};
 use transfer::send::Transfers;
 pub use transfer::send::{FileRef, Offer, Piece, TransferError, Want};
@@ -149,6 +152,10 @@ struct Shared {
     compactor: Compactor,
     damage: Damage,
     scrub: Scrub,
+    /// Downloads evicted segments. It is not set on a node without an object store.
+    cache: OnceLock<crate::store::Cache>,
+    /// Whether segments were evicted since the last manifest.
+    has_new_evictions: AtomicBool,
     tail_bytes_max: usize,
     free_bytes_min: u64,
 }
@@ -228,6 +235,8 @@ impl Segments {
             compactor: Compactor::default(),
             damage: Damage::default(),
             scrub: Scrub::default(),
+            cache: OnceLock::new(),
+            has_new_evictions: AtomicBool::new(false),
             tail_bytes_max,
             free_bytes_min: free_bytes_min.max(FREE_BYTES_MIN),
         });
@@ -280,85 +289,6 @@ impl Segments {
     /// If there is no such partition.
     pub fn bounds(&self, partition: TopicPartition, visible: LogIndex) -> Result<Bounds, SegmentError> {
         Ok(self.find(partition, visible)?.tail.lock().bounds(visible))
-    }
-
-    /// Reads whole batches, starting with the one that contains `from`, up to about `bytes_max`. If `at_least_one` is
-    /// set, the first batch is returned whatever its size. The result is empty at the high watermark, and ends before a
-    /// damaged batch. This may read files, so call it where blocking is allowed.
-    ///
-    /// # Errors
-    /// `OffsetOutOfRange` below the log start or above the high watermark. `Damaged` or `Io` if the first batch cannot
-    /// be read.
-    pub fn read(
-        &self,
-        partition: TopicPartition,
-        visible: LogIndex,
-        from: Offset,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> Result<ReadBatches, SegmentError> {
-        let partition = self.find(partition, visible)?;
-        let mut read = ReadBatches::default();
-        let mut from = from.0;
-        loop {
-            let bytes_left = bytes_max.saturating_sub(read.bytes);
-            let at_least_one = at_least_one && read.bytes == 0;
-            let in_tail = partition.tail.lock().read(visible, from, bytes_left, at_least_one);
-            let until = match in_tail {
-                TailRead::OutOfRange => return Err(SegmentError::OffsetOutOfRange),
-                TailRead::Found(more) => {
-                    read.extend(more);
-                    return Ok(read);
-                }
-                TailRead::InFiles(until) => until,
-                TailRead::Staged(run) => {
-                    let (more, next) = self.read_staged(&partition, &run, from, bytes_left, at_least_one)?;
-                    read.extend(more);
-                    if read.cut {
-                        return Ok(read);
-                    }
-                    from = next;
-                    continue;
-                }
-            };
-            let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
-            let opened = Reading::open(&self.shared, &partition, segment).transpose();
-            let Some(opened) = opened else { continue };
-            let (more, next) = match opened.and_then(|reading| reading.read(from, until, bytes_left, at_least_one)) {
-                Err(SegmentError::Damaged { .. } | SegmentError::Io { .. }) if read.bytes > 0 => {
-                    return Ok(ReadBatches { cut: true, ..read });
-                }
-                result => result?,
-            };
-            read.extend(more);
-            // Stop if the limit was reached inside the segment. Otherwise continue in the next segment or in the tail.
-            if next < until && next < segment.next {
-                read.cut = true;
-                return Ok(read);
-            }
-            from = next;
-        }
-    }
-
-    /// Reads like [`Segments::read`], but returns None if a file would have to be read.
-    ///
-    /// # Errors
-    /// `OffsetOutOfRange` below the log start or above the high watermark.
-    pub fn read_memory(
-        &self,
-        partition: TopicPartition,
-        visible: LogIndex,
-        from: Offset,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> Result<Option<ReadBatches>, SegmentError> {
-        let partition = self.find(partition, visible)?;
-        let in_tail = partition.tail.lock().read(visible, from.0, bytes_max, at_least_one);
-        match in_tail {
-            TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
-            TailRead::Found(read) => Ok(Some(read)),
-            TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
-        }
     }
 
     /// Queues a checkpoint of everything applied so far. `done` receives the result.

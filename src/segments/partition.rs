@@ -11,7 +11,7 @@
 
 pub(super) mod staged_run;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 
+use super::archive::Archived;
 use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
 use super::{Bounds, ReadBatches};
@@ -334,6 +335,8 @@ pub(super) struct SegmentList {
     /// How many of the first segments are below the log start offset. Readers at an earlier index may still need them,
     /// and the newest manifest may list them.
     pub dropped: usize,
+    /// The segments that the object store has, by base offset.
+    pub archived: BTreeMap<i64, Archived>,
     /// Whether the partition's folder exists.
     pub folder: bool,
     /// Whether the folder was renamed because the topic is deleted.
@@ -412,15 +415,16 @@ impl Partition {
         self.deleted_at.store(index.0, Ordering::Relaxed);
     }
 
-    /// Returns the total size of its live `.log` files.
+    /// Returns the total size of its live `.log` files on this node.
     pub(super) fn size_bytes(&self) -> u64 {
-        self.files.lock().live().iter().map(|segment| segment.len).sum()
+        self.files.lock().local().map(|segment| segment.len).sum()
     }
 
     /// Returns the sizes and times of its segments, for retention and compaction.
     pub(super) fn facts(&self) -> PartitionFacts {
         let list = self.files.lock();
-        let segments = list.live().iter().map(Segment::facts).collect();
+        // The segment after one that was sealed while idle is empty, and has no time.
+        let segments = list.live().iter().filter(|segment| segment.next > segment.base).map(Segment::facts).collect();
         PartitionFacts { of: self.id, segments, compacting: list.unreadable || !list.pending.is_empty() }
     }
 

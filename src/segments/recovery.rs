@@ -71,12 +71,13 @@ pub(super) fn recover(files: &Files) -> Result<Recovered, SegmentError> {
             let folder = folder(dir, &name, topic.id, entry.partition, false);
             if !entry.segments.is_empty() {
                 restore_set_aside(disk, &folder, applied)?;
-                recover_segments(disk, &folder, &entry.segments)?;
+                recover_segments(disk, &folder, &entry)?;
             }
             let id = TopicPartition { topic: topic.id, partition: entry.partition };
             let bounds = (entry.log_start.0, entry.end.0);
             let partition = Partition::new(id, name.clone(), LogIndex(0), bounds, entry.segments);
             partition.files.lock().pending = entry.pending.into();
+            partition.files.lock().archived = entry.archived;
             recovered.partitions.insert(id, Arc::new(partition));
         }
     }
@@ -152,18 +153,18 @@ fn restore_set_aside(disk: &dyn Disk, folder: &Path, applied: LogIndex) -> Resul
     if given { disk.sync_dir(folder).map_err(io_error(folder)) } else { Ok(()) }
 }
 
-fn recover_segments(disk: &dyn Disk, folder: &Path, segments: &[Segment]) -> Result<(), SegmentError> {
+fn recover_segments(disk: &dyn Disk, folder: &Path, entry: &manifest::Partition) -> Result<(), SegmentError> {
     let listed = match disk.list(folder) {
         Ok(listed) => listed,
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(io_error(folder)(error)),
     };
-    let known: BTreeSet<PathBuf> = segments.iter().flat_map(|segment| paths_of(folder, segment)).collect();
+    let known: BTreeSet<PathBuf> = entry.local().flat_map(|segment| paths_of(folder, segment)).collect();
     let present: BTreeSet<PathBuf> = listed.iter().map(|path| full(folder, path)).collect();
     for path in present.difference(&known) {
         disk.remove_file(path).map_err(io_error(path))?;
     }
-    for (number, segment) in segments.iter().enumerate() {
+    for segment in entry.local() {
         let path = folder.join(file_name(segment.name(), Kind::Log));
         let damaged = |position, what: &str| SegmentError::Damaged { path: path.clone(), position, what: what.into() };
         if !present.contains(&path) {
@@ -177,7 +178,7 @@ fn recover_segments(disk: &dyn Disk, folder: &Path, segments: &[Segment]) -> Res
         if len > segment.len {
             log.set_len(segment.len).map_err(io_error(&path))?;
         }
-        let active = number + 1 == segments.len();
+        let active = entry.segments.last().is_some_and(|last| last.base == segment.base);
         if !indexes_match(disk, folder, segment, active)? {
             rebuild(disk, folder, segment, active, &log)?;
         }

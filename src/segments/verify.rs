@@ -49,7 +49,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(&Verified)) 
                 let found = path.file_name().and_then(|name| set_aside(name.to_str()?));
                 found.is_some_and(|(name, index)| name == own && index > applied)
             };
-            for segment in &partition.segments {
+            for segment in partition.local() {
                 let name = file_name(segment.name(), Kind::Log);
                 let aside = names.iter().find(|path| is_aside(path, &name)).and_then(|path| path.file_name());
                 let path = aside.map_or_else(|| folder.join(&name), |aside| folder.join(aside));

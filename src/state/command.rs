@@ -99,6 +99,8 @@ pub enum Command {
     Group(GroupChange),
     /// Changes users, ACLs or quotas.
     Security(super::security::SecurityChange),
+    /// Changes the catalogue of the object store.
+    Archive(super::archive::ArchiveChange),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -417,6 +419,8 @@ pub struct Effects {
     pub compacted: Vec<Compact>,
     /// What happened to logged transactions whose batches are on disk.
     pub stages: StageEffects,
+    /// Segments that were sealed or archived.
+    pub archive: Vec<super::archive::ArchiveEffect>,
 }
 
 /// The result of appending one non-transactional batch.

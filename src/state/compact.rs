@@ -9,10 +9,11 @@ pub use super::command::Compact;
 use super::command::Effects;
 
 impl Machine {
-    /// Skips topics that were deleted or are no longer compacted.
+    /// Skips topics that were deleted, are no longer compacted, or whose files some node may have evicted.
     pub(super) fn apply_compact(&self, list: &[Compact], effects: &mut Effects) {
         let is_valid = |compact: &&Compact| {
-            let is_compacted = self.topics.get(compact.of.topic).is_some_and(|topic| topic.settings.compact);
+            let is_compacted = self.topics.get(compact.of.topic).is_some_and(|topic| topic.settings.compact)
+                && !self.archive.is_evictable(compact.of.topic);
             let partition = self.topics.partition(compact.of).filter(|_| is_compacted);
             partition.is_some_and(|partition| compact.upto <= partition.next_offset)
         };

@@ -21,6 +21,10 @@ pub(crate) const NEXT_NODE_ID: &str = "katomic.node.id.next";
 /// defaults change how entries are applied, so every node must use the same ones.
 const LEADER_DEFAULT: &str = "katomic.leader.default.";
 
+/// The setting that stops retention, compaction and expiry. A restore turns it on, because old records would otherwise
+/// be deleted at once.
+pub(crate) const RETENTION_PAUSED: &str = "katomic.retention.paused";
+
 /// Broker settings that differ from the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Configs {
@@ -44,6 +48,11 @@ impl Configs {
     /// Returns a setting's value, if it was set and can be parsed.
     pub(crate) fn parsed<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
         self.get(name)?.trim().parse().ok()
+    }
+
+    /// Returns whether retention, compaction and expiry are paused.
+    pub(crate) fn is_retention_paused(&self) -> bool {
+        self.get(RETENTION_PAUSED).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     /// Returns whether `other` is a clone of this, and neither has changed since. It compares no settings.

@@ -13,6 +13,7 @@
 //! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
 //! and after KIP-890. `docs/transactions.md` describes them.
 
+pub mod archive;
 pub mod command;
 mod compact;
 pub mod configs;
@@ -28,10 +29,12 @@ pub mod outbox;
 pub mod partitions;
 mod produce;
 pub mod producers;
+mod restored;
 pub mod security;
 pub mod snapshot;
 pub(crate) mod stage_storage;
 pub mod stages;
+pub(crate) mod tiering;
 pub mod topics;
 pub mod transactions;
 mod trim;
@@ -73,6 +76,9 @@ pub struct Machine {
     /// Users, ACLs and quotas. State format 7 stores them.
     #[serde(skip)]
     pub(crate) security: Arc<security::Security>,
+    /// What the object store has. State format 8 stores it.
+    #[serde(skip)]
+    pub(crate) archive: Arc<archive::Archive>,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -93,6 +99,10 @@ impl Machine {
         let at = At { index, term, now_ms: entry.now_ms };
         let mut effects = Effects { now_ms: entry.now_ms, ..Effects::default() };
         let outcome = self.apply_command(at, &entry.command, &mut effects);
+        let moves_rows = !(effects.trimmed.is_empty() && effects.deleted.is_empty() && effects.reconfigured.is_empty());
+        if moves_rows && !self.archive.is_unused() {
+            self.follow_in_archive(at, &mut effects);
+        }
         self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);
         (effects, outcome)
     }
@@ -155,6 +165,7 @@ impl Machine {
             }
             Command::Group(change) => done(self.groups.apply(change)),
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
+            Command::Archive(change) => done(self.apply_archive(at, change, effects)),
         }
     }
 

@@ -34,6 +34,7 @@ impl Request {
             | Self::DeleteRecords(_)
             | Self::CreatePartitions(_)
             | Self::AlterConfigs(_)
+            | Self::Archive(_)
             | Self::Security(_) => true,
         }
     }
@@ -66,6 +67,7 @@ impl Request {
             | Self::DeleteRecords(_)
             | Self::AlterConfigs(_)
             | Self::ListTransactions
+            | Self::Archive(_)
             | Self::Security(_)
             | Self::AbortDenied(..)
             | Self::DescribeTransactions(_) => false,
@@ -100,6 +102,7 @@ impl Request {
             | Self::CreatePartitions(_)
             | Self::AlterConfigs(_)
             | Self::ListTransactions
+            | Self::Archive(_)
             | Self::Security(_)
             | Self::DescribeTransactions(_) => None,
         }

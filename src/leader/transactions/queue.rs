@@ -88,6 +88,7 @@ impl Leader {
             Request::EndTxn(end) => self.end_txn(cx, id, caller, token, &end),
             Request::AbortDenied(_, producer) => self.abort_denied(cx, id, caller, token, producer),
             Request::Security(_)
+            | Request::Archive(_)
             | Request::JoinGroup(_)
             | Request::SyncGroup(_)
             | Request::Heartbeat(_)

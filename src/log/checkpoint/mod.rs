@@ -117,6 +117,11 @@ impl Checkpoints {
         *self.written.lock()
     }
 
+    /// Returns the last entry that the backup does not need from this node's log. Returns None without a backup.
+    pub(crate) fn backed_up(&self) -> Option<u64> {
+        self.replica.read().archive().backup().map(|progress| progress.next.saturating_sub(1))
+    }
+
     /// Returns the newest durable checkpoint.
     pub fn current(&self) -> Option<(SnapshotMetaOf<TypeConfig>, Cut)> {
         self.current.lock().clone()
@@ -146,7 +151,8 @@ impl Checkpoints {
         let machine = self.replica.read();
         let Some((index, term)) = machine.applied() else { return Begun::Nothing };
         let id = log_id(index, term);
-        if self.current.lock().as_ref().is_some_and(|(meta, _)| meta.last_log_id == Some(id)) {
+        let is_current = self.current.lock().as_ref().is_some_and(|(meta, _)| meta.last_log_id == Some(id));
+        if is_current && !self.replica.segments().has_new_evictions() {
             return Begun::Unchanged(id);
         }
         let membership = self.replica.membership(&machine);

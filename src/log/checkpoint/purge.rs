@@ -15,7 +15,7 @@ pub struct Needs {
     pub alone: bool,
     /// The last matched index of each other member. None unless this node is the leader.
     pub matched: Option<BTreeMap<u64, u64>>,
-    /// The oldest checkpoint that is being pulled.
+    /// The oldest checkpoint that is being pulled, or the last entry in the backup if that is earlier.
     pub held: Option<u64>,
     /// The first index of the newest log files that fit into the budget. None if all files fit.
     pub budget: Option<u64>,

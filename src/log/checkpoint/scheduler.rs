@@ -1,10 +1,8 @@
 //! Schedules checkpoints, purges the Raft log, and reports failures of the WAL and the segment writer.
 
-use std::future::IntoFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 
 use super::purge::{self, Needs};
@@ -14,6 +12,7 @@ use crate::log::fatal::Fatal;
 use crate::log::peers::Peers;
 use crate::log::raft::log_store::LogStore;
 use crate::log::raft::types::{Completer, Proposal, TypeConfig};
+use crate::log::raft::write::write_now;
 use crate::log::sequencer::Raft;
 use crate::os::Instant;
 use crate::segments::Segments;
@@ -93,7 +92,8 @@ impl CheckpointScheduler {
                 wrote_empty = Instant::now();
                 self.write_empty_entry();
             }
-            if grown < self.times.log_bytes && (grown == 0 || then.elapsed() < every) {
+            let is_unchanged = grown == 0 && !self.segments.has_new_evictions();
+            if grown < self.times.log_bytes && (is_unchanged || then.elapsed() < every) {
                 continue;
             }
             // A checkpoint blocks the segment writer until its copies finish, so postpone it by up to one interval.
@@ -129,8 +129,8 @@ impl CheckpointScheduler {
     /// Appends an entry that changes nothing, if this node is the leader.
     fn write_empty_entry(&self) {
         let nothing = Entry { now_ms: self.peers.cross_check().now().wall_ms, command: Command::Produce(Vec::new()) };
-        let write = self.raft.write(Proposal::new(nothing, None)).responder(Completer::new(Box::new(|_| ())));
-        drop(tokio::task::unconstrained(write.into_future()).now_or_never());
+        let (proposal, completer) = (Proposal::new(nothing, None), Completer::new(Box::new(|_| ())));
+        write_now((&self.raft, &tokio::runtime::Handle::current()), None, proposal, completer);
     }
 
     /// Takes a checkpoint, and purges the entries in it that no other member needs ([`purge`]).
@@ -178,7 +178,7 @@ impl CheckpointScheduler {
         let metrics = self.raft.metrics();
         let needs = Needs::of(&metrics.borrow_watched());
         Needs {
-            held: self.segments.held().map(|index| index.0),
+            held: self.segments.held().map(|index| index.0).into_iter().chain(self.checkpoints.backed_up()).min(),
             budget: self.store.wal().first_of_newest_files(self.times.retained_files).map(|index| index.0),
             no_space: self.segments.is_out_of_space(),
             ..needs

@@ -53,7 +53,7 @@ fn lengths(manifest: &Manifest) -> BTreeMap<Key, u64> {
     for topic in &manifest.topics {
         for entry in &topic.partitions {
             let of = TopicPartition { topic: topic.id, partition: entry.partition };
-            lengths.extend(entry.segments.iter().map(|segment| ((of, segment.name()), segment.len)));
+            lengths.extend(entry.local().map(|segment| ((of, segment.name()), segment.len)));
         }
     }
     lengths

@@ -226,7 +226,7 @@ pub(super) fn first_record_at(
 
 /// Returns the greatest timestamp of a batch's records from offset `from` on. Falls back to the batch's header if the
 /// records cannot be decoded.
-pub(super) fn greatest_from(batch: &RecordBatch, base_offset: i64, from: i64) -> i64 {
+pub(in crate::segments) fn greatest_from(batch: &RecordBatch, base_offset: i64, from: i64) -> i64 {
     match timestamps::greatest_from(batch, from - base_offset) {
         Ok(found) => found.unwrap_or(-1),
         Err(error) => {

@@ -3,7 +3,8 @@
 //! Only completely written batches are read here, so a batch that fails a check is damaged. The read ends before it,
 //! and the segment is listed for repair. A large result is not copied, but sent directly from the file.
 
-mod by_time;
+mod by_offset;
+pub(super) mod by_time;
 pub(super) mod slices;
 pub(super) mod staged;
 pub(super) mod timestamps;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use super::archive::Archived;
 use super::files::keep_cached;
 use super::format::segment::{Kind, Segment};
 use super::format::walk::{Fault, Header, Rules, Walk};
@@ -53,6 +55,8 @@ pub(super) struct Reading<'a> {
     segment: Segment,
     rules: Rules,
     log: Arc<dyn File>,
+    /// Where the segment is in the store, if its files are evicted. Reads then block for downloads.
+    cold: Option<Archived>,
 }
 
 impl<'a> Reading<'a> {
@@ -65,17 +69,22 @@ impl<'a> Reading<'a> {
     ) -> Result<Option<Self>, SegmentError> {
         let (rules, name) = (shared.damage.rules(&segment), segment.name());
         let path = || shared.files.path(partition, name, Kind::Log);
+        if let Some(archived) = partition.evicted(segment.base) {
+            let log = shared.open_archived(&segment, &archived, Kind::Log);
+            let log = log.map_err(|source| SegmentError::Io { path: path(), source })?;
+            return Ok(Some(Self { shared, partition, segment, rules, log, cold: Some(archived) }));
+        }
         if rules.has_gaps && shared.damage.finding((partition.id, name)) == Some(Finding::File) {
             let what = "the checksum of the compacted file does not match".to_owned();
             return Err(SegmentError::Damaged { path: path(), position: 0, what });
         }
         let source = match shared.files.get(partition, name, Kind::Log, false) {
-            Ok(log) => return Ok(Some(Self { shared, partition, segment, rules, log })),
+            Ok(log) => return Ok(Some(Self { shared, partition, segment, rules, log, cold: None })),
             Err(source) => source,
         };
         let (is_deleted, is_listed) = {
             let now = partition.files.lock();
-            (now.deleted, now.segments.iter().any(|known| known.name() == name))
+            (now.deleted, now.is_local(name.base) && now.segments.iter().any(|known| known.name() == name))
         };
         match source.kind() {
             io::ErrorKind::NotFound if is_deleted => Err(SegmentError::UnknownPartition),
@@ -93,7 +102,18 @@ impl<'a> Reading<'a> {
         log: Arc<dyn File>,
     ) -> Self {
         let rules = Rules { next: i64::MAX, file_crc: None, ..shared.damage.rules(&segment) };
-        Self { shared, partition, segment, rules, log }
+        Self { shared, partition, segment, rules, log, cold: None }
+    }
+
+    fn is_cold(&self) -> bool {
+        self.cold.is_some()
+    }
+
+    fn index(&self, kind: Kind) -> io::Result<Arc<dyn File>> {
+        match &self.cold {
+            Some(archived) => self.shared.open_archived(&self.segment, archived, kind),
+            None => self.shared.files.get(self.partition, self.segment.name(), kind, false),
+        }
     }
 
     fn report(&self, fault: Fault) -> SegmentError {
@@ -110,8 +130,7 @@ impl<'a> Reading<'a> {
         let mut below = u64::MAX;
         for attempt in 0..if entries > 0 { ANCHORS_MAX } else { 0 } {
             let wanted = |last, position| position < below && is_before(base + i64::from(last), position);
-            let file = self.shared.files.get(self.partition, self.segment.name(), Kind::Index, false);
-            let found = file.and_then(|file| offset_index::last_where(&file, entries, wanted));
+            let found = self.index(Kind::Index).and_then(|file| offset_index::last_where(&file, entries, wanted));
             if let Ok(found) = found {
                 let Some((last, position)) = found else { break };
                 if let Some(walk) = Walk::anchored(self.log.clone(), self.rules, position, base + i64::from(last)) {
@@ -151,7 +170,9 @@ impl<'a> Reading<'a> {
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<(ReadBatches, i64), SegmentError> {
-        keep_cached(self.partition);
+        if !self.is_cold() {
+            keep_cached(self.partition);
+        }
         self.read_verified(from, until, bytes_max, at_least_one).map_err(|fault| self.report(fault))
     }
 
@@ -175,7 +196,9 @@ impl<'a> Reading<'a> {
         }
         let start = first.position;
         let end_max = start.saturating_add(bytes_max.max(first.size) as u64).min(self.segment.len);
-        let counted = (end_max - start >= SEND_BYTES_MIN).then(|| self.shared.files.range_permit()).flatten();
+        // Sending from a cold file could block a connection's thread.
+        let is_sent = end_max - start >= SEND_BYTES_MIN && !self.is_cold();
+        let counted = is_sent.then(|| self.shared.files.range_permit()).flatten();
         walk.expect_until(end_max);
         if counted.is_some() {
             self.log.fetch_ahead(start, end_max - start);
@@ -227,7 +250,7 @@ impl<'a> Reading<'a> {
         }
         let base = self.segment.base;
         let is_before = |timestamp, offset| is_before(timestamp, base + i64::from(offset));
-        let file = self.shared.files.get(self.partition, self.segment.name(), Kind::TimeIndex, false);
+        let file = self.index(Kind::TimeIndex);
         if let Ok(found) =
             file.and_then(|file| time_index::last_where(&file, self.segment.time_index.entries, is_before))
         {

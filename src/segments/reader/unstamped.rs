@@ -78,6 +78,9 @@ impl Reading<'_> {
 
     /// Returns the greatest timestamp in all unstamped batches of the segment.
     pub(in crate::segments) fn unstamped_max(&self) -> Result<Option<i64>, SegmentError> {
+        if let Some(archived) = self.cold {
+            return Ok(archived.unstamped_max);
+        }
         Ok(self.scan_whole()?.map(|greatest| greatest.timestamp))
     }
 
@@ -86,6 +89,9 @@ impl Reading<'_> {
     /// In a large segment this checks only the batches after the last time index entry before `timestamp_ms`. An
     /// unstamped record before that entry can match only if a later batch has older timestamps.
     fn may_have_unstamped(&self, timestamp_ms: i64, until: i64) -> Result<bool, SegmentError> {
+        if let Some(archived) = self.cold {
+            return Ok(archived.unstamped_max.is_some());
+        }
         if self.segment.len <= ALWAYS_SCAN_BYTES || self.scanned().greatest.is_some() {
             return Ok(true);
         }

@@ -122,13 +122,13 @@ impl Damage {
 }
 
 impl Shared {
-    /// Returns a segment as it is now. Returns None if retention, compaction or a deletion has removed it.
+    /// Returns a segment as it is now. Returns None if retention, compaction, eviction or a deletion took its files.
     pub(in crate::segments) fn live_segment(&self, (of, name): Key) -> Option<(Arc<Partition>, Segment)> {
         // Apply marks a deletion before the writer renames the folder.
         let partition = self.table.read().get(&of).filter(|found| found.exists_at(LogIndex(u64::MAX - 1))).cloned()?;
         let segment = {
             let list = partition.files.lock();
-            let live = if list.deleted { &[] } else { list.live() };
+            let live = if list.deleted || !list.is_local(name.base) { &[] } else { list.live() };
             live[live.binary_search_by_key(&name.base, |segment| segment.base).ok()?]
         };
         (segment.name() == name).then_some((partition, segment))

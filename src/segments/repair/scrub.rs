@@ -130,7 +130,7 @@ impl Pass<'_> {
         let mut all = Vec::new();
         for partition in partitions {
             let list = partition.files.lock();
-            all.extend(list.live().iter().map(|segment| ((partition.id, segment.name()), segment.len)));
+            all.extend(list.local().map(|segment| ((partition.id, segment.name()), segment.len)));
         }
         let first = RandomState::new().hash_one(()) as usize % all.len().max(1);
         all.rotate_left(first);

@@ -11,7 +11,7 @@
 
 mod clean;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -306,11 +306,12 @@ impl Incoming {
     fn plan(&mut self) -> Result<(), SegmentError> {
         let dir = self.path();
         let bytes = Bytes::from(std::mem::take(&mut self.manifest));
-        let (manifest, checkpoint) = manifest::decode(&dir.join(manifest::NAME), bytes)?;
+        let (mut manifest, checkpoint) = manifest::decode(&dir.join(manifest::NAME), bytes)?;
         if checkpoint.applied != Some((self.offer.index, self.offer.term)) {
             let what = "it is not the checkpoint that was offered".to_owned();
             return Err(SegmentError::Damaged { path: dir.join(manifest::NAME), position: 0, what });
         }
+        self.segments.choose_local(&mut manifest, &checkpoint).map_err(io_error(&dir))?;
         let disk = self.segments.shared.files.disk().clone();
         disk.create_dir_all(&dir).map_err(io_error(&dir))?;
         // The marker comes first, because a local checkpoint removes an `incoming/` that has none.
@@ -320,9 +321,9 @@ impl Incoming {
         for topic in &manifest.topics {
             for entry in &topic.partitions {
                 let of = TopicPartition { topic: topic.id, partition: entry.partition };
-                let own = self.own(of);
+                let own = self.segments.local_segments(of);
                 let folder = dir.join(format!("{}-{}", topic.id, entry.partition));
-                for segment in entry.segments.iter().filter(|segment| own.get(&segment.base) != Some(segment)) {
+                for segment in entry.local().filter(|segment| own.get(&segment.base) != Some(segment)) {
                     self.plan_segment(of, &folder, segment, own.get(&segment.base), &mut plans)?;
                 }
             }
@@ -339,12 +340,6 @@ impl Incoming {
         self.plans = plans;
         self.decoded = Some((manifest, checkpoint));
         Ok(())
-    }
-
-    fn own(&self, of: TopicPartition) -> BTreeMap<i64, Segment> {
-        let partition = self.segments.shared.table.read().get(&of).cloned();
-        let segments = partition.map(|partition| partition.files.lock().segments.clone()).unwrap_or_default();
-        segments.into_iter().map(|segment| (segment.base, segment)).collect()
     }
 
     fn plan_segment(

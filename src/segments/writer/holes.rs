@@ -88,7 +88,7 @@ impl Writer {
             return Ok(true);
         }
         let is_live = |(of, name): &Key| {
-            let is_listed = |partition: &Partition| partition.files.lock().live().iter().any(|of| of.name() == *name);
+            let is_listed = |partition: &Partition| partition.files.lock().local().any(|of| of.name() == *name);
             self.partitions.get(of).is_some_and(|partition| is_listed(partition))
         };
         match linked.holes_to_fill(STEP_BYTES, is_live) {

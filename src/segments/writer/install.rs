@@ -53,8 +53,9 @@ impl Writer {
         for topic in &staged.manifest.topics {
             for entry in &topic.partitions {
                 let of = TopicPartition { topic: topic.id, partition: entry.partition };
-                for segment in entry.segments.iter().filter(|segment| !received.contains(&(of, segment.base))) {
-                    let own = self.partitions.get(&of).and_then(|partition| partition.segment_at(segment.base));
+                for segment in entry.local().filter(|segment| !received.contains(&(of, segment.base))) {
+                    let here = self.partitions.get(&of).filter(|partition| partition.evicted(segment.base).is_none());
+                    let own = here.and_then(|partition| partition.segment_at(segment.base));
                     if own != Some(*segment) {
                         let of = folder(self.files().dir(), &topic.name, topic.id, entry.partition, false);
                         let path = of.join(file_name(segment.name(), Kind::Log));
@@ -194,7 +195,7 @@ impl Writer {
                 Some(own) => own.topic.clone(),
                 None => name.into(),
             };
-            self.note_leftovers(id, &entry.segments);
+            self.note_leftovers(id, entry);
             // The partition counts as created at `index`, so that readers at an earlier index see none of its data.
             let bounds = (entry.log_start.0, entry.end.0);
             let partition = Partition::new(id, name, index, bounds, entry.segments.clone());
@@ -203,6 +204,7 @@ impl Writer {
             {
                 let mut list = partition.files.lock();
                 list.folder |= had_folder;
+                list.archived = entry.archived.clone();
                 list.pending = entry.pending.iter().copied().collect();
             }
             partitions.insert(id, Arc::new(partition));
@@ -210,7 +212,8 @@ impl Writer {
         self.removals.forget_segments_of(&partitions);
         // This node may have compacted further than the checkpoint, so replaced files can be in use again.
         let is_named = |of: TopicPartition, name: SegmentName| {
-            let found = partitions.get(&of).and_then(|partition| partition.segment_at(name.base));
+            let found = partitions.get(&of).filter(|partition| partition.evicted(name.base).is_none());
+            let found = found.and_then(|partition| partition.segment_at(name.base));
             found.is_some_and(|segment| segment.name() == name)
         };
         self.removals.keep(is_named);
@@ -229,9 +232,9 @@ impl Writer {
     }
 
     /// Schedules the removal of a partition's segments that the new manifest does not list.
-    fn note_leftovers(&mut self, id: TopicPartition, named: &[Segment]) {
+    fn note_leftovers(&mut self, id: TopicPartition, entry: &manifest::Partition) {
         let Some(partition) = self.partitions.get(&id) else { return };
-        let named: BTreeSet<SegmentName> = named.iter().map(Segment::name).collect();
+        let named: BTreeSet<SegmentName> = entry.local().map(Segment::name).collect();
         let own: Vec<SegmentName> = partition.files.lock().segments.iter().map(Segment::name).collect();
         for name in own.into_iter().filter(|name| !named.contains(name)) {
             self.removals.note_leftovers(&self.shared, partition, name);

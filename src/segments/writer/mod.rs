@@ -6,6 +6,8 @@
 //! On a full disk the writer keeps its batches and retries, and no writes are admitted (`Segments::is_full`). Any other
 //! error stops the node (`Segments::failure`).
 
+mod archive;
+mod checkpoint;
 mod compact;
 pub(super) mod copies;
 mod evict;
@@ -19,25 +21,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::Shared;
 use super::files::Files;
 use super::format::segment::{IndexBytes, Kind, Roll, Segment, SegmentName, folder};
-use super::manifest::{self, is_no_space};
+use super::manifest::is_no_space;
 use super::partition::{Partition, TailBatch};
-use super::transfer::send::Offer;
-use super::{Checkpoint, Shared};
 use crate::os::Instant;
 use crate::types::settings::TopicSettings;
-use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
+use crate::types::{LogIndex, TopicId, TopicPartition};
 use compact::Compactions;
 use copies::Copies;
 use evict::Written;
 use holes::Upkeep;
-use queue::{CheckpointJob, Job};
+use queue::Job;
 use removal::{Gone, Removals};
-use sync::Indexes;
 
 /// The interval between free-space checks, and between retries of a write on a full disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(500);
@@ -180,6 +179,7 @@ impl Writer {
                 }
                 Job::Compacted(number, step) => self.compacted(number, step)?,
                 Job::Replace(job) => self.replace_for_repair(*job)?,
+                Job::Archive(job) => self.write(&mut runs).and_then(|()| self.run_archive_job(*job))?,
                 Job::Delete(topic, index) => {
                     self.write(&mut runs)?;
                     self.delete_after_copies(topic, index)?;
@@ -373,80 +373,6 @@ impl Writer {
         self.rolls.remove(&topic);
         self.forget_compactions(topic);
         Ok(())
-    }
-
-    fn checkpoint(&mut self, job: CheckpointJob) -> Result<(), Stop> {
-        let CheckpointJob { applied, raft, state, done } = job;
-        let copied = self.try_finish_copies(|_| true);
-        if matches!(copied, Ok(false)) {
-            // Waiting here would block the deletion of a topic, which cancels its copies.
-            let path = self.files().dir().to_owned();
-            done(Err(super::SegmentError::Io { path, source: io::ErrorKind::StorageFull.into() }));
-            return Ok(());
-        }
-        if let Err(stop) = copied.and_then(|_| self.sync(Indexes::Sealed)) {
-            if let Stop::Failed(failure) = &stop {
-                self.shared.queue.set_failure(failure.clone());
-            }
-            done(Err(error_of(self.files().dir().to_owned(), &stop)));
-            return Err(stop);
-        }
-        let manifest = manifest::Manifest { topics: self.manifest_topics() };
-        let early = |source| manifest::WriteError { path: self.files().dir().to_owned(), source, sync: false };
-        let result = state().map_err(early).and_then(|state| {
-            let content = Checkpoint { applied, raft, state: state.into(), received: false, written: None };
-            self.files().linked.sync()?;
-            manifest::write(self.files(), &manifest, &content)
-        });
-        match result {
-            Ok((file, manifest_bytes)) => {
-                if let Some((index, term)) = applied {
-                    self.shared.transfers.wrote(Offer { index, term, manifest_bytes }, file);
-                }
-                let applied = applied.map_or(LogIndex(0), |(index, _)| index);
-                self.removals.manifest_is_durable(applied);
-                self.shared.queue.awaiting_manifest.store(false, Ordering::Relaxed);
-                let result = self.removals.remove_unused(&self.shared).map_err(Stop::Failed);
-                let result = result.and_then(|()| self.drop_stale_incoming(applied));
-                done(Ok(()));
-                result
-            }
-            Err(manifest::WriteError { path, source, sync: false })
-                if is_no_space(&source) || source.kind() == io::ErrorKind::TimedOut =>
-            {
-                // The old manifest stays current, and the next checkpoint tries again.
-                done(Err(super::SegmentError::Io { path, source }));
-                Ok(())
-            }
-            Err(manifest::WriteError { path, source, .. }) => {
-                let failure = format!("{}: {source}", path.display());
-                self.shared.queue.set_failure(failure.clone());
-                done(Err(super::SegmentError::Io { path, source }));
-                Err(Stop::Failed(failure))
-            }
-        }
-    }
-
-    fn manifest_topics(&self) -> Vec<manifest::Topic> {
-        let mut topics: Vec<manifest::Topic> = Vec::with_capacity(self.rolls.len());
-        for (id, partition) in &self.partitions {
-            if topics.last().is_none_or(|topic| topic.id != id.topic) {
-                let (name, roll) = (partition.topic.to_string(), self.rolls[&id.topic]);
-                topics.push(manifest::Topic { id: id.topic, name, roll, partitions: Vec::new() });
-            }
-            // The tail's log start offset may be ahead of this checkpoint.
-            let (log_start, end) = self.bounds[id];
-            let list = partition.files.lock();
-            let entry = manifest::Partition {
-                partition: id.partition,
-                log_start: Offset(log_start),
-                end: Offset(end),
-                segments: list.live().to_vec(),
-                pending: list.pending.iter().copied().collect(),
-            };
-            topics.last_mut().expect("just pushed").partitions.push(entry);
-        }
-        topics
     }
 
     fn check_free_space(&mut self) -> Result<(), Stop> {

@@ -46,6 +46,14 @@ pub(in crate::segments) struct InstallJob {
     pub done: OnInstalled,
 }
 
+/// A change of which segments are archived or local.
+pub(in crate::segments) enum ArchiveJob {
+    /// Follow an entry.
+    Follow(Vec<crate::state::archive::ArchiveEffect>),
+    /// Evict these segments. Each node decides that for itself.
+    Evict(Vec<crate::segments::Evictable>),
+}
+
 /// A job for the writer. Jobs run in log order.
 pub(in crate::segments) enum Job {
     /// Write a batch.
@@ -66,6 +74,8 @@ pub(in crate::segments) enum Job {
     Compacted(u64, Step),
     /// Put another replica's compaction result in place.
     Replace(Box<ReplaceJob>),
+    /// Seal, record or evict archived segments.
+    Archive(Box<ArchiveJob>),
     /// Make everything before this durable.
     Checkpoint(CheckpointJob),
     /// Put a received checkpoint in place.
@@ -99,6 +109,7 @@ impl Job {
             | Job::Delete(..)
             | Job::Configure(..)
             | Job::Trim(..)
+            | Job::Archive(_)
             | Job::Compact(..)
             | Job::Compacted(..) => false,
         }

@@ -132,6 +132,7 @@ fn remove_segment(shared: &Shared, partition: &Partition, base: i64) -> Result<(
         assert!(list.dropped > 0 && first == Some(base), "segments go in their order, once they are dropped");
         let gone = list.segments.remove(0);
         list.dropped -= 1;
+        list.archived.remove(&gone.base);
         if list.deleted {
             // The whole folder follows.
             return Ok(());

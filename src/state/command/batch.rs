@@ -107,6 +107,7 @@ impl Command {
             | Command::RevokeGrants(_)
             | Command::StampedOffsetCommit(..)
             | Command::Security(_)
+            | Command::Archive(_)
             | Command::Group(_) => &[],
         }
     }
@@ -142,6 +143,7 @@ impl Command {
             | Command::RevokeGrants(_)
             | Command::StampedOffsetCommit(..)
             | Command::Security(_)
+            | Command::Archive(_)
             | Command::Group(_) => &mut [],
         }
     }

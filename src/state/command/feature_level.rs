@@ -17,7 +17,7 @@ impl FeatureLevel {
     /// The entry kinds that builds without feature levels can read.
     pub const INITIAL: Self = Self(0);
     /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs,
-    /// quotas, cluster-wide defaults for topic settings, and batches above 16 MiB.
+    /// quotas, cluster-wide defaults for topic settings, batches above 16 MiB, and the object store.
     pub const RESTARTS: Self = Self(1);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::RESTARTS;
@@ -72,6 +72,7 @@ impl Command {
             | Command::StampedOffsetCommit(..)
             | Command::StampedFused(..)
             | Command::Security(_)
+            | Command::Archive(_)
             | Command::Group(_) => FeatureLevel::RESTARTS,
         }
     }

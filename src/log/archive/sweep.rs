@@ -1,0 +1,104 @@
+//! Deletes objects: expired backups, retired bundles, and the orphans of ended tenures.
+//!
+//! An orphan is a bundle of an ended tenure that the state does not list. Apply refuses that tenure's entries, so
+//! nothing can name it any more, whatever the clocks say. The waiting times only protect readers and copies.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::plan::SEGMENTS_PER_ENTRY_MAX;
+use super::tenure::MARKERS;
+use super::{ArchiveError, Archiver, Blocked, Rounds, backup};
+use crate::state::archive::{ArchiveChange, BundleId, Tenure};
+
+/// Deletes until the tenure is dropped. Returns when it first finds a copy of the cluster on its prefix: the copy may
+/// know every marker so far, and stops deleting when it sees that of a new tenure.
+pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
+    let mut rounds = Rounds::new("deleting objects", archiver.options.times.sweep_every);
+    loop {
+        let result = match unknown_marker(archiver).await {
+            Ok(Some(key)) => {
+                let url = archiver.store.url();
+                let why = format!("a copy of this cluster wrote {url}/{key}: stop it, and then delete that object");
+                if archiver.blocks.set(Blocked::Copy, Some(why)) {
+                    return;
+                }
+                Ok(())
+            }
+            Ok(None) => {
+                archiver.blocks.set(Blocked::Copy, None);
+                sweep(archiver, tenure).await
+            }
+            Err(error) => Err(error),
+        };
+        rounds.end(result).await;
+    }
+}
+
+async fn unknown_marker(archiver: &Archiver) -> Result<Option<String>, ArchiveError> {
+    let markers = archiver.store.list(MARKERS).await?;
+    let archive = archiver.archive();
+    let is_unknown = |key: &String| key.rsplit('/').next().and_then(Tenure::parse).is_some_and(|it| !archive.knows(it));
+    Ok(markers.into_iter().map(|object| object.key).find(is_unknown))
+}
+
+async fn sweep(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+    let pruned = backup::prune(archiver, tenure).await;
+    delete_retired(archiver, tenure).await?;
+    delete_orphans(archiver, tenure).await?;
+    pruned
+}
+
+fn before(archiver: &Archiver, time: Duration) -> i64 {
+    archiver.now_ms().saturating_sub(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// Deletes the retired bundles that no base refers to.
+async fn delete_retired(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+    let (archive, until_ms) = (archiver.archive(), before(archiver, archiver.options.times.retired_for));
+    let retired = archive.bundles().filter_map(|(id, bundle)| {
+        let (index, _) = bundle.retired.filter(|(_, ms)| *ms <= until_ms)?;
+        Some((id, bundle.created.0..index.0))
+    });
+    let retired: Vec<_> = retired.collect();
+    if retired.is_empty() {
+        return Ok(());
+    }
+    // In this order no base is missed: one that begins later does not have bundles that are retired now.
+    let mut bases: BTreeSet<u64> = archiver.backup.base_in_progress().into_iter().collect();
+    bases.extend(backup::base_indexes(&archiver.store).await?);
+    let unused = retired.into_iter().filter(|(_, in_use)| bases.range(in_use.clone()).next().is_none());
+    let unused: Vec<BundleId> = unused.map(|(id, _)| id).collect();
+    for bundles in unused.chunks(SEGMENTS_PER_ENTRY_MAX) {
+        for bundle in bundles {
+            archiver.store.delete_folder(&bundle.key()).await?;
+        }
+        archiver.propose(ArchiveChange::Purged { tenure, bundles: bundles.to_vec(), tenures: Vec::new() }).await?;
+    }
+    Ok(())
+}
+
+/// Once a tenure has been over for long enough, deletes its marker and all orphans except those of later tenures. That
+/// includes blocks of earlier tenures that a paused process wrote after their sweep.
+async fn delete_orphans(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+    let (archive, until_ms) = (archiver.archive(), before(archiver, archiver.options.times.orphans_for));
+    let ended = archive.ended_tenures().take_while(|(_, ended_ms)| *ended_ms <= until_ms).map(|(ended, _)| ended);
+    let tenures: Vec<Tenure> = ended.take(SEGMENTS_PER_ENTRY_MAX).collect();
+    let Some(last) = tenures.last().copied() else { return Ok(()) };
+    let folders = archiver.store.folders("data").await?;
+    for of in folders.iter().filter_map(|name| Tenure::parse(name)).filter(|of| *of <= last) {
+        let numbers = archiver.store.folders(&format!("data/{of}")).await?;
+        for number in numbers.iter().filter_map(|name| name.parse().ok()) {
+            let bundle = BundleId { tenure: of, number };
+            if !archive.has(bundle) {
+                tracing::info!(key = bundle.key(), "deleting an upload that was never recorded");
+                archiver.store.delete_folder(&bundle.key()).await?;
+            }
+        }
+    }
+    for ended in &tenures {
+        archiver.store.delete(&format!("{MARKERS}/{ended}")).await?;
+    }
+    archiver.propose(ArchiveChange::Purged { tenure, bundles: Vec::new(), tenures }).await
+}

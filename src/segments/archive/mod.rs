@@ -1,0 +1,165 @@
+//! Segments in the object store: where they are, which ones to upload, and which local files may go.
+//!
+//! An archived segment stays in its partition's list when its files are evicted. Retention and lookups by time
+//! therefore work on it as on any other, and a read opens it through the cache of downloaded blocks.
+
+mod joining;
+mod local;
+mod upload;
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::format::segment::{Kind, Segment};
+use super::partition::{Partition, SegmentList};
+use super::reader::Reading;
+use super::{ReadBatches, SegmentError, Segments, Shared};
+use crate::disk::File;
+use crate::state::archive::BundleId;
+use crate::store::{BLOCK_BYTES, Cache};
+use crate::types::checksum::crc32c;
+use crate::types::{LogIndex, Offset, TopicPartition};
+pub(crate) use local::{Evictable, LocalLimits};
+pub(crate) use upload::{Active, Sealed, Upload};
+
+/// Where a segment is in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::segments) struct Archived {
+    pub bundle: BundleId,
+    pub bundle_len: u64,
+    /// Where its offset index starts in the bundle. The time index and the log file follow.
+    pub position: u64,
+    /// The greatest timestamp in its batches that have no MaxTimestamp.
+    pub unstamped_max: Option<i64>,
+    /// Whether this node has its files too.
+    pub is_local: bool,
+}
+
+impl Archived {
+    /// Returns where one of the segment's files is in the bundle.
+    pub fn range(&self, segment: &Segment, kind: Kind) -> Range<u64> {
+        let time_index = self.position + segment.index_len();
+        let log = time_index + segment.time_index_len();
+        match kind {
+            Kind::Index => self.position..time_index,
+            Kind::TimeIndex => time_index..log,
+            Kind::Log => log..log + segment.len,
+        }
+    }
+}
+
+/// Returns a checksum of everything that the metadata says of a segment's files.
+pub(super) fn digest(segment: &Segment) -> u32 {
+    let files = (segment, segment.compacted.written_by, segment.compacted.crc);
+    crc32c(&postcard::to_stdvec(&files).expect("plain data encodes into a growing vector"))
+}
+
+impl SegmentList {
+    /// Returns whether this node has the files of the segment with this base offset.
+    pub(in crate::segments) fn is_local(&self, base: i64) -> bool {
+        self.archived.get(&base).is_none_or(|archived| archived.is_local)
+    }
+
+    /// Returns the live segments whose files this node has.
+    pub(in crate::segments) fn local(&self) -> impl DoubleEndedIterator<Item = &Segment> {
+        self.live().iter().filter(|segment| self.is_local(segment.base))
+    }
+}
+
+impl Partition {
+    /// Returns where a segment is in the store, if its files are evicted.
+    pub(in crate::segments) fn evicted(&self, base: i64) -> Option<Archived> {
+        self.files.lock().archived.get(&base).copied().filter(|archived| !archived.is_local)
+    }
+}
+
+impl Shared {
+    /// Opens a file of an evicted segment. Reading it blocks for downloads.
+    pub(super) fn open_archived(
+        &self,
+        segment: &Segment,
+        archived: &Archived,
+        kind: Kind,
+    ) -> io::Result<Arc<dyn File>> {
+        let cache = self.cache.get().ok_or_else(|| io::Error::other("it is in the object store, and none is set"))?;
+        Ok(cache.file(archived.bundle.key(), archived.bundle_len, archived.range(segment, kind)))
+    }
+
+    /// Starts to download the beginning of the segment at `offset`, if it is evicted.
+    fn prefetch_segment(&self, partition: &Partition, offset: i64) {
+        let Some(segment) = partition.segment_from(offset) else { return };
+        if let Some((cache, archived)) = self.cache.get().zip(partition.evicted(segment.base)) {
+            let end = archived.range(&segment, Kind::Log).end.min(archived.position + 2 * BLOCK_BYTES);
+            cache.prefetch(&archived.bundle.key(), archived.bundle_len, archived.position..end);
+        }
+    }
+}
+
+impl Segments {
+    /// Sets the cache through which evicted segments are read.
+    pub(crate) fn read_archive_through(&self, cache: Cache) {
+        let _ = self.shared.cache.set(cache);
+    }
+
+    /// Reads whole batches from the one segment that has `from`, into memory. It blocks for downloads, so hold no pin.
+    ///
+    /// # Errors
+    /// If the offset or the partition is gone, or the store fails.
+    pub(crate) fn read_archived(
+        &self,
+        of: TopicPartition,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<ReadBatches, SegmentError> {
+        let partition = self.find(of, self.visible().ok_or(SegmentError::UnknownPartition)?)?;
+        let mut from = from.0;
+        loop {
+            let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
+            if partition.evicted(segment.base).is_none() {
+                // Compaction left nothing up to here. The rest is an ordinary read.
+                let visible = self.visible().ok_or(SegmentError::UnknownPartition)?;
+                return self.read(of, visible, Offset(from), 0, true);
+            }
+            let Some(reading) = Reading::open(&self.shared, &partition, segment)? else { continue };
+            let (read, next) = reading.read(from, segment.next, bytes_max, true)?;
+            let left = (segment.next - next) as f64 / (segment.next - segment.base) as f64;
+            if left * (segment.len as f64) < (2 * BLOCK_BYTES) as f64 {
+                self.shared.prefetch_segment(&partition, segment.next);
+            }
+            if read.bytes > 0 {
+                return Ok(read);
+            }
+            from = segment.next;
+        }
+    }
+
+    /// Returns the first offset that this node can read without the store, and the last archived offset.
+    ///
+    /// # Errors
+    /// If there is no such partition.
+    pub(crate) fn tiered_offsets(
+        &self,
+        of: TopicPartition,
+        visible: LogIndex,
+    ) -> Result<(Offset, Option<Offset>), SegmentError> {
+        let partition = self.find(of, visible)?;
+        let start = partition.tail.lock().log_start(visible);
+        let list = partition.files.lock();
+        let end_of_last = |is_wanted: fn(&Archived) -> bool| {
+            let mut newest_first = list.live().iter().rev();
+            newest_first.find(|segment| list.archived.get(&segment.base).is_some_and(is_wanted)).map(|last| last.next)
+        };
+        let first_local = end_of_last(|archived| !archived.is_local).map_or(start, |next| next.max(start));
+        Ok((Offset(first_local), end_of_last(|_| true).filter(|next| *next > start).map(|next| Offset(next - 1))))
+    }
+
+    /// Returns the number of segments that this node can only read from the store.
+    pub(crate) fn evicted_count(&self) -> usize {
+        let partitions: Vec<_> = self.shared.table.read().values().cloned().collect();
+        let count = |list: &SegmentList| list.live().len() - list.local().count();
+        partitions.iter().map(|partition| count(&partition.files.lock())).sum()
+    }
+}
