@@ -272,6 +272,7 @@ fn describe_metrics() {
     crate::tls::describe_metrics();
     crate::read::sessions::describe_metrics();
     crate::segments::describe_metrics();
+    crate::store::describe_metrics();
     crate::traces::describe_metrics();
 }
 
@@ -350,6 +351,7 @@ fn open_storage(
 ) -> Result<Opened, ServerError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk { bypass_fsync: config.unsafe_bypass_fsync, ..RealDisk::default() });
     let settings = &config.settings;
+    let archive = options::archiving(&settings.store, &data_dir).map_err(std::io::Error::other)?;
     let (segments, checkpoint) = Segments::open(disk.clone(), segment_options(settings, data_dir.join("topics")))?;
     segments.set_write_once(settings.segment_write_once);
     let sessions_max = usize::try_from(settings.max_incremental_fetch_session_cache_slots).unwrap_or(0);
@@ -366,7 +368,7 @@ fn open_storage(
         rpc: config.advertise_rpc_addr.to_string(),
         ..Member::default()
     };
-    let options = LogOptions { listener, transport, forming, ..options::log_options(config, data_dir, me) };
+    let options = LogOptions { listener, transport, forming, archive, ..options::log_options(config, data_dir, me) };
     let wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
     let log = Log::open(options, disk, segments.clone(), checkpoint, wake)?;
     if !config.listens_for_peers && log.status().members.len() > 1 {

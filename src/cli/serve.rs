@@ -99,7 +99,7 @@ fn rejoined(pieces: &[String]) -> Vec<String> {
 fn takes_commas(key: &str) -> bool {
     let lists = ["katomic.txn.logged.id.prefixes", "katomic.delete.topic.protected", "log.cleanup.policy"];
     let is_foreign = key.starts_with("redpanda.") || names::meaning(BROKER_NAMES, key).is_some();
-    lists.contains(&key) || is_foreign || Given::default().set(key, "")
+    lists.contains(&key) || is_foreign || Settings::is_secret(key) || Given::default().set(key, "")
 }
 
 /// Parses `--unsafe-bypass-fsync` or its variable. An empty value keeps fsync on.

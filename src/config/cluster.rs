@@ -12,7 +12,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 16] = [
+const LATER: [&str; 17] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -29,6 +29,7 @@ const LATER: [&str; 16] = [
     "group.consumer.session.timeout.ms",
     "group.consumer.heartbeat.interval.ms",
     "group.consumer.max.size",
+    "katomic.retention.paused",
 ];
 
 /// Returns the settings that can be changed for the whole cluster while it runs.

@@ -48,7 +48,11 @@ fn flatten(value: &mut toml::Value) {
 }
 
 fn from_toml(text: &str) -> Result<Choices, String> {
-    let mut table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
+    // The parser's own text quotes the line, which may hold a secret.
+    let mut table: toml::Table = toml::from_str(text).map_err(|error: toml::de::Error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        format!("TOML parse error at line {}: {}", before.split('\n').count(), error.message())
+    })?;
     if let Some(key) = table.keys().find(|key| !KEYS.split_whitespace().any(|known| known == *key)) {
         return Err(match names::nearest(key, KEYS.split_whitespace()) {
             Some(near) => format!("unknown field `{key}`; did you mean `{near}`?"),
@@ -96,6 +100,12 @@ mod tests {
         let values = ["log.cleaner.min.cleanable.ratio", "log.cleanup.policy"].map(|name| config.settings.get(name));
         assert_eq!(values.map(Option::unwrap), ["0.25", "compact,delete"]);
         assert!(from_toml("datadir = 'x'").unwrap_err().contains("did you mean `data_dir`?"));
+    }
+
+    #[test]
+    fn a_line_that_is_not_toml_is_named_and_not_quoted() {
+        let error = from_toml("[set]\nkatomic.store.secret.key = hunter2\n").unwrap_err();
+        assert!(error.contains("at line 2: ") && !error.contains("hunter2"), "{error}");
     }
 
     #[test]

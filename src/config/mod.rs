@@ -219,6 +219,7 @@ impl Config {
         if seeds.is_empty() && settings.others.needs_seeds {
             return Err(ConfigError::bad("seeds", "", "given, because empty_seed_starts_cluster is false"));
         }
+        settings.store.check(!seeds.is_empty())?;
         let rpc_given = sources.iter().any(|source| source.rpc_addr.is_some());
         let node_id = last(sources, |s| &s.node_id).unwrap_or(0);
         if i32::try_from(node_id).is_err() {
@@ -294,7 +295,7 @@ impl Config {
         }
     }
 
-    /// Returns the keys in which `other` differs, ignoring the log filter and the settings that are not about security.
+    /// Returns the keys in which `other` differs, ignoring the log filter and the settings that can be read by name.
     fn differing(&self, other: &Self) -> Vec<&'static str> {
         // Destructure every field, so that a new one cannot be forgotten here.
         let Self {
@@ -324,6 +325,7 @@ impl Config {
             ("admin_addr", *admin_addr == other.admin_addr),
             ("seeds", *seeds == other.seeds),
             ("security settings", settings.security == other.settings.security),
+            ("the store's keys", settings.store.keys == other.settings.store.keys),
             ("rack", *rack == other.rack),
             ("mode", *mode == other.mode),
             ("unsafe_bypass_fsync", *unsafe_bypass_fsync == other.unsafe_bypass_fsync),

@@ -3,6 +3,7 @@
 //! The doc comments of the fields are the descriptions in `docs/settings.md` (see `reference.rs`).
 
 mod other_names;
+pub(crate) mod store;
 mod text;
 
 use std::collections::BTreeMap;
@@ -160,6 +161,11 @@ pub struct Settings {
     /// and starts an election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes
     /// may differ in it.
     pub raft_election_timeout_ms: i64,
+    /// `katomic.retention.paused`: while it is true, no records, offsets or producers expire and nothing is compacted.
+    /// A restore sets it. It can be set only for the whole cluster.
+    pub retention_paused: bool,
+    /// The settings of the store, of tiered storage and of the backup.
+    pub store: store::StoreSettings,
     /// The security settings, which `docs/security-settings.md` describes.
     pub security: super::security::Given,
     /// What was given under names that have no field of their own.
@@ -245,6 +251,8 @@ impl Settings {
             scrub_bytes_per_second: 8 * MIB,
             raft_heartbeat_interval_ms: 80,
             raft_election_timeout_ms: 800,
+            retention_paused: false,
+            store: Default::default(),
             security: Default::default(),
             others: Default::default(),
         }
@@ -262,9 +270,15 @@ impl Settings {
     /// # Errors
     /// The first conflict.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let first = inherited().find(|(name, _)| self.defaults_for_topics().contains_key(name));
-        if let Some((_, name)) = first.filter(|_| self.feature_level_max == 0) {
+        let first = inherited().find(|(name, _)| self.defaults_for_topics().contains_key(name)).map(|(_, name)| name);
+        let first = first.or(self.store.is_tiering.then_some("remote.log.storage.system.enable"));
+        let first = first.or(self.store.backup_retention().map(|_| "katomic.backup.retention.ms"));
+        if let Some(name) = first.filter(|_| self.feature_level_max == 0) {
             return Err(ConfigError::bad("katomic.feature.level.max", "0", &format!("at least 1 to follow {name}")));
+        }
+        if self.retention_paused {
+            let expected = "set for the whole cluster while it runs, and not when a node starts";
+            return Err(ConfigError::bad("katomic.retention.paused", "true", expected));
         }
         self.check_ranges()
     }
@@ -358,7 +372,11 @@ const LIMIT: RangeInclusive<i64> = -1..=i64::MAX;
 /// A setting's name and the accessor of its field.
 type Row = (&'static str, for<'a> fn(&'a mut Settings) -> Place<'a>);
 
-/// Every setting. Reading and writing both use this table, so they cannot drift apart.
+/// Returns every setting that has a field. Reading and writing both use these rows, so they cannot drift apart.
+fn rows() -> impl Iterator<Item = &'static Row> {
+    TABLE.iter().chain(store::TABLE)
+}
+
 const TABLE: &[Row] = &[
     ("auto.create.topics.enable", |s| Flag(&mut s.auto_create_topics_enable)),
     ("num.partitions", |s| Int(&mut s.num_partitions, 1..=100_000)),
@@ -423,6 +441,7 @@ const TABLE: &[Row] = &[
     ("katomic.scrub.bytes.per.second", |s| Long(&mut s.scrub_bytes_per_second, 0..=1 << 40)),
     ("katomic.raft.heartbeat.interval.ms", |s| Long(&mut s.raft_heartbeat_interval_ms, 10..=250)),
     ("katomic.raft.election.timeout.ms", |s| Long(&mut s.raft_election_timeout_ms, 800..=60_000)),
+    ("katomic.retention.paused", |s| Flag(&mut s.retention_paused)),
 ];
 
 #[cfg(test)]
@@ -434,14 +453,16 @@ mod tests {
         pub(in crate::config) fn another(&self, name: &str) -> String {
             let mut copy = self.clone();
             let Some(place) = copy.place(name) else {
-                return crate::types::settings::broker_setting(name).unwrap().default.unwrap_or("1").to_owned();
+                let setting = crate::types::settings::broker_setting(name).unwrap();
+                let valid = ["1", "true", "local"].into_iter().find(|value| setting.check(value).is_ok());
+                return setting.default.or(valid).unwrap().to_owned();
             };
             match place {
                 Flag(place) => (!*place).to_string(),
                 Int(place, range) if i64::from(*place) == *range.end() => range.start().to_string(),
                 Long(place, range) if *place == *range.end() => range.start().to_string(),
                 Int(_, range) | Long(_, range) | Unset(_, range) => range.end().to_string(),
-                Text(_, _) => "another".to_owned(),
+                Text(_, _) | Place::Secret(_) => "another".to_owned(),
                 OneOf(_, values) => values.last().expect("there is a choice").to_string(),
             }
         }
@@ -449,7 +470,7 @@ mod tests {
 
     #[test]
     fn every_setting_is_read_back_as_it_was_set() {
-        for (name, _) in TABLE {
+        for (name, _) in rows().filter(|(name, _)| !Settings::is_secret(name)) {
             let mut settings = Settings::for_mode(Mode::Production);
             let (value, before) = (settings.another(name), settings.all());
             settings.set(name, &value).expect("it is in range");
@@ -458,8 +479,8 @@ mod tests {
                 settings.all().into_iter().filter(|pair| before.get(&pair.0) != Some(&pair.1)).collect();
             assert_eq!(changed.len(), 1, "{name} changes itself alone: {changed:?}");
         }
-        let names: std::collections::BTreeSet<_> = TABLE.iter().map(|(name, _)| name).collect();
-        assert_eq!(TABLE.len(), names.len(), "no name twice");
+        let names: std::collections::BTreeSet<_> = rows().map(|(name, _)| name).collect();
+        assert_eq!(rows().count(), names.len(), "no name twice");
         assert_eq!(Settings::for_mode(Mode::Dev).get("no.such.setting"), None);
     }
 

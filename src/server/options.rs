@@ -1,5 +1,6 @@
 //! Turns the node's settings into the options of its parts.
 
+mod archive;
 mod probe;
 
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ use crate::log::{Log, LogOptions, Member};
 use crate::net::NetSettings;
 use crate::read::Reader;
 use crate::segments::{SegmentOptions, Segments};
+pub(super) use archive::archiving;
 
 pub(super) fn segment_options(settings: &Settings, dir: PathBuf) -> SegmentOptions {
     SegmentOptions {

@@ -336,8 +336,9 @@ pub fn broker_setting(name: &str) -> Option<&'static Setting> {
 /// Only the leader reads the retention limits and `max.message.bytes`, so their defaults are looked up where they are
 /// used. That also works at feature level 0.
 pub(crate) fn inherited() -> impl Iterator<Item = (&'static str, &'static str)> {
-    const NAMES: &str = "cleanup.policy compression. delete.retention.ms max.compaction. message.timestamp. min. \
-                         segment.bytes segment.index.bytes segment.ms";
+    const NAMES: &str = "cleanup.policy compression. delete.retention.ms local.retention. max.compaction. \
+                         message.timestamp. min. redpanda.remote.write redpanda.storage.mode segment.bytes \
+                         segment.index.bytes segment.ms";
     let is_inherited = |setting: &&Setting| NAMES.split_whitespace().any(|start| setting.name.starts_with(start));
     TOPIC_SETTINGS.iter().filter(is_inherited).map(|of| (of.name, of.broker_name.unwrap_or("log.roll.ms")))
 }
@@ -458,7 +459,8 @@ mod tests {
         assert!(refused("min.cleanable.dirty.ratio", "1.5").contains("no more than 1"));
         assert!(refused("min.cleanable.dirty.ratio", "NaN").contains("at least 0"));
         assert!(refused("preallocate", "yes").contains("true or false"));
-        assert!(refused("remote.storage.enable", "true").contains("one of: false"));
+        assert!(refused("redpanda.storage.mode", "cloud").contains("one of: unset, local, tiered"));
+        assert!(refused("redpanda.remote.write", "maybe").contains("true or false"));
         assert!(refused("compression.lz4.level", "18").contains("no more than 17"));
     }
 
@@ -498,8 +500,8 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_redpanda_are_let_through() {
-        for name in ["redpanda.remote.write", "retention.local.target.ms", "write.caching"] {
+    fn settings_of_redpanda_that_change_nothing_are_let_through() {
+        for name in ["redpanda.remote.read", "initial.retention.local.target.ms", "write.caching"] {
             assert_eq!(check_topic_config(name, "anything"), Ok(()));
         }
     }

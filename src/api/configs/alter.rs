@@ -203,7 +203,9 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
         };
     }
     match requested.kind {
-        TOPIC => check_together(pairs(&wanted)).map_err(|message| (E::InvalidConfig, message))?,
+        TOPIC => check_together(pairs(&wanted))
+            .and_then(|()| super::tiering::check(name, &wanted, machine, of_node))
+            .map_err(|message| (E::InvalidConfig, message))?,
         _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
             .map_err(|error| (E::InvalidRequest, error.to_string()))?,
     }

@@ -7,10 +7,11 @@
 //! - An empty list of keys means all keys, like null (KAFKA-14360, in Kafka's `ConfigHelper`).
 //! - A repeated resource is answered once, for its first occurrence, so that a small request cannot cause a huge
 //!   response.
-//! - No setting is marked as sensitive, because there are no security settings.
+//! - The store's keys are marked as sensitive, and their value is null.
 
 pub mod alter;
 pub mod list;
+pub(super) mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{ApiSettings, Call, Malformed, Reply};
 use crate::api::topics::faults::{Fault, check_name, fault};
+use crate::config::settings::Settings;
 use crate::log::LogStatus;
 use crate::state::configs::Configs;
 use crate::state::topics::Topics;
@@ -220,7 +222,13 @@ fn values(
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
             let unknown = || (E::UnknownTopicOrPartition, "This server does not host this topic-partition.".to_owned());
             let topic = topics.named(name).ok_or_else(unknown)?;
-            Ok(topic_values(&topic.configs, |name| of_brokers(configs, settings, name)).collect())
+            let mut values: Vec<_> = topic_values(&topic.configs, |name| of_brokers(configs, settings, name)).collect();
+            // Redpanda's names may have made it tiered. A tool that writes the description back must not undo that.
+            if topic.tiering().is_on && tiering::is_on_at(&settings.running.read()) {
+                let enable = values.iter_mut().filter(|value| value.name == "remote.storage.enable");
+                enable.for_each(|value| value.value = Some("true".to_owned()));
+            }
+            Ok(values)
         }
         BROKER if name.is_empty() => Ok(changed_values(configs)),
         BROKER if name.parse::<i32>().is_err() => {
@@ -252,6 +260,7 @@ fn encode_value(
 ) -> DescribeConfigsResourceResult {
     let text = StrBytes::from_string;
     let mut out = DescribeConfigsResourceResult::default()
+        .with_is_sensitive(Settings::is_secret(&value.name))
         .with_name(text(value.name))
         .with_value(value.value.map(text))
         .with_read_only(read_only)
@@ -290,7 +299,7 @@ mod tests {
     use super::super::encode;
     use super::*;
     use crate::api::cluster::metadata::sample;
-    use crate::config::{Mode, settings::Settings};
+    use crate::config::Mode;
     use crate::state::command::{Command, ConfigChange, ConfigResource, Entry};
     use crate::types::{LogIndex, Term};
 

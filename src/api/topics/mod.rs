@@ -32,7 +32,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::configs::{of_brokers, topic_values};
+use super::configs::{of_brokers, tiering, topic_values};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
@@ -179,7 +179,10 @@ fn plan_one(
             Err(message) => return refuse(E::InvalidConfig, message),
         }
     }
-    if let Err(message) = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str()))) {
+    let check_tiering =
+        |()| tiering::check(&topic.name, &configs.iter().cloned().collect(), machine, &settings.running.read());
+    let checked = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    if let Err(message) = checked.and_then(check_tiering) {
         return refuse(E::InvalidConfig, message);
     }
     Ok(NewTopic { id: fresh_topic_id(), name: topic.name.to_string(), partitions, configs })

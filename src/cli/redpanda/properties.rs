@@ -105,7 +105,11 @@ impl Properties {
                 _ => return Err(unsupported(name)),
             };
         }
-        *place = parse(yaml).unwrap_or_else(|_| Value::from(yaml));
+        // A key or a bucket such as `007` or `1e5` is text, although YAML reads it as a number.
+        let is_text = name.starts_with("cloud_storage_") && (name.ends_with("_key") || name.ends_with("_bucket"));
+        let is_meant =
+            |parsed: &Value| !is_text || yaml.starts_with(['"', '\'']) && parsed.is_string() || yaml == "null";
+        *place = parse(yaml).ok().filter(is_meant).unwrap_or_else(|| Value::from(yaml));
         Ok(())
     }
 

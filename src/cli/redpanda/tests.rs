@@ -140,6 +140,16 @@ fn flags_may_repeat_and_a_setting_may_be_several_words() {
 }
 
 #[test]
+fn the_keys_of_the_store_are_taken_as_typed() {
+    for (typed, key) in
+        [("0012", "0012"), ("1e5", "1e5"), ("a/b+c=", "a/b+c="), ("#x", "#x"), ("'7'", "7"), ("null", "")]
+    {
+        let config = run(&["start", "--set", &format!("redpanda.cloud_storage_secret_key={typed}")]).0.expect(typed);
+        assert_eq!(config.settings.store.keys.secret, key);
+    }
+}
+
+#[test]
 fn the_identity_and_the_seeds_of_redpandas_file_are_followed() {
     let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
     let yaml = "redpanda:\n  node_id: 2\n  rack: r\n  data_directory: /d\n  retention_bytes:\n  seed_servers:\n    \

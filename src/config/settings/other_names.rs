@@ -25,6 +25,11 @@ pub(super) fn topic_default_names() -> impl Iterator<Item = &'static str> {
     inherited().map(|(_, broker_name)| broker_name).chain(["log.roll.hours"])
 }
 
+/// Returns whether an inherited topic setting is about tiered storage.
+fn is_of_tiering(name: &str) -> bool {
+    name.starts_with("local.retention.") || name.starts_with("redpanda.")
+}
+
 impl Settings {
     /// Handles a normalized name that has no field.
     pub(super) fn set_other(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
@@ -77,8 +82,14 @@ impl Settings {
     }
 
     /// Returns this node's defaults for the topic settings in [`inherited`], by the names of the topic settings. A
-    /// value that only repeats the built-in default is left out.
+    /// value that only repeats the built-in default is left out, and so are those for tiered storage while it is off.
     pub(crate) fn defaults_for_topics(&self) -> BTreeMap<&'static str, String> {
+        let mut defaults = self.given_defaults();
+        defaults.retain(|name, _| self.store.is_tiering || !is_of_tiering(name));
+        defaults
+    }
+
+    fn given_defaults(&self) -> BTreeMap<&'static str, String> {
         let given = &self.others.topic_defaults;
         let roll_ms = || Some((given.get("log.roll.hours")?.parse::<i64>().ok()? * 3_600_000).to_string());
         let one = |(name, broker_name): (&'static str, &str)| {
@@ -106,6 +117,16 @@ impl Settings {
                 Accepted::NoEffect(reason) => (false, *reason),
             };
             by_reason.entry(key).or_default().push(name);
+        }
+        let is_unused = |(name, value): &(&str, String)| {
+            !self.store.is_tiering && is_of_tiering(name) && !["false", "local", "unset"].contains(&value.as_str())
+        };
+        let defaults = self.given_defaults().into_iter().filter(is_unused);
+        for name in defaults.filter_map(|(name, _)| topic_setting(name)?.broker_name) {
+            by_reason.entry((false, "tiered storage is off")).or_default().push(name);
+        }
+        for name in self.store.unused() {
+            by_reason.entry((false, "tiered storage and the backup are off")).or_default().push(name);
         }
         for ((holds, reason), names) in by_reason {
             let settings = names.join(", ");

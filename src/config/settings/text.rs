@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::other_names::topic_default_names;
-use super::{Settings, TABLE};
+use super::{Settings, rows};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::whole_number;
-use Place::{Flag, Int, Long, OneOf, Text, Unset};
+use Place::{Flag, Int, Long, OneOf, Secret, Text, Unset};
 
 impl Settings {
     /// Changes one setting, by Katomic's, Kafka's or Redpanda's name. Units, letter case and spaces are forgiven.
@@ -34,6 +34,7 @@ impl Settings {
                 let expected = format!("{} to {} bytes long", bytes.start(), bytes.end());
                 return Err(ConfigError::bad(key, value, &expected));
             }
+            Secret(place) => *place = value.trim().to_owned(),
             OneOf(place, values) => {
                 let known = values.iter().find(|known| known.eq_ignore_ascii_case(value.trim()));
                 *place = known.ok_or_else(|| ConfigError::bad(key, value, &values.join(" or ")))?;
@@ -42,7 +43,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns one setting as text, or `None` if the name is unknown or the setting has no value.
+    /// Returns one setting as text, or `None` if the name is unknown or the setting is secret or has no value.
     pub fn get(&self, key: &str) -> Option<String> {
         let mut copy = self.clone();
         let Some(place) = copy.place(key) else { return self.others.topic_defaults.get(key).cloned() };
@@ -52,6 +53,7 @@ impl Settings {
             Long(place, _) => place.to_string(),
             Unset(place, _) => place.as_ref()?.to_string(),
             Text(place, _) => place.clone(),
+            Secret(_) => return None,
             OneOf(place, _) => (*place).to_owned(),
         })
     }
@@ -63,11 +65,16 @@ impl Settings {
 
     /// Returns the names of all settings, including those without a value.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        TABLE.iter().map(|(name, _)| *name).chain(topic_default_names())
+        rows().map(|(name, _)| *name).chain(topic_default_names())
+    }
+
+    /// Returns whether a setting's value is never shown.
+    pub(crate) fn is_secret(name: &str) -> bool {
+        matches!(name, "katomic.store.access.key" | "katomic.store.secret.key")
     }
 
     pub(super) fn place(&mut self, key: &str) -> Option<Place<'_>> {
-        let (_, place) = TABLE.iter().find(|(name, _)| *name == key)?;
+        let (_, place) = rows().find(|(name, _)| *name == key)?;
         Some(place(self))
     }
 }
@@ -81,6 +88,8 @@ pub(super) enum Place<'a> {
     Unset(&'a mut Option<i64>, RangeInclusive<i64>),
     /// Text with a length in this range of bytes.
     Text(&'a mut String, RangeInclusive<usize>),
+    /// Text that can be set, but not read back.
+    Secret(&'a mut String),
     OneOf(&'a mut &'static str, &'static [&'static str]),
 }
 

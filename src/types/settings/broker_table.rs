@@ -1,12 +1,15 @@
 //! The table of broker settings, sorted by name.
 //!
-//! It omits Kafka's settings for controllers, threads, purgatories, remote storage and unsupported security features.
+//! It omits Kafka's settings for controllers, threads, purgatories, plugins and unsupported security features.
 //! Everything that `--set` accepts is listed. Ranges are Kafka's; `config::settings` has those of Katomic's own
 //! settings.
+
+mod own;
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio};
 use super::{Setting, SettingType, Valid};
+use own::OWN;
 
 const fn setting(
     name: &'static str,
@@ -19,7 +22,17 @@ const fn setting(
 }
 
 /// All broker settings.
-pub const BROKER_SETTINGS: &[Setting] = &[
+pub const BROKER_SETTINGS: &[Setting] = &{
+    let mut all = [OWN[0]; UP_TO_K.len() + OWN.len() + FROM_L.len()];
+    let (first, rest) = all.split_at_mut(UP_TO_K.len());
+    let (middle, last) = rest.split_at_mut(OWN.len());
+    first.copy_from_slice(UP_TO_K);
+    middle.copy_from_slice(OWN);
+    last.copy_from_slice(FROM_L);
+    all
+};
+
+const UP_TO_K: &[Setting] = &[
     setting(
         "auto.create.topics.enable",
         Boolean,
@@ -92,132 +105,9 @@ pub const BROKER_SETTINGS: &[Setting] = &[
     setting("group.max.session.timeout.ms", Int, Some("1800000"), Any, "Greatest session timeout of a member."),
     setting("group.max.size", Int, Some("100000"), AtLeast(1), "Greatest number of members of a group."),
     setting("group.min.session.timeout.ms", Int, Some("6000"), Any, "Least session timeout of a member."),
-    setting("katomic.checkpoint.bytes", Long, Some("1073741824"), Any, "Log between two checkpoints."),
-    setting("katomic.checkpoint.interval.ms", Long, Some("60000"), Any, "Longest time between two checkpoints."),
-    setting("katomic.delete.topic.protected", String, Some(""), Any, "Topics that cannot be deleted."),
-    setting(
-        "katomic.disk.free.bytes.min",
-        Long,
-        Some("536870912"),
-        Any,
-        "Free space below which this node takes no more writes; never less than 64 MiB.",
-    ),
-    setting("katomic.feature.level.max", Int, Some("1"), Any, "The highest feature level that this node agrees to."),
-    setting(
-        "katomic.fetch.lockstep",
-        Boolean,
-        Some("true"),
-        Any,
-        "Whether a consumer that reads no answer before its commit returns gets its next records with that commit.",
-    ),
-    setting(
-        "katomic.log.cache.bytes",
-        Long,
-        Some("67108864"),
-        Any,
-        "Recent entries of the replicated log that are kept in memory.",
-    ),
-    setting(
-        "katomic.log.retained.bytes",
-        Long,
-        Some("4294967296"),
-        Any,
-        "Log kept behind a checkpoint for nodes that are behind.",
-    ),
-    setting("katomic.produce.validation", String, Some("all"), Any, "Which batches have every record checked."),
-    setting(
-        "katomic.proposal.timeout.ms",
-        Long,
-        Some("20000"),
-        Any,
-        "How long an entry may take before its client is told that its fate is unknown.",
-    ),
-    setting(
-        "katomic.proxy",
-        Boolean,
-        Some("false"),
-        Any,
-        "Whether this node passes on to the leader what only the leader answers, and names itself alone to clients.",
-    ),
-    setting("katomic.raft.election.timeout.ms", Long, Some("800"), Any, "How long a follower waits for its leader."),
-    setting("katomic.raft.heartbeat.interval.ms", Long, Some("80"), Any, "Time between the leader's heartbeats."),
-    setting(
-        "katomic.recovery.bytes.per.second",
-        Long,
-        Some("104857600"),
-        Any,
-        "The most that this node pulls from another, and gives to all others together.",
-    ),
-    setting("katomic.scrub.bytes.per.second", Long, Some("8388608"), Any, "How fast segments are checked for damage."),
-    setting("katomic.segment.open.files.max", Long, Some("1024"), Any, "Segment files that stay open."),
-    setting(
-        "katomic.segment.tail.bytes",
-        Long,
-        Some("67108864"),
-        Any,
-        "Recent batches kept in memory for reads near the end.",
-    ),
-    setting(
-        "katomic.segment.unwritten.bytes.max",
-        Long,
-        Some("268435456"),
-        Any,
-        "How far the segment writer may lag before writes wait.",
-    ),
-    setting("katomic.segment.write.once", Boolean, Some("true"), Any, "Whether large batches are stored only once."),
-    setting(
-        "katomic.slow.request.ms",
-        Long,
-        Some("1000"),
-        Any,
-        "A request whose answer takes longer is logged; 0 logs none.",
-    ),
-    setting(
-        "katomic.threads.network",
-        Int,
-        Some("0"),
-        Any,
-        "Threads that serve clients; 0 is one for each core, and one fewer on a node without seeds.",
-    ),
-    setting(
-        "katomic.threads.realtime",
-        Boolean,
-        Some("false"),
-        Any,
-        "Whether Raft and the log's writer go before other programs that compute, where the system permits it.",
-    ),
-    setting(
-        "katomic.transfer.drain.ms",
-        Long,
-        Some("5000"),
-        Any,
-        "Time to log open transactions before a planned stop.",
-    ),
-    setting("katomic.txn.bytes.max", Long, Some("8589934592"), Any, "Greatest size of one transaction."),
-    setting(
-        "katomic.txn.entry.bytes.max",
-        Long,
-        Some("16777216"),
-        Any,
-        "Size at which a transaction is no longer one entry of the log.",
-    ),
-    setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
-    setting("katomic.txn.principal.bytes.max", Long, None, Any, "Bytes of one principal's open transactions."),
-    setting(
-        "katomic.txn.staged.bytes.max",
-        Long,
-        Some("536870912"),
-        Any,
-        "Greatest size of all transactions in the leader's memory.",
-    ),
-    setting(
-        "katomic.txn.staging",
-        String,
-        Some("auto"),
-        Any,
-        "Where open transactions are kept: in memory, or logged.",
-    ),
-    setting("katomic.wal.file.bytes", Long, Some("268435456"), Any, "Size of a file of the replicated log."),
+];
+
+const FROM_L: &[Setting] = &[
     setting(
         "log.cleaner.backoff.ms",
         Long,
@@ -280,14 +170,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Long,
         Some("-2"),
         AtLeast(-2),
-        "Accepted. There is no remote storage, so retention.bytes rules.",
+        "Bytes of a tiered partition above which archived segments leave the disk; -1 is unlimited, -2 not set.",
     ),
     setting(
         "log.local.retention.ms",
         Long,
         Some("-2"),
         AtLeast(-2),
-        "Accepted. There is no remote storage, so retention.ms rules.",
+        "Age above which a tiered topic's archived segments leave the disk; -1 is unlimited, -2 not set.",
     ),
     setting(
         "log.message.timestamp.after.max.ms",
@@ -431,6 +321,14 @@ pub const BROKER_SETTINGS: &[Setting] = &[
         Any,
         "Greatest size of all requests that are in memory at a time.",
     ),
+    setting(
+        "remote.log.manager.copy.max.bytes.per.second",
+        Long,
+        Some("9223372036854775807"),
+        AtLeast(1),
+        "How fast the leader uploads segments to the store.",
+    ),
+    setting("remote.log.storage.system.enable", Boolean, Some("false"), Any, "Whether topics can be tiered."),
     setting(
         "replica.lag.time.max.ms",
         Long,

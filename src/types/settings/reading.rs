@@ -10,6 +10,7 @@ use super::{
 /// The settings that can be unlimited, and the value that means so. `null` and its synonyms stand for that value.
 const UNLIMITED: &[(&str, i64)] = &[
     ("retention.ms retention.bytes log.retention.ms log.retention.minutes log.retention.hours log.retention.bytes", -1),
+    ("local.retention.ms local.retention.bytes retention.local.target.ms retention.local.target.bytes", -1),
     ("delete.retention.ms log.cleaner.delete.retention.ms segment.ms log.roll.ms", i64::MAX),
     ("max.compaction.lag.ms log.cleaner.max.compaction.lag.ms", i64::MAX),
     ("offsets.retention.minutes", i32::MAX as i64),

@@ -4,7 +4,8 @@
 use super::Meaning::{Alias, Flag, Holds, InSeconds, Needs, Prefers, Security};
 use super::{OFF, Row};
 
-const NO_TIERS: &str = "there is no tiered storage, so all records stay on the nodes' disks";
+const ONLY_S3: &str = "the store is a folder or S3; Azure and Google Cloud Storage are not supported";
+const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 const NO_PLUGINS: &str = "Katomic loads no Java classes";
 const NO_REGISTRY: &str = "Katomic has no schema registry (port 8081) and no HTTP proxy (port 8082)";
 
@@ -41,6 +42,22 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("kafka_connections_max", Alias("max.connections")),
     ("kafka_connections_max_per_ip", Alias("max.connections.per.ip")),
     ("kafka_connection_rate_limit", Alias("max.connection.creation.rate")),
+    ("cloud_storage_enabled", Alias("remote.log.storage.system.enable")),
+    ("cloud_storage_bucket", Alias("katomic.store.bucket")),
+    ("cloud_storage_region", Alias("katomic.store.region")),
+    ("cloud_storage_api_endpoint", Alias("katomic.store.endpoint")),
+    ("cloud_storage_api_endpoint_port", Alias("katomic.store.port")),
+    ("cloud_storage_disable_tls", Alias("katomic.store.tls.disable")),
+    ("cloud_storage_trust_file", Alias("katomic.store.trust.file")),
+    ("cloud_storage_url_style", Alias("katomic.store.addressing")),
+    ("cloud_storage_credentials_source", Alias("katomic.store.credentials.source")),
+    ("cloud_storage_access_key", Alias("katomic.store.access.key")),
+    ("cloud_storage_secret_key", Alias("katomic.store.secret.key")),
+    ("cloud_storage_cache_size", Alias("katomic.store.cache.bytes")),
+    ("cloud_storage_enable_remote_write", Alias("katomic.default.remote.write")),
+    ("default_redpanda_storage_mode", Alias("katomic.default.storage.mode")),
+    ("retention_local_target_ms_default", Alias("log.local.retention.ms")),
+    ("retention_local_target_bytes_default", Alias("log.local.retention.bytes")),
     // The node's identity and addresses.
     ("node.id broker.id node_id", Flag("--node-id")),
     ("broker.rack rack", Flag("--rack")),
@@ -66,7 +83,6 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("storage_strict_data_init", Needs(OFF, "a node starts in an empty data directory")),
     ("recovery_mode_enabled", Needs(OFF, "there is no recovery mode; see `katomic check`")),
     ("node_id_overrides", Needs("", "a data directory keeps its node id")),
-    ("cloud_storage_enabled cloud_topics_enabled remote.log.storage.system.enable", Needs(OFF, NO_TIERS)),
     ("iceberg_enabled", Needs(OFF, "topics are not written to Iceberg tables")),
     ("enable_shadow_linking", Needs(OFF, "clusters are mirrored with MirrorMaker 2")),
     ("enable_schema_id_validation schema_registry_enable_authorization", Needs(OFF, NO_REGISTRY)),
@@ -74,6 +90,65 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*
          security.providers",
         Needs("", NO_PLUGINS),
+    ),
+    // Tiered storage.
+    ("cloud_storage_azure_*", Needs(OFF, ONLY_S3)),
+    ("cloud_storage_backend", Needs("aws minio oracle_s3_compat linode_s3_compat unknown", ONLY_S3)),
+    (
+        "remote.log.storage.manager.class.* rsm.config.*",
+        Needs("", "Katomic loads no Java classes, and katomic.store.url names the store"),
+    ),
+    (
+        "cloud_topics_enabled",
+        Needs(OFF, "there are no cloud topics: every record is written to the nodes' disks first"),
+    ),
+    ("cloud_storage_attempt_cluster_restore_on_bootstrap", Needs(OFF, "a cluster is restored with `katomic restore`")),
+    ("cloud_storage_credentials_host", Needs("", "each source of credentials is asked at its usual address")),
+    ("cloud_storage_crl_file", Needs("", "the store's certificate is not checked against a revocation list")),
+    ("cloud_storage_enable_segment_uploads", Needs("true", "remote.log.copy.disable stops the uploads of a topic")),
+    ("log.remote.copy.lag.ms", Prefers("0", NO_LAG)),
+    ("log.remote.copy.lag.bytes", Prefers("-1 0", NO_LAG)),
+    (
+        "cloud_storage_segment_max_upload_interval_sec",
+        Prefers("", "segment.ms closes segments for upload, and only the backup uploads newer records"),
+    ),
+    ("cloud_storage_cache_directory", Prefers("", "the cache is in the data directory")),
+    ("cloud_storage_cache_size_percent", Prefers("", "katomic.store.cache.bytes limits the cache")),
+    ("cloud_storage_cluster_name", Prefers("", "a cluster's objects are stored under its id")),
+    (
+        "remote.log.manager.fetch.max.bytes.per.second",
+        Prefers("9223372036854775807", "reads from the store are limited with client quotas"),
+    ),
+    (
+        "cloud_storage_max_throughput_per_shard cloud_storage_throughput_limit_percent",
+        Prefers("", "remote.log.manager.copy.max.bytes.per.second limits uploads, and client quotas limit reads"),
+    ),
+    (
+        "cloud_storage_enable_scrubbing cloud_storage_inventory_based_scrub_enabled",
+        Prefers(OFF, "objects are checked when they are read, and by `katomic backup verify`"),
+    ),
+    ("cloud_storage_enable_remote_read", Holds("archived records can always be read")),
+    (
+        "cloud_storage_enable_remote_allow_gaps",
+        Holds("a segment leaves the disk only after it is archived, so there are no gaps"),
+    ),
+    ("cloud_storage_enable_compacted_topic_reupload", Holds("compacted topics are not tiered")),
+    (
+        "initial_retention_local_* follower.fetch.last.tiered.offset.enable",
+        Holds("a new node copies no archived segment of a tiered topic"),
+    ),
+    (
+        "retention_local_* space_management_* disk_reservation_percent",
+        Holds("archived segments of tiered topics leave a disk early once it is 80 % full"),
+    ),
+    (
+        "remote.log.metadata.* rlmm.config.* enable_cluster_metadata_upload_loop cloud_storage_cluster_metadata_*",
+        Holds("the Raft log lists the archived segments, and the backup has that log"),
+    ),
+    (
+        "cloud_storage_* cloud_io_* remote.log.* remote.fetch.max.wait.ms remote.list.offsets.request.timeout.ms
+         default_redpanda_storage_mode_tiered_impl kafka_enable_describe_log_dirs_remote_storage",
+        Holds("it tunes the internals of Kafka's or Redpanda's tiered storage"),
     ),
     // Security.
     ("fips_mode", Needs(OFF, "Katomic has no FIPS mode")),
@@ -160,17 +235,10 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Holds("records are stored in format 2, and the nodes agree on their feature level themselves"),
     ),
     (
-        "cloud_storage_* cloud_topics_* cloud_io_* remote.* log.remote.* log.local.retention.* retention_local_*
-         initial_retention_local_* default_redpanda_storage_mode* space_management_* disk_reservation_percent
-         follower.fetch.last.tiered.offset.enable enable_cluster_metadata_upload_loop
-         kafka_enable_describe_log_dirs_remote_storage",
-        Holds(NO_TIERS),
-    ),
-    (
         "group.share.* group.streams.* share.* errors.deadletterqueue.* delegation.token.* zookeeper.* telemetry.*
          iceberg_* datalake_* data_transforms_* emergency_disable_data_transforms shadow_link_* max_in_flight_*
          enable_mpx_extensions virtual_cluster_* enable_usage usage_* debug_* cpu_profiler_* openssl_* coproc_*
-         enable_coproc",
+         enable_coproc cloud_topics_*",
         Holds("it tunes a feature that Katomic does not have"),
     ),
     (

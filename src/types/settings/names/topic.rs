@@ -3,7 +3,7 @@
 use super::Meaning::{Alias, Holds, Needs};
 use super::{OFF, Row};
 
-const NO_TIERS: &str = "there is no tiered storage, so all records stay on the nodes' disks";
+const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 
 /// What each of those names means.
 pub(crate) const TOPIC_NAMES: &[Row] = &[
@@ -19,14 +19,16 @@ pub(crate) const TOPIC_NAMES: &[Row] = &[
     ("redpanda.leaders.preference", Holds("one node leads every partition")),
     (
         "redpanda.remote.recovery redpanda.remote.readreplica redpanda.cloud_topic.enabled",
-        Needs(OFF, "a topic cannot be read from Redpanda's object storage"),
+        Needs(OFF, "there are no read replicas and no cloud topics, and `katomic restore` recovers whole clusters"),
     ),
+    ("remote.copy.lag.ms", Needs("0", NO_LAG)),
+    ("remote.copy.lag.bytes", Needs("-1 0", NO_LAG)),
+    ("redpanda.remote.read", Holds("archived records can always be read")),
+    ("redpanda.remote.allowgaps", Holds("a segment leaves the disk only after it is archived, so there are no gaps")),
+    ("redpanda.storage.mode.impl", Holds("there is one kind of tiered storage")),
     (
-        "remote.copy.lag.bytes remote.copy.lag.ms remote.log.copy.disable remote.log.delete.on.disable
-         redpanda.remote.read redpanda.remote.write redpanda.remote.delete redpanda.remote.allowgaps
-         redpanda.storage.mode redpanda.storage.mode.impl retention.local.target.bytes retention.local.target.ms
-         initial.retention.local.target.bytes initial.retention.local.target.ms",
-        Holds(NO_TIERS),
+        "initial.retention.local.target.bytes initial.retention.local.target.ms",
+        Holds("a new node copies no archived segment of a tiered topic"),
     ),
     (
         "redpanda.key.schema.id.validation redpanda.value.schema.id.validation confluent.key.schema.validation

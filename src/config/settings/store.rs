@@ -1,0 +1,359 @@
+//! The settings of the store, of tiered storage and of the backup, and how they fit together.
+//!
+//! Their descriptions are in `BROKER_SETTINGS`. The two keys can be set but not read back by name, so they reach no
+//! response and no log line.
+
+use std::time::Duration;
+
+use super::text::Place::{Flag, Long, OneOf, Secret, Text, Unset};
+use super::{LIMIT, POSITIVE, Row};
+use crate::config::ConfigError;
+
+/// Values of `katomic.store.credentials.source`. All but `environment` are Redpanda's.
+const SOURCES: &[&str] = &["config_file", "environment", "aws_instance_metadata", "sts"];
+
+/// Values of `katomic.store.addressing`.
+const ADDRESSINGS: &[&str] = &["auto", "path", "virtual_host"];
+
+/// The backup's retention time for −1, and the longest one. Dates this far back do not overflow.
+const BACKUP_RETENTION_MAX: Duration = Duration::from_secs(1_000 * 365 * 24 * 3_600);
+
+/// The port that Redpanda's configuration names by default, with or without an endpoint.
+const HTTPS_PORT: i64 = 443;
+
+/// The settings of this file, as in the table of all others.
+pub(super) const TABLE: &[Row] = &[
+    ("remote.log.storage.system.enable", |s| Flag(&mut s.store.is_tiering)),
+    ("remote.log.manager.copy.max.bytes.per.second", |s| Long(&mut s.store.copy_bytes_per_second, POSITIVE)),
+    ("katomic.backup.retention.ms", |s| Long(&mut s.store.backup_retention_ms, LIMIT)),
+    ("katomic.store.url", |s| Text(&mut s.store.url, 0..=4_096)),
+    ("katomic.store.bucket", |s| Text(&mut s.store.bucket, 0..=255)),
+    ("katomic.store.region", |s| Text(&mut s.store.region, 0..=255)),
+    ("katomic.store.endpoint", |s| Text(&mut s.store.endpoint, 0..=4_096)),
+    ("katomic.store.port", |s| Unset(&mut s.store.port, 1..=65_535)),
+    ("katomic.store.tls.disable", |s| Flag(&mut s.store.is_tls_disabled)),
+    ("katomic.store.trust.file", |s| Text(&mut s.store.trust_file, 0..=4_096)),
+    ("katomic.store.addressing", |s| OneOf(&mut s.store.addressing, ADDRESSINGS)),
+    ("katomic.store.credentials.source", |s| OneOf(&mut s.store.credentials_source, SOURCES)),
+    ("katomic.store.access.key", |s| Secret(&mut s.store.keys.id)),
+    ("katomic.store.secret.key", |s| Secret(&mut s.store.keys.secret)),
+    ("katomic.store.cache.bytes", |s| Long(&mut s.store.cache_bytes, 0..=1 << 50)),
+];
+
+/// The settings of the store and of what uses it. An empty text counts as not given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreSettings {
+    pub(crate) is_tiering: bool,
+    copy_bytes_per_second: i64,
+    backup_retention_ms: i64,
+    url: String,
+    bucket: String,
+    pub(crate) region: String,
+    endpoint: String,
+    port: Option<i64>,
+    is_tls_disabled: bool,
+    pub(crate) trust_file: String,
+    pub(crate) addressing: &'static str,
+    pub(crate) credentials_source: &'static str,
+    pub(crate) keys: Keys,
+    /// 0 stands for the default, as in Redpanda.
+    pub(crate) cache_bytes: i64,
+}
+
+/// The access key and its secret. `Debug` shows neither.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Keys {
+    pub id: String,
+    pub secret: String,
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Keys").finish_non_exhaustive()
+    }
+}
+
+impl Default for StoreSettings {
+    fn default() -> Self {
+        Self {
+            is_tiering: false,
+            copy_bytes_per_second: i64::MAX,
+            backup_retention_ms: 0,
+            url: String::new(),
+            bucket: String::new(),
+            region: String::new(),
+            endpoint: String::new(),
+            port: None,
+            is_tls_disabled: false,
+            trust_file: String::new(),
+            addressing: ADDRESSINGS[0],
+            credentials_source: SOURCES[0],
+            keys: Keys::default(),
+            cache_bytes: 10 << 30,
+        }
+    }
+}
+
+/// Splits a URL into its scheme in lower case, which is empty if there is none, and the rest.
+fn split_scheme(url: &str) -> (String, &str) {
+    let (scheme, rest) = url.trim().split_once("://").unwrap_or(("", url.trim()));
+    (scheme.to_ascii_lowercase(), rest)
+}
+
+/// Returns the error for a setting whose value may hold a secret.
+fn bad_and_hidden(key: &str, expected: &str) -> ConfigError {
+    ConfigError::bad(key, "…", expected)
+}
+
+impl StoreSettings {
+    /// Returns how long the backup is kept, or `None` if it is off.
+    pub(crate) fn backup_retention(&self) -> Option<Duration> {
+        let given = u64::try_from(self.backup_retention_ms).map_or(Duration::MAX, Duration::from_millis);
+        Some(given.min(BACKUP_RETENTION_MAX)).filter(|time| !time.is_zero())
+    }
+
+    /// Returns the limit on uploads of segments, if there is one.
+    pub(crate) fn copy_bytes_per_second(&self) -> Option<u64> {
+        (self.copy_bytes_per_second < i64::MAX).then_some(self.copy_bytes_per_second.unsigned_abs())
+    }
+
+    /// Returns whether tiered storage or the backup is on.
+    pub(crate) fn is_written(&self) -> bool {
+        self.is_tiering || self.backup_retention().is_some()
+    }
+
+    /// Returns the store's URL, if one is given.
+    ///
+    /// Redpanda ignores its bucket while `cloud_storage_enabled` is false. Such a bucket counts here only if it comes
+    /// with credentials, and then gives access to what was archived.
+    pub(crate) fn url(&self) -> Option<String> {
+        match (self.url.trim(), self.bucket.trim()) {
+            ("", "") => None,
+            ("", bucket) => (self.is_written() || self.has_credentials()).then(|| format!("s3://{bucket}")),
+            (url, _) => Some(url.to_owned()),
+        }
+    }
+
+    fn has_credentials(&self) -> bool {
+        self.credentials_source != SOURCES[0] || !(self.keys.id.is_empty() || self.keys.secret.is_empty())
+    }
+
+    /// Returns the URL of the S3 server, or `None` for Amazon's.
+    ///
+    /// # Errors
+    /// If the endpoint, its port and the choice of TLS contradict each other.
+    pub(crate) fn endpoint(&self) -> Result<Option<String>, ConfigError> {
+        let bad = |expected: &str| Err(ConfigError::bad("katomic.store.endpoint", &self.endpoint, expected));
+        let (scheme, address) = split_scheme(&self.endpoint);
+        let address = address.trim_end_matches('/');
+        if address.is_empty() && scheme.is_empty() {
+            let is_needed = self.is_tls_disabled || self.port.is_some_and(|port| port != HTTPS_PORT);
+            return if is_needed { bad("given with a port or with TLS disabled") } else { Ok(None) };
+        }
+        let scheme = match (scheme.as_str(), self.is_tls_disabled) {
+            _ if address.is_empty() => return bad("a host, HOST:PORT or a URL with http or https"),
+            ("http", _) | ("", true) => "http",
+            ("https" | "", false) => "https",
+            ("https", true) => return bad("without https, because katomic.store.tls.disable is true"),
+            _ => return bad("a host, HOST:PORT or a URL with http or https"),
+        };
+        if scheme == "http" && !self.trust_file.trim().is_empty() {
+            return bad("reached with TLS, because katomic.store.trust.file is given");
+        }
+        let (authority, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+        // The colons of an IPv6 address are inside its brackets.
+        let own_port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.ends_with(']'));
+        match (own_port, self.port) {
+            (Some(own), Some(port)) if own != port.to_string() => {
+                bad(&format!("without a port, or with that of katomic.store.port, which is {port}"))
+            }
+            (None, Some(port)) => Ok(Some(format!("{scheme}://{authority}:{port}{path}"))),
+            _ => Ok(Some(format!("{scheme}://{address}"))),
+        }
+    }
+
+    /// Returns the given settings that only S3 uses.
+    fn of_s3(&self) -> Vec<&'static str> {
+        let given = [
+            ("katomic.store.bucket", !self.bucket.trim().is_empty()),
+            ("katomic.store.region", !self.region.trim().is_empty()),
+            ("katomic.store.endpoint", !self.endpoint.trim().is_empty()),
+            ("katomic.store.port", self.port.is_some_and(|port| port != HTTPS_PORT)),
+            ("katomic.store.tls.disable", self.is_tls_disabled),
+            ("katomic.store.trust.file", !self.trust_file.trim().is_empty()),
+            ("katomic.store.addressing", self.addressing != ADDRESSINGS[0]),
+            ("katomic.store.credentials.source", self.credentials_source != SOURCES[0]),
+            ("katomic.store.access.key", !self.keys.id.is_empty()),
+            ("katomic.store.secret.key", !self.keys.secret.is_empty()),
+        ];
+        given.into_iter().filter(|(_, is_given)| *is_given).map(|(name, _)| name).collect()
+    }
+
+    /// Returns the given settings that have no effect, because there is no store or nothing is written to it.
+    pub(super) fn unused(&self) -> Vec<&'static str> {
+        let mut unused = Vec::new();
+        if !self.is_written() {
+            unused.extend(self.copy_bytes_per_second().map(|_| "remote.log.manager.copy.max.bytes.per.second"));
+        }
+        if !self.is_written() && self.url().is_none() {
+            unused.extend(self.of_s3());
+            let has_cache_size = ![0, Self::default().cache_bytes].contains(&self.cache_bytes);
+            unused.extend(has_cache_size.then_some("katomic.store.cache.bytes"));
+        }
+        unused
+    }
+
+    /// Checks that the settings name one usable store, if they need one.
+    ///
+    /// # Errors
+    /// The first setting that is missing or contradicts another.
+    pub(in crate::config) fn check(&self, has_seeds: bool) -> Result<(), ConfigError> {
+        let without_keys = "without a user or password: the keys have settings of their own";
+        let (scheme, rest) = split_scheme(&self.url);
+        if self.endpoint.contains('@') {
+            return Err(bad_and_hidden("katomic.store.endpoint", without_keys));
+        }
+        if !["", "file"].contains(&scheme.as_str()) && rest.contains(['@', '?']) {
+            return Err(bad_and_hidden("katomic.store.url", without_keys));
+        }
+        let bad = |expected: &str| Err(ConfigError::bad("katomic.store.url", &self.url, expected));
+        let (scheme, url) = match self.url() {
+            Some(url) => (split_scheme(&url).0, url),
+            None if !self.is_written() => return Ok(()),
+            None if has_seeds => {
+                return bad("a bucket or a folder that all nodes share, because tiered storage or the backup is on");
+            }
+            None => Default::default(),
+        };
+        match (scheme.as_str(), self.of_s3().first()) {
+            ("s3", _) => self.check_s3(&url),
+            ("" | "file", None) => Ok(()),
+            ("" | "file", Some(name)) => bad(&format!("s3://BUCKET/PREFIX, because {name} is given")),
+            _ => bad("s3://BUCKET/PREFIX, file:///FOLDER or a path; Azure and Google Cloud Storage are not supported"),
+        }
+    }
+
+    fn check_s3(&self, url: &str) -> Result<(), ConfigError> {
+        let (bucket, of_url) = (self.bucket.trim(), split_scheme(url).1.split('/').next());
+        if !bucket.is_empty() && Some(bucket) != of_url {
+            let expected = "one name without a scheme or prefix, and the bucket of katomic.store.url if that is given";
+            return Err(ConfigError::bad("katomic.store.bucket", bucket, expected));
+        }
+        self.endpoint()?;
+        let source = self.credentials_source;
+        let keys = [("katomic.store.access.key", &self.keys.id), ("katomic.store.secret.key", &self.keys.secret)];
+        match keys.into_iter().find(|(_, key)| key.is_empty() == (source == SOURCES[0])) {
+            None => Ok(()),
+            Some((name, _)) if source == SOURCES[0] => {
+                let expected = "given for S3, unless katomic.store.credentials.source is environment, \
+                                aws_instance_metadata or sts";
+                Err(ConfigError::bad(name, "", expected))
+            }
+            Some((name, _)) => {
+                Err(bad_and_hidden(name, &format!("left out, because katomic.store.credentials.source is {source}")))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Choices, Config, SettingValue};
+
+    const KEYS: &str = "cloud_storage_access_key=AKID cloud_storage_secret_key=hunter2";
+
+    /// Resolves settings that are separated by spaces. `seeds` is among them.
+    fn config(settings: &str) -> Result<Config, String> {
+        let pairs = settings.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+        let (seeds, set): (Vec<_>, Vec<_>) = pairs.partition(|(name, _)| *name == "seeds");
+        let set = set.into_iter().map(|(name, value)| (name.to_owned(), SettingValue::Text(value.to_owned())));
+        let seeds = seeds.first().map(|(_, seeds)| (*seeds).to_owned());
+        Config::resolve(&[Choices { seeds, set: set.collect(), ..Choices::default() }])
+            .map_err(|error| error.to_string())
+    }
+
+    fn store(settings: &str) -> StoreSettings {
+        config(settings).expect(settings).settings.store
+    }
+
+    #[test]
+    fn redpandas_names_give_the_bucket_and_the_endpoint() {
+        let of = |more: &str| store(&format!("cloud_storage_enabled=true cloud_storage_bucket=b {KEYS} {more}"));
+        assert_eq!((of("").url().as_deref(), of("").is_tiering), (Some("s3://b"), true));
+        assert_eq!(of("katomic.store.url=s3://b/p").url().as_deref(), Some("s3://b/p"));
+        assert_eq!(of("cloud_storage_cache_size=5GiB").cache_bytes, 5 << 30);
+        for (more, endpoint) in [
+            ("cloud_storage_api_endpoint_port=443 cloud_storage_api_endpoint=null cloud_storage_url_style=null", None),
+            ("cloud_storage_api_endpoint=s3.example", Some("https://s3.example")),
+            ("cloud_storage_api_endpoint=m cloud_storage_api_endpoint_port=9000", Some("https://m:9000")),
+            ("cloud_storage_api_endpoint=m:9000 cloud_storage_disable_tls=true", Some("http://m:9000")),
+            ("katomic.store.endpoint=HTTP://[::1]/ katomic.store.port=1", Some("http://[::1]:1")),
+            ("katomic.store.endpoint=http://m:1 katomic.store.port=1", Some("http://m:1")),
+        ] {
+            assert_eq!(of(more).endpoint().unwrap().as_deref(), endpoint, "{more}");
+        }
+    }
+
+    #[test]
+    fn without_tiering_or_backup_only_a_url_or_a_bucket_with_credentials_is_a_store() {
+        assert_eq!((store("").url(), store("").is_written(), store("").unused().len()), (None, false, 0));
+        let bucket = store("cloud_storage_enabled=false cloud_storage_bucket=b seeds=a");
+        assert_eq!((bucket.url(), bucket.unused()), (None, vec!["katomic.store.bucket"]));
+        assert_eq!(store(&format!("cloud_storage_bucket=b {KEYS}")).url().as_deref(), Some("s3://b"));
+        assert_eq!(store("katomic.store.url=/mnt/a@b").url().as_deref(), Some("/mnt/a@b"));
+        let retention = |value| store(&format!("katomic.backup.retention.ms={value}")).backup_retention();
+        let expected = [None, Some(Duration::from_secs(7_200)), Some(BACKUP_RETENTION_MAX)];
+        assert_eq!(["0", "2h", "-1"].map(retention), expected);
+    }
+
+    #[test]
+    fn contradictions_are_refused_without_showing_a_key() {
+        let s3 = format!("katomic.store.url=s3://b {KEYS}");
+        for (settings, expected) in [
+            ("cloud_storage_enabled=true seeds=a".to_owned(), "a folder that all nodes share"),
+            ("katomic.backup.retention.ms=1d seeds=a".into(), "a folder that all nodes share"),
+            ("katomic.backup.retention.ms=1d katomic.feature.level.max=0".into(), "at least 1"),
+            ("katomic.store.url=s3://b".into(), "katomic.store.access.key=: must be given"),
+            ("katomic.store.url=s3://b katomic.store.access.key=AKID".into(), "secret.key=: must be given"),
+            ("katomic.store.url=s3://AKID:hunter2@b".into(), "without a user or password"),
+            ("katomic.store.endpoint=http://AKID:hunter2@m".into(), "without a user or password"),
+            ("katomic.store.url=gs://b".into(), "Google Cloud Storage are not supported"),
+            ("cloud_storage_azure_shared_key=hunter2".into(), "S3"),
+            ("cloud_storage_credentials_source=gcp_instance_metadata".into(), "config_file or environment or"),
+            ("remote.log.storage.manager.class.name=a.B".into(), "katomic.store.url"),
+            ("katomic.retention.paused=true".into(), "for the whole cluster"),
+            (format!("cloud_storage_enabled=true {KEYS}"), "s3://BUCKET/PREFIX, because katomic.store.access.key"),
+            ("katomic.store.url=/a cloud_storage_bucket=b".into(), "because katomic.store.bucket is given"),
+            (format!("{s3} cloud_storage_bucket=c"), "the bucket of katomic.store.url"),
+            (format!("{s3} cloud_storage_credentials_source=sts"), "left out, because"),
+            (format!("{s3} cloud_storage_disable_tls=true"), "given with a port or with TLS disabled"),
+            (format!("{s3} cloud_storage_disable_tls=true katomic.store.endpoint=https://m"), "without https"),
+            (format!("{s3} katomic.store.port=1 katomic.store.endpoint=m:2"), "which is 1"),
+            (format!("{s3} katomic.store.trust.file=ca.pem katomic.store.endpoint=http://m"), "reached with TLS"),
+            (format!("{s3} katomic.store.endpoint=ftp://m"), "http or https"),
+        ] {
+            let error = config(&settings).expect_err(&settings);
+            assert!(error.contains(expected) && !error.contains("hunter2") && !error.contains("AKID"), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_keys_cannot_be_read_back_and_a_new_one_needs_a_restart() {
+        let old = config(&format!("katomic.store.url=s3://b {KEYS}")).unwrap();
+        assert_eq!(old.settings.store.keys.secret, "hunter2");
+        let shown = format!("{old:?} {:?}", old.settings.all());
+        assert!(!shown.contains("hunter2") && !shown.contains("AKID"), "{shown}");
+        let new = config(&format!("katomic.store.url=s3://b {KEYS}3")).unwrap();
+        assert_eq!((old.differing(&new), old.settings.changes(&new.settings).len()), (vec!["the store's keys"], 0));
+    }
+
+    #[test]
+    fn defaults_for_tiered_topics_count_only_while_tiering_is_on() {
+        let given = "cloud_storage_enable_remote_write=true retention_local_target_ms_default=1h";
+        let defaults = |more| config(&format!("{given} {more}")).unwrap().settings.defaults_for_topics();
+        assert!(defaults("katomic.feature.level.max=0").is_empty());
+        let expected = [("local.retention.ms", "3600000".to_owned()), ("redpanda.remote.write", "true".to_owned())];
+        assert_eq!(defaults("cloud_storage_enabled=true"), expected.into());
+    }
+}
