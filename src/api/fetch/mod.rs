@@ -45,6 +45,7 @@ use super::metrics::{self, TopicMetrics};
 use super::security::access::THE_CLUSTER;
 use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
+use crate::config::log_throttle::LogThrottle;
 use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
 use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentError, Share};
 use crate::state::Machine;
@@ -420,7 +421,10 @@ fn read_part(
         // The damage is logged once where it is found, not here: clients retry without a pause.
         Err(SegmentError::Damaged { .. }) => Err(errors::storage_error(ApiKey::Fetch, context.version)),
         Err(error @ SegmentError::Io { .. }) => {
-            tracing::error!(partition = ?fetched.partition, %error, "a fetch cannot read");
+            static UNREADABLE: LogThrottle = LogThrottle::new();
+            if let Some(left_out) = UNREADABLE.allow() {
+                tracing::error!(partition = ?fetched.partition, %error, left_out, "a fetch cannot read");
+            }
             Err(errors::storage_error(ApiKey::Fetch, context.version))
         }
     }

@@ -3,14 +3,17 @@
 //! - ListOffsets v2 adds the isolation level. Both levels see the high watermark, since the log holds no open
 //!   transactions. v4 adds leader epochs, and v10 a timeout for tiered storage (KIP-1075).
 //! - Special timestamps: from v7, −3 finds the record with the greatest timestamp (KIP-734). From v8, −4 finds the
-//!   earliest local offset (KIP-405), which is the log start. From v9, −5 asks for the latest tiered offset (KIP-1005)
-//!   and returns −1, because there is no tiered storage.
+//!   earliest local offset (KIP-405). From v9, −5 finds the last archived offset of a topic that is or was
+//!   tiered (KIP-1005), or else returns −1.
 //! - A timestamp after the last record returns offset −1 without an error. An undefined negative timestamp, or one that
 //!   is too new for the version, gets UNSUPPORTED_VERSION, as in Kafka's `ReplicaManager.fetchOffset`.
 //! - Every occurrence of a repeated partition gets INVALID_REQUEST, as in Kafka. A timestamp search may read files.
+//! - A search in an evicted segment waits for its download, and gets KAFKA_STORAGE_ERROR if that fails. The request's
+//!   further searches that may need the store then get the same error at once.
 //! - OffsetForLeaderEpoch returns the end offset of an epoch (KIP-101, KIP-320). Consumers request it after a leader
 //!   change.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use kafka_protocol::error::ResponseError as E;
@@ -28,6 +31,7 @@ use crate::api::cluster::view::PartitionRole;
 use crate::api::context::TopicRef;
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
+use crate::config::log_throttle::LogThrottle;
 use crate::read::{Bounds, SegmentError};
 use crate::state::Machine;
 use crate::state::partitions::Partition;
@@ -35,6 +39,12 @@ use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
 
 /// Limits the number of concurrent timestamp searches.
 static TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
+
+/// The same for searches that may wait for the store, so that a slow store does not delay the others.
+static COLD_TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
+
+/// Clients retry without a pause.
+static UNREADABLE: LogThrottle = LogThrottle::new();
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -52,11 +62,7 @@ type Found = (i64, i64, i32);
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListOffsetsRequest = call.decode("ListOffsets")?;
     let (api, version) = (call.api.clone(), call.version);
-    let reads_files = request
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .any(|part| part.timestamp >= 0 || part.timestamp == MAX_TIMESTAMP);
+    let reads_files = request.topics.iter().flat_map(|topic| &topic.partitions).any(is_search);
     if !reads_files && is_caught_up(&api) {
         return Ok(Reply::now(&list(&Lookup::new(&api), request, version), version));
     }
@@ -64,7 +70,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         if !reads_files {
             return Some(encode(&list(&Lookup::after_catch_up(&api).await, request, version), version));
         }
-        let permit = TIME_QUERIES.acquire().await.ok()?;
+        let mut searched = request.topics.iter().filter(|topic| topic.partitions.iter().any(is_search));
+        let is_cold = searched.any(|topic| may_be_evicted(&api, &topic.name));
+        let permit = (if is_cold { &COLD_TIME_QUERIES } else { &TIME_QUERIES }).acquire().await.ok()?;
         let lookup = Lookup::after_catch_up(&api).await;
         let listed = tokio::task::spawn_blocking(move || {
             // Hold the permit until the search ends, even if the client disconnects first.
@@ -73,6 +81,15 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         });
         listed.await.ok().map(|response| encode(&response, version))
     }))
+}
+
+fn is_search(part: &ListOffsetsPartition) -> bool {
+    part.timestamp >= 0 || part.timestamp == MAX_TIMESTAMP
+}
+
+/// Returns whether some of a topic's segments may be only in the store.
+fn may_be_evicted(api: &Api, topic: &str) -> bool {
+    api.log.read(|machine| machine.topics().named(topic).is_some_and(|topic| machine.archive().is_evictable(topic.id)))
 }
 
 fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffsetsResponse {
@@ -155,11 +172,18 @@ struct Lookup {
     api: Api,
     role: PartitionRole,
     visible: Option<LogIndex>,
+    /// A search that may have needed the store has failed. Each further one could wait as long again.
+    has_store_failed: Cell<bool>,
 }
 
 impl Lookup {
     fn new(api: &Api) -> Self {
-        Self { api: api.clone(), role: api.cluster.standing(), visible: api.reader.visible() }
+        Self {
+            api: api.clone(),
+            role: api.cluster.standing(),
+            visible: api.reader.visible(),
+            has_store_failed: Cell::new(false),
+        }
     }
 
     /// Creates a lookup once this leader has applied everything that a consumer may have read from a follower.
@@ -204,20 +228,32 @@ impl Lookup {
         let visible = self.visible.ok_or(E::NotLeaderOrFollower)?;
         let bounds: Bounds = segments.bounds(at, visible).map_err(|error| failed(&error))?;
         check_timestamp(part.timestamp, version)?;
+        let is_cold = is_search(part) && may_be_evicted(&self.api, topic);
+        if is_cold && self.has_store_failed.get() {
+            return Err(E::KafkaStorageError);
+        }
         let by_record = |found: Result<Option<(i64, Offset)>, SegmentError>| match found {
             Ok(Some((timestamp, offset))) => Ok((timestamp, offset.0, epoch_of(&partition, offset))),
             Ok(None) => Ok((-1, -1, -1)),
-            Err(error) => Err(failed(&error)),
+            Err(error) => {
+                self.has_store_failed.update(|has| has || (is_cold && matches!(error, SegmentError::Io { .. })));
+                Err(failed(&error))
+            }
         };
+        // An empty log will get its first record in the current epoch.
+        let first = |start: Offset| {
+            (-1, start.0, if partition.leader_epochs.is_empty() { current } else { epoch_of(&partition, start) })
+        };
+        let tiered = || segments.tiered_offsets(at, visible).map_err(|error| failed(&error));
         let found = match part.timestamp {
             LATEST => Ok((-1, bounds.high_watermark.0, current)),
-            EARLIEST | EARLIEST_LOCAL => {
-                let start = bounds.log_start_offset;
-                // An empty log will get its first record in the current epoch.
-                let empty = partition.leader_epochs.is_empty();
-                Ok((-1, start.0, if empty { current } else { epoch_of(&partition, start) }))
-            }
-            LATEST_TIERED => Ok((-1, -1, -1)),
+            EARLIEST => Ok(first(bounds.log_start_offset)),
+            EARLIEST_LOCAL => Ok(first(tiered()?.0)),
+            // The backup archives the segments of other topics too, but Kafka's tools expect −1 for those.
+            LATEST_TIERED => match tiered()?.1.filter(|_| may_be_evicted(&self.api, topic)) {
+                Some(last) => Ok((-1, last.0, epoch_of(&partition, last))),
+                None => Ok((-1, -1, -1)),
+            },
             MAX_TIMESTAMP => by_record(segments.max_timestamp(at, visible)),
             timestamp => by_record(segments.offset_for_timestamp(at, visible, timestamp)),
         }?;
@@ -249,7 +285,9 @@ fn failed(error: &SegmentError) -> E {
         SegmentError::UnknownPartition => E::UnknownTopicOrPartition,
         SegmentError::OffsetOutOfRange => E::OffsetOutOfRange,
         SegmentError::Io { .. } | SegmentError::Damaged { .. } => {
-            tracing::error!(%error, "ListOffsets cannot read");
+            if let Some(left_out) = UNREADABLE.allow() {
+                tracing::error!(%error, left_out, "ListOffsets cannot read");
+            }
             E::KafkaStorageError
         }
     }
