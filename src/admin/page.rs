@@ -90,7 +90,11 @@ async fn nodes(State(state): State<AdminState>) -> Reply {
     let Some(modules) = state.rooms.get() else { return starting() };
     let cluster = cluster::overview(modules).await;
     let (node_id, version, clients) = (modules.log.status().node_id, env!("CARGO_PKG_VERSION"), (state.connections)());
-    (StatusCode::OK, Json(json!({ "node_id": node_id, "version": version, "clients": clients, "cluster": cluster })))
+    let is_paused = modules.log.read(|machine| machine.configs().is_retention_paused());
+    let body = json!({
+        "node_id": node_id, "version": version, "clients": clients, "cluster": cluster, "retention_paused": is_paused,
+    });
+    (StatusCode::OK, Json(body))
 }
 
 /// Turns invalid parameters into an error in the format of the other routes.

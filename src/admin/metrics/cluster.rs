@@ -16,6 +16,7 @@ pub(super) fn describe() {
         "redpanda_raft_leadership_changes",
         "Leader changes seen: the current term, as there is one group"
     );
+    describe_gauge!("katomic_retention_paused", "1 while retention, compaction and expiry are paused");
     describe_gauge!("katomic_dedupe_keys", "Keys that deduplicated topics remember");
     describe_counter!(
         "katomic_dedupe_forgotten_early_total",
@@ -23,10 +24,11 @@ pub(super) fn describe() {
     );
 }
 
-/// Records the leadership and deduplication metrics. `machine` is a copy, so this does not block apply.
+/// Records the metrics of leadership, retention and deduplication. `machine` is a copy, so this does not block apply.
 pub(super) fn record(machine: &Machine, status: &LogStatus) {
     counter!("redpanda_raft_leadership_changes", "redpanda_namespace" => "kafka", "redpanda_topic" => "")
         .absolute(status.term.0);
+    gauge!("katomic_retention_paused").set(f64::from(machine.configs().is_retention_paused()));
     gauge!("katomic_dedupe_keys").set(machine.dedupe().len() as f64);
     counter!("katomic_dedupe_forgotten_early_total").absolute(machine.dedupe().forgotten_early());
 }

@@ -87,27 +87,28 @@ const usage = disk => {
   return [element('meter', { value: used, high, optimum: 0 }), `${Math.round(100 * used)}%`];
 };
 
-const showState = ({ members, leader }) => {
+const showState = ({ members, leader }, isPaused) => {
   const down = members.filter(one => one.is_down);
   const behind = members.filter(one => leader != null && one.voter && !one.in_sync && !one.is_down);
   const full = members.filter(one => one.disk?.is_full);
   const low = members.filter(one => isLow(one.disk) && !one.disk.is_full);
   const named = (label, all) => all.length ? `${label}: ${all.map(one => `node ${one.node_id}`).join(', ')}. ` : '';
   const inSync = leader != null && !behind.length && !down.some(one => one.voter);
-  byId('state').className = !inSync || down.length || full.length ? 'bad' : low.length ? 'warn' : '';
+  byId('state').className = !inSync || down.length || full.length ? 'bad' : low.length || isPaused ? 'warn' : '';
   replace(byId('state'), [
     leader == null ? 'No node leads: nothing can be written. ' : `Node ${leader} leads. `,
     inSync ? 'All voters are in sync. ' : '', named('Down', down), named('Behind', behind), named('Low on disk', low),
     full.map(one => `The disk of node ${one.node_id} is full: ${space(one.disk)} are free, `
       + `and ${size(one.disk.min_free_bytes)} must stay free. `),
+    isPaused ? 'Retention, compaction and expiry are paused: "katomic backup resume" starts them again. ' : '',
   ]);
 };
 
-const showNodes = ({ cluster, node_id, version, clients }) => {
+const showNodes = ({ cluster, node_id, version, clients, retention_paused }) => {
   const { members, leader } = cluster;
   const status = one => one.is_down ? 'down' : leader == null ? 'no leader' : one.in_sync ? 'in sync' : 'behind';
   const maintenance = ({ draining, finished }) => !draining ? '' : finished ? ', drained' : ', draining';
-  showState(cluster);
+  showState(cluster, retention_paused);
   replace(byId('node'),
     `This is node ${node_id} with ${counted(clients, 'client connection')}. Version ${version}, `
     + `cluster ${cluster.cluster_id}, term ${cluster.term}.`);

@@ -49,6 +49,9 @@ impl Leader {
             // The clock has jumped, and tombstones expire by the entry's timestamp.
             return Vec::new();
         }
+        if machine.configs().is_retention_paused() {
+            return Vec::new();
+        }
         let mut found: Vec<(f64, Compact)> =
             facts.iter().filter_map(|of| due_compaction(machine, now.wall_ms, of)).collect();
         found.sort_by(|(one, _), (other, _)| other.total_cmp(one));
@@ -67,6 +70,10 @@ impl Leader {
 /// Returns the dirty ratio and the command, if the partition is due for compaction.
 fn due_compaction(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
     let topic = machine.topics().get(facts.of.topic).filter(|topic| topic.settings.compact && !facts.compacting)?;
+    if machine.archive().is_evictable(topic.id) {
+        // A new default has made it compacted, but compaction needs all segments on the disk.
+        return None;
+    }
     let (ratio, last) = dirty(&facts.segments, Thresholds::of(topic)?, now_ms)?;
     let delete_retention_ms = setting(topic, "delete.retention.ms")?;
     Some((ratio, Compact { of: facts.of, upto: last.next, delete_retention_ms }))

@@ -6,7 +6,8 @@
 //!   members expire after the same time.
 //! - Offsets expire after `offsets.retention.minutes` if their group is empty or does not subscribe to their topic.
 //!
-//! The entry carries the cutoff time, so anything used before the entry is applied stays.
+//! The entry carries the cutoff time, so anything used before the entry is applied stays. While
+//! `katomic.retention.paused` is true nothing expires by age, but the limits on the number of producer ids still hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,7 +96,8 @@ impl Leader {
         }
         let now_ms = self.deletion_time.at(cx.now);
         let due = self.expiry.due.take();
-        let due = |kind| due.as_ref().is_none_or(|due| due.contains(&kind));
+        let is_paused = cx.machine.configs().is_retention_paused();
+        let due = |kind| (kind == Kind::Excess || !is_paused) && due.as_ref().is_none_or(|due| due.contains(&kind));
         self.expiry.more.clear();
         if due(Kind::Producers) {
             let since = now_ms - self.settings.producer_id_expiration_ms;
@@ -121,7 +123,9 @@ impl Leader {
         if due(Kind::Excess) {
             self.propose_excess_producers(cx);
         }
-        self.forget_idle_workers(cx, now_ms);
+        if !is_paused {
+            self.forget_idle_workers(cx, now_ms);
+        }
     }
 
     fn propose_expired(

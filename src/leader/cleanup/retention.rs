@@ -3,6 +3,7 @@
 //! The leader reads its own segment list, which is derived from the log and so is the same on every replica. It then
 //! proposes a new log start offset. Only whole segments are deleted, oldest first. The active segment is deleted too
 //! once it has expired and no records are still to be written to it. Timestamps in the future delay deletion.
+//! Nothing is deleted while `katomic.retention.paused` is true.
 
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::leader::proposals::Purpose;
@@ -68,6 +69,9 @@ impl Leader {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
         let now_ms = self.deletion_time.at(now);
+        if machine.configs().is_retention_paused() {
+            return Vec::new();
+        }
         let trims: Vec<Trim> = facts.iter().filter_map(|of| self.due_trim(machine, now_ms, of)).collect();
         for part in trims.chunks(TRIMS_PER_ENTRY_MAX) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {

@@ -49,6 +49,8 @@
 //!
 //! ```text
 //! topic NAME PARTITIONS [SETTING=VALUE …] | alter NAME SETTING=VALUE|SETTING … | epoch_max N
+//! cluster SETTING=VALUE|SETTING …     changes cluster-wide settings
+//! clean a-0               checks retention and compaction, as if each record were a segment from the year 1970
 //! set NAME VALUE          a leader setting, such as `set fused 1` or `set flush_ms N`
 //! staging auto|memory|replicated      the staging mode from each node's next term on
 //! prefix P                transactional ids with this prefix are always logged
@@ -191,6 +193,8 @@ impl Player {
                 self.alter(words[0], &words[2..]);
             }
             "alter" => self.alter(words[0], &words[1..]),
+            "cluster" => self.alter_cluster(&words),
+            "clean" => return self.clean(words[0]),
             "keys" => {
                 let (keys, early) = (self.machine.dedupe().len(), self.machine.dedupe().forgotten_early());
                 return format!(

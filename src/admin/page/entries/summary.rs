@@ -8,6 +8,7 @@ use crate::admin::page::names::Search;
 use crate::log::entry::Stored;
 use crate::log::raft::recent::AppliedEntry;
 use crate::state::Machine;
+use crate::state::archive::ArchiveChange;
 use crate::state::command::{Batch, Command, ConfigResource, Fused, OffsetWrite, StampedStep, TxnCommit};
 use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
 use crate::state::security::SecurityChange;
@@ -142,6 +143,13 @@ impl Summary {
             Command::Security(SecurityChange::Users(_) | SecurityChange::FirstUser(_)) => "users",
             Command::Security(SecurityChange::CreateAcls(_) | SecurityChange::DeleteAcls(_)) => "acls",
             Command::Security(SecurityChange::Quotas(_)) => "quotas",
+            Command::Archive(ArchiveChange::Begin { .. }) => "archive_begin",
+            Command::Archive(ArchiveChange::Seal { .. }) => "close_segments",
+            Command::Archive(ArchiveChange::Archived { .. }) => "archive_segments",
+            Command::Archive(ArchiveChange::Purged { .. }) => "archive_purge",
+            Command::Archive(ArchiveChange::BackedUp { .. }) => "backup_progress",
+            Command::Archive(ArchiveChange::StoreChanged { .. }) => "store_changed",
+            Command::Archive(ArchiveChange::Restored { .. }) => "restore",
         })
     }
 

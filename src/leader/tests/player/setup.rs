@@ -3,7 +3,7 @@
 use super::Player;
 use crate::leader::Leader;
 use crate::state::command::{Command, ConfigChange, ConfigResource, Entry, NewTopic};
-use crate::types::{ConnectionId, TopicId, TopicPartition};
+use crate::types::{ConnectionId, Offset, PartitionFacts, SegmentFacts, TopicId, TopicPartition};
 
 impl Player {
     pub(super) fn make_topic(&mut self, name: &str, partitions: i32) {
@@ -13,7 +13,26 @@ impl Player {
     }
 
     pub(super) fn alter(&mut self, name: &str, words: &[&str]) {
-        let resource = ConfigResource::Topic(self.topics[name]);
+        self.alter_configs(&ConfigResource::Topic(self.topics[name]), words);
+    }
+
+    pub(super) fn alter_cluster(&mut self, words: &[&str]) {
+        self.alter_configs(&ConfigResource::Broker, words);
+    }
+
+    pub(super) fn clean(&mut self, name: &str) -> String {
+        let (topic, partition) = name.rsplit_once('-').expect("a partition");
+        let of = TopicPartition { topic: self.topics[topic], partition: partition.parse().expect("a number") };
+        let log = self.machine.topics().partition(of).expect("it exists");
+        let one = |base| SegmentFacts { base: Offset(base), next: Offset(base + 1), bytes: 1, ..Default::default() };
+        let segments = (log.log_start_offset.0..log.next_offset.0).map(one).collect();
+        let facts = [PartitionFacts { of, segments, compacting: false }];
+        let mut actions = self.leader.retain(&self.machine, self.now, &facts);
+        actions.extend(self.leader.compact(&self.machine, self.now, &facts));
+        if actions.is_empty() { "nothing is due".to_owned() } else { self.carry_out(actions) }
+    }
+
+    fn alter_configs(&mut self, resource: &ConfigResource, words: &[&str]) {
         let change = |word: &&str| {
             let (name, value) =
                 word.split_once('=').map_or((*word, None), |(name, value)| (name, Some(value.to_owned())));

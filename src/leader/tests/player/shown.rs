@@ -249,6 +249,7 @@ impl Player {
             Command::RevokeGrants(ids) => format!("RevokeGrants {}", ids.join(" ")),
             Command::RaiseFeatureLevel(level) => format!("RaiseFeatureLevel {level}"),
             Command::Security(change) => format!("{change:?}"),
+            Command::Archive(change) => format!("{change:?}"),
             Command::Group(change) => super::groups::shown(change),
             Command::TxnStaging { replicated } => {
                 format!("TxnStaging {}", if *replicated { "replicated" } else { "memory" })
