@@ -72,6 +72,7 @@ export KATOMIC_BIN=$PWD/target/release/katomic
 stage "instruction counts"   scripts/instructions.sh
 stage "crash proof, 60 s"    scripts/crash.sh --seconds 60 --seed "${CRASH_SEED:-1}"
 stage "real faults, 90 s"    scripts/faults.sh --seconds 90 --seed "${CRASH_SEED:-1}" --patience 120
+stage "backup and restore, S3" scripts/backup.sh quick
 # The first time it builds librdkafka.
 stage "fan-out worker, 30 s" timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "${CRASH_SEED:-1}"
 stage "compat cases"         compat-tests/run.sh all
@@ -112,6 +113,7 @@ stage "ACL matrix, three nodes"  compat-tests/security/matrix/run.sh --nodes 3
 stage "ACL matrix on Kafka"      compat-tests/security/matrix/run.sh --target kafka
 stage "secured clients, all cases" compat-tests/security/clients/run.sh --full
 stage "switching security on"    compat-tests/security/operations/run.sh rollout
+stage "all disks lost"           scripts/backup.sh disaster
 stage "full disk"                scripts/full_disk.sh
 stage "a transaction of 4 GiB"   scripts/large_transaction.sh
 stage "little memory"            scripts/low_memory.sh
@@ -131,6 +133,8 @@ stage "others' suites"           compat-tests/run.sh upstream
 # Four nodes with 8 GiB each, and their logs.
 stage "a node joins"             scripts/join.sh
 # Only that every run gives figures. No test depends on how fast the machine is.
+stage "tiered storage, 10 GiB"   scripts/backup.sh tiered
+stage "commits with a store"     scripts/backup.sh latency
 stage "benchmark, quick form"    scripts/bench.sh --quick
 stage "benchmark, piping"        scripts/pipe_bench.sh --rounds 11
 stage "benchmark, security"      scripts/security_bench.sh --rounds 1

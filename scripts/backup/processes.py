@@ -1,0 +1,236 @@
+"""The processes of a run: nodes, the S3 server and clients. scripts/backup.sh names the programs in the environment."""
+
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import socket
+import subprocess
+import time
+import urllib.request
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+MIB, GIB = 1 << 20, 1 << 30
+LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+BEGAN = time.monotonic()
+given_ports: set[int] = set()
+
+
+class Failure(Exception):
+    pass
+
+
+def say(text: str) -> None:
+    minutes, seconds = divmod(int(time.monotonic() - BEGAN), 60)
+    print(f"{minutes:2}:{seconds:02}  {text}", flush=True)
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def free_address() -> str:
+    """Returns a loopback address whose port is below those that the kernel gives to outgoing connections."""
+    while True:
+        port = random.SystemRandom().randrange(12000, 19000)
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            if port not in given_ports:
+                given_ports.add(port)
+                return f"127.0.0.1:{port}"
+
+
+def until(what: str, is_true: Callable[[], object], seconds: float = 120, every: float = 0.02) -> None:
+    began = said = time.monotonic()
+    while not is_true():
+        if time.monotonic() > began + seconds:
+            raise Failure(f"waited {seconds:.0f} s in vain until {what}")
+        if time.monotonic() > said + 10:
+            said = time.monotonic()
+            say(f"waiting until {what}")
+        time.sleep(every)
+
+
+def run(*words: object, stdin: str = "", seconds: float = 900) -> str:
+    command = [str(word) for word in words]
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=seconds)
+    if done.returncode != 0:
+        raise Failure(f"{' '.join(command)} failed:\n{done.stdout[-1000:]}{done.stderr[-2000:]}")
+    return done.stdout
+
+
+def katomic(*words: object, stdin: str = "") -> str:
+    return run(os.environ["BACKUP_KATOMIC"], *words, stdin=stdin)
+
+
+def succeeds(*words: object) -> bool:
+    with contextlib.suppress(Failure):
+        katomic(*words)
+        return True
+    return False
+
+
+def client(*words: object) -> str:
+    return run(os.environ["BACKUP_CLIENT"], *words)
+
+
+def disk_bytes(path: Path) -> int:
+    """Returns the space that a folder takes. Files may vanish meanwhile, which du reports and which does no harm."""
+    sizes = subprocess.run(["du", "-sk", path], capture_output=True, text=True, check=False).stdout.split()
+    return 1024 * int(sizes[0]) if sizes else 0
+
+
+class Node:
+    def __init__(self, node_id: int, directory: Path, settings: Sequence[str]) -> None:
+        self.id, self.directory, self.settings = node_id, directory, list(settings)
+        self.kafka, self.admin, self.rpc = free_address(), free_address(), free_address()
+        self.seeds: list[str] = []
+        self.process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def pid(self) -> int:
+        assert self.process
+        return self.process.pid
+
+    def start(self, serve: Sequence[str] = ()) -> None:
+        serve = serve or ["serve", "--node-id", str(self.id), "--data-dir", str(self.directory)]
+        words = [os.environ["BACKUP_KATOMIC"], *serve]
+        words += ["--kafka-addr", self.kafka, "--admin-addr", self.admin, *(f"--set={it}" for it in self.settings)]
+        if self.seeds:
+            words += ["--rpc-addr", self.rpc, "--seeds", ",".join(self.seeds)]
+        with self.directory.with_suffix(".log").open("ab") as log:
+            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def get(self, path: str) -> str | None:
+        """Returns a page of the admin port, or None. Fails if the node has ended by itself."""
+        if self.process and self.process.poll() is not None:
+            log = self.directory.with_suffix(".log").read_text(errors="replace")
+            raise Failure(f"node {self.id} ended with {self.process.returncode}:\n{log[-2000:]}")
+        try:
+            with LOCAL.open(f"http://{self.admin}{path}", timeout=10) as response:
+                return str(response.read().decode())
+        except OSError:
+            return None
+
+    def wait_for(self, status: str) -> None:
+        until(f"node {self.id} is {status}", lambda: self.get(f"/v1/status/{status}") is not None)
+
+    def metric(self, series: str) -> float:
+        """Returns the sum of the series that match a pattern."""
+        page = self.get("/metrics")
+        if page is None:
+            raise Failure(f"node {self.id} does not answer")
+        return sum(map(float, re.findall(rf"^{series} (\S+)$", page, re.MULTILINE)))
+
+    def peak_memory(self) -> int:
+        return 1024 * int(Path(f"/proc/{self.pid}/status").read_text().partition("VmHWM:")[2].split()[0])
+
+
+class Cluster:
+    def __init__(self, directory: Path, count: int, settings: Sequence[str]) -> None:
+        self.directory, self.settings = directory, settings
+        self.nodes = [Node(number, directory / str(number), settings) for number in range(1, count + 1)]
+        for node in self.nodes:
+            node.seeds = [seed.rpc for seed in self.nodes]
+
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(node.kafka for node in self.nodes)
+
+    def start(self) -> None:
+        for node in self.nodes:
+            node.start()
+        for node in self.nodes:
+            node.wait_for("ready")
+
+    def kill(self) -> None:
+        """Kills all nodes at once."""
+        for node in self.nodes:
+            if node.process:
+                node.process.kill()
+        for node in self.nodes:
+            node.kill()
+
+    def start_another(self) -> Node:
+        """Starts an empty node, which waits to be added."""
+        number = len(self.nodes) + 1
+        node = Node(number, self.directory / str(number), self.settings)
+        node.seeds = self.nodes[0].seeds
+        self.nodes.append(node)
+        node.start()
+        log = node.directory.with_suffix(".log")
+        until(f"node {node.id} waits to be added", lambda: b"waits to be added" in log.read_bytes())
+        return node
+
+    def leader(self) -> Node:
+        found: list[Node] = []
+
+        def is_found() -> bool:
+            views = ((node, node.get("/v1/cluster/health_overview")) for node in self.nodes)
+            found.extend(node for node, view in views if view and json.loads(view)["controller_id"] == node.id)
+            return bool(found)
+
+        until("a node leads", is_found)
+        return found[0]
+
+    def transfer(self, to: Node) -> None:
+        def leads() -> bool:
+            # It is refused while the node is behind, or during an election.
+            succeeds("cluster", "transfer", "--to", to.id, "--admin-addr", to.admin)
+            return self.leader() is to
+
+        until(f"node {to.id} leads", leads, every=0.2)
+
+    def create_topic(self, name: str, partitions: int, *settings: str) -> None:
+        configs = (f"--config={setting}" for setting in settings)
+        katomic("topic", "create", name, "--partitions", partitions, *configs, "--bootstrap", self.bootstrap)
+
+
+@contextlib.contextmanager
+def cluster(directory: Path, count: int, settings: Sequence[str]) -> Iterator[Cluster]:
+    """Runs a cluster. Its data directories are deleted at the end, and its logs stay."""
+    directory.mkdir()
+    nodes = Cluster(directory, count, settings)
+    try:
+        nodes.start()
+        yield nodes
+    finally:
+        nodes.kill()
+        for node in nodes.nodes:
+            shutil.rmtree(node.directory, ignore_errors=True)
+
+
+@dataclass(frozen=True)
+class Store:
+    """The S3 server."""
+
+    endpoint: str
+    bucket: str
+    pid: int
+
+    def url(self, prefix: str) -> str:
+        return f"s3://{self.bucket}/{prefix}"
+
+    def settings(self, prefix: str) -> list[str]:
+        """Returns a node's settings for this store, with tiered storage on."""
+        return [
+            f"katomic.store.url={self.url(prefix)}",
+            f"katomic.store.endpoint={self.endpoint}",
+            "katomic.store.credentials.source=environment",
+            "remote.log.storage.system.enable=true",
+        ]
+
+
+def verdict(is_met: bool) -> str:
+    """Speed depends on the machine, so a missed target is printed and does not fail the run."""
+    return "met" if is_met else "MISSED"
