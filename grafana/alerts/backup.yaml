@@ -56,9 +56,10 @@ groups:
         annotations:
           summary: "Archiving in {{ $labels.job }} is blocked: {{ $labels.reason }}"
           description: >-
-            The leader's log has the details. member: a node has no store, or another one. store: the store fails, or lacks
-            archived segments. copy: a copy of the cluster writes below the same prefix. limit: there are a million archived
-            segments. level: the feature level is 0. docs/scaling.md says what to do for each.
+            The node's log has the details. member: a node has no store, or another one. store: the store lacks the tiered
+            segments. missing: a node does not find segments there that it should evict. copy: a copy of the cluster writes below
+            the same prefix. limit: there are a million archived segments. level: the feature level is 0. docs/scaling.md says
+            what to do for each.
       - alert: KatomicStoreErrors
         expr: sum by (job, instance) (increase(katomic_store_requests_total{result="error"}[5m])) > 0
         for: 10m

@@ -22,10 +22,11 @@ from upgrade import compared, one_by_one
 EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
-# This day has no outbox workers, no deduplicated topics and no security. promtool's tests alone show these.
+# This day has no outbox workers, no deduplicated topics, no security and no object store. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
-             "KatomicCertificateReloadFailed"}
+             "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
+             "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused"}
 
 began = time.monotonic()
 
