@@ -5,6 +5,8 @@
 //! [`OPTIONAL_PROGRAMS`] that is not installed. Scripts, which take minutes to hours, and commands inside a sentence
 //! are not run: the test checks that they and their flags exist.
 
+mod store;
+
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -64,10 +66,11 @@ fn pages() -> Vec<PathBuf> {
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }
 
-/// Returns the commands outside [`PROCEDURES`] and [`SECURED`].
+/// Returns the commands outside [`PROCEDURES`], [`SECURED`] and the sections that need an object store.
 fn commands() -> Vec<Line> {
     let is_ordinary = |section: &str| !PROCEDURES.contains(&section) && section != SECURED;
-    all_commands().into_iter().filter(|(section, _)| is_ordinary(section)).map(|it| it.1).collect()
+    let all = all_commands().into_iter();
+    all.filter(|(section, line)| is_ordinary(section) && !store::covers(section, line)).map(|it| it.1).collect()
 }
 
 /// Returns the commands in the blocks of all pages, each as one line without its comment, with its section's title.
