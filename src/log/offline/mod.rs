@@ -1,6 +1,7 @@
 //! Reads the data directory of a stopped node without writing to it: its identity, its checkpoint and its log.
 //!
-//! `katomic check` reports what is found here. [`rebuild`] turns the directory into a new cluster of one node.
+//! `katomic check` reports what is found here. [`rebuild`] turns the directory into a new cluster of one node, and
+//! [`restore`] fills an empty directory from a backup.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,12 +16,16 @@ use super::raft::types::{self, LogId, RaftEntry, log_id};
 use crate::config::limits::LOG_READ_BYTES_MAX;
 use crate::disk::Disk;
 use crate::segments::Checkpoint;
+use crate::state::command::Command;
 use crate::types::LogIndex;
 use crate::wal::{ReadOnlyWal, StoredFrame};
 
 pub(crate) mod rebuild;
+pub(crate) mod restore;
 
 const NODE_FILE: &str = "node.json";
+/// The name under which `node.json` is written.
+const NEXT_NODE_FILE: &str = "node.json.next";
 /// Far more than `node.json` ever holds.
 const NODE_FILE_BYTES_MAX: usize = 64 << 10;
 
@@ -101,6 +106,8 @@ pub(crate) struct DataDir {
     pub commit_index: Option<u64>,
     /// The members in the newest membership entry, learners included.
     pub members: Vec<u64>,
+    /// Whether the cluster has used an object store.
+    pub has_used_store: bool,
 }
 
 impl DataDir {
@@ -140,17 +147,31 @@ impl DataDir {
         let mut members: Vec<u64> = membership.nodes().map(|(id, _)| *id).collect();
         let mut log_bytes = 0;
         let path = path.to_owned();
-        let dir = Self { path, wal, checkpoint, last, term, log_bytes, node, commit_index, members: Vec::new() };
+        let mut has_used_store = !machine.archive().is_unused();
+        let dir = Self {
+            path,
+            wal,
+            checkpoint,
+            last,
+            term,
+            log_bytes,
+            node,
+            commit_index,
+            members: Vec::new(),
+            has_used_store,
+        };
         for frames in dir.frames() {
             for StoredFrame { index, term, payload } in frames? {
                 log_bytes += payload.len() as u64 + crate::wal::format::FRAME_HEADER_BYTES;
                 let entry: RaftEntry = types::decode(index, term, payload).map_err(LogError::from)?;
-                if let EntryPayload::Membership(membership) = entry.payload {
-                    members = membership.nodes().map(|(id, _)| *id).collect();
+                match entry.payload {
+                    EntryPayload::Membership(membership) => members = membership.nodes().map(|(id, _)| *id).collect(),
+                    EntryPayload::Normal(it) => has_used_store |= matches!(it.entry().command, Command::Archive(_)),
+                    EntryPayload::Blank => {}
                 }
             }
         }
-        Ok(Self { members, log_bytes, ..dir })
+        Ok(Self { members, log_bytes, has_used_store, ..dir })
     }
 
     /// Returns the index of the last entry.

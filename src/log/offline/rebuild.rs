@@ -10,15 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{DataDir, NODE_FILE, NodeFile, OfflineError};
+use super::{DataDir, NEXT_NODE_FILE, NODE_FILE, NodeFile, OfflineError};
 use crate::disk::Disk;
 use crate::log::LogError;
 use crate::log::cluster::identity;
 use crate::log::entry::{self, Members, Node};
-use crate::log::raft::types::{self, Vote, log_id};
+use crate::log::raft::types::{self, LogId, Vote, log_id};
 use crate::os::mpsc;
 use crate::types::{LogIndex, Term};
 use crate::wal::{Done, Frame, Wal, WalOptions, replacement_dir, settle_replacement};
@@ -57,18 +57,7 @@ impl DataDir {
         node: &NodeFile,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), LogError> {
-        let options = WalOptions {
-            dir: replacement_dir(log_dir),
-            cluster_id: node.cluster,
-            file_bytes_max: FILE_BYTES_MAX,
-            prefill_bytes: 0,
-            runs_first: false,
-            around_small_groups: None,
-        };
-        let (wal, _) = Wal::open(disk.clone(), options)?;
-        if let Some(id) = &self.checkpoint {
-            durably(|done| wal.purge(LogIndex(id.index()), types::encode_log_id(id), done))?;
-        }
+        let wal = begin_log(disk, replacement_dir(log_dir), node, self.checkpoint.as_ref())?;
         for frames in self.frames() {
             let copies =
                 frames?.into_iter().map(|it| Frame { term: it.term, index: it.index, payload: vec![it.payload] });
@@ -78,20 +67,60 @@ impl DataDir {
             progress(last);
         }
         let (index, term) = (LogIndex(self.last.index() + 1), Term(self.term + 1));
-        // Leave the addresses empty: the old ones may belong to a running cluster. The node writes its own on start.
-        let me = Node { directory: node.directory(), ..Node::default() };
-        let members =
-            Members { voters: vec![BTreeSet::from([node.node_id])], nodes: BTreeMap::from([(node.node_id, me)]) };
-        durably(|done| wal.append(vec![Frame { term, index, payload: vec![entry::encode_members(&members)] }], done))?;
-        // The commit marker is synced with the vote.
-        wal.save_committed(types::encode_log_id(&log_id(index, term)));
-        durably(|done| wal.save_vote(types::encode_vote(&Vote::new_committed(term.0, node.node_id)), done))?;
-        wal.close();
-        wal.failure().map_or(Ok(()), |error| Err(io::Error::other(error).into()))
+        let payload = vec![entry::encode_members(&node.as_sole_member())];
+        durably(|done| wal.append(vec![Frame { term, index, payload }], done))?;
+        end_log(&wal, node, &log_id(index, term))
     }
 }
 
+/// Creates the log of a new cluster, which continues `checkpoint`.
+pub(super) fn begin_log(
+    disk: &Arc<dyn Disk>,
+    dir: PathBuf,
+    node: &NodeFile,
+    checkpoint: Option<&LogId>,
+) -> Result<Wal, LogError> {
+    let options = WalOptions {
+        dir,
+        cluster_id: node.cluster,
+        file_bytes_max: FILE_BYTES_MAX,
+        prefill_bytes: 0,
+        runs_first: false,
+        around_small_groups: None,
+    };
+    let (wal, _) = Wal::open(disk.clone(), options)?;
+    if let Some(id) = checkpoint {
+        durably(|done| wal.purge(LogIndex(id.index()), types::encode_log_id(id), done))?;
+    }
+    Ok(wal)
+}
+
+/// Marks the log as committed up to `last`, makes the node the leader of that term, and closes the log.
+pub(super) fn end_log(wal: &Wal, node: &NodeFile, last: &LogId) -> Result<(), LogError> {
+    // The commit marker is synced with the vote.
+    wal.save_committed(types::encode_log_id(last));
+    let vote = Vote::new_committed(types::index_and_term(last).1.0, node.node_id);
+    durably(|done| wal.save_vote(types::encode_vote(&vote), done))?;
+    wal.close();
+    wal.failure().map_or(Ok(()), |error| Err(io::Error::other(error).into()))
+}
+
 impl NodeFile {
+    /// Returns the identity of a new directory in a new cluster. Its log must be written before it.
+    pub(super) fn new(node_id: u64) -> Self {
+        let directory_id = uuid::Uuid::from_bytes(identity::draw()).to_string();
+        let rest = [("directory_id".to_owned(), directory_id.into()), ("log_started".to_owned(), true.into())];
+        let rest = rest.into_iter().collect();
+        Self { version: identity::VERSION, cluster_id: String::new(), node_id, rest, cluster: [0; 16] }.in_new_cluster()
+    }
+
+    /// Returns a membership with this node as the only voter.
+    pub(super) fn as_sole_member(&self) -> Members {
+        // Leave the addresses empty: the old ones may belong to a running cluster. The node writes its own on start.
+        let me = Node { directory: self.directory(), ..Node::default() };
+        Members { voters: vec![BTreeSet::from([self.node_id])], nodes: BTreeMap::from([(self.node_id, me)]) }
+    }
+
     fn in_new_cluster(&self) -> Self {
         let (cluster, mut rest) = (identity::draw(), self.rest.clone());
         // An invited node never forms a cluster from an empty log, so it cannot start over if its log is lost.
@@ -107,15 +136,20 @@ impl NodeFile {
     }
 
     /// Replaces `node.json` atomically and durably.
-    fn write(&self, disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
-        let temporary = data_dir.join("node.json.next");
-        let file = disk.open(&temporary, true)?;
-        file.set_len(0)?;
-        file.write_all_at(&[&serde_json::to_vec_pretty(self)?], 0)?;
-        file.sync_data()?;
-        disk.rename(&temporary, &data_dir.join(NODE_FILE))?;
-        disk.sync_dir(data_dir)
+    pub(super) fn write(&self, disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+        write_node_file(disk, data_dir, &serde_json::to_vec_pretty(self)?)
     }
+}
+
+/// Replaces `node.json` with `content`, atomically and durably.
+pub(super) fn write_node_file(disk: &dyn Disk, data_dir: &Path, content: &[u8]) -> io::Result<()> {
+    let temporary = data_dir.join(NEXT_NODE_FILE);
+    let file = disk.open(&temporary, true)?;
+    file.set_len(0)?;
+    file.write_all_at(&[content], 0)?;
+    file.sync_data()?;
+    disk.rename(&temporary, &data_dir.join(NODE_FILE))?;
+    disk.sync_dir(data_dir)
 }
 
 /// Queues an operation of the log and waits until it is durable.

@@ -116,6 +116,8 @@ struct Held {
     of: Durable,
     since: Instant,
     used: Instant,
+    /// It was offered to another node, so only time ends the hold.
+    is_for_peer: bool,
 }
 
 #[derive(Debug, Default)]
@@ -147,18 +149,35 @@ impl Transfers {
     }
 
     fn offer(&self, now: Instant) -> Option<Offer> {
+        self.hold(now, true)
+    }
+
+    fn hold(&self, now: Instant, is_for_peer: bool) -> Option<Offer> {
         let mut state = self.state.lock();
         state.expire(now);
         let newest = state.newest.clone()?;
         let offer = newest.offer;
         if let Some(held) = state.held.iter_mut().find(|held| held.of.offer.index == offer.index) {
             held.used = now;
-        } else if state.held.len() < TRANSFERS_MAX {
-            state.held.push(Held { of: newest, since: now, used: now });
-        } else {
+            held.is_for_peer |= is_for_peer;
+            // A later manifest of the same index may have another length, and pieces come from the held one.
+            return Some(held.of.offer);
+        }
+        if state.held.len() >= TRANSFERS_MAX {
             return None;
         }
+        state.held.push(Held { of: newest, since: now, used: now, is_for_peer });
         Some(offer)
+    }
+
+    /// Holds the newest checkpoint for a reader on this node, which calls [`Transfers::release`] when it is done.
+    pub(super) fn hold_here(&self, now: Instant) -> Option<Offer> {
+        self.hold(now, false)
+    }
+
+    /// Ends the hold on a checkpoint, unless another node may be fetching it.
+    pub(super) fn release(&self, checkpoint: LogIndex) {
+        self.state.lock().held.retain(|held| held.is_for_peer || held.of.offer.index != checkpoint);
     }
 
     fn manifest(&self, checkpoint: LogIndex, now: Instant) -> Option<Arc<dyn File>> {
@@ -233,8 +252,10 @@ impl Segments {
         let partition = shared.table.read().get(&of).cloned().ok_or(TransferError::Gone)?;
         let failed = |source| SegmentError::Io { path: shared.files.path(&partition, name, kind), source };
         let open = |kind| shared.files.get(&partition, name, kind, false);
-        // Compaction may have replaced the segment since the checkpoint was taken.
+        // Since the checkpoint was taken, compaction may have replaced the segment, or it may have been evicted. The
+        // hold keeps its files in both cases.
         let listed = partition.segment_at(name.base).filter(|segment| segment.name() == name);
+        let listed = listed.filter(|_| partition.files.lock().is_local(name.base));
         if kind != Kind::Log {
             listed.map_or(Ok(()), |segment| shared.check_index(&partition, &segment, kind))?;
             return Ok(open(kind).and_then(|file| reader::read(&*file, want.position, len)).map_err(failed)?);
@@ -293,6 +314,20 @@ mod tests {
             now += idle / 2;
         }
         assert!(transfers.manifest(LogIndex(9), now).is_none(), "not for ever");
+    }
+
+    #[test]
+    fn a_local_reader_ends_its_hold_but_not_that_of_a_peer() {
+        let (transfers, now) = (Transfers::default(), Instant::now());
+        transfers.wrote(durable(7).0, durable(7).1);
+        transfers.hold_here(now).unwrap();
+        transfers.release(LogIndex(7));
+        assert_eq!(transfers.least(now), None);
+        transfers.hold_here(now).unwrap();
+        transfers.wrote(Offer { manifest_bytes: 9, ..durable(7).0 }, durable(7).1);
+        assert_eq!(transfers.offer(now), Some(durable(7).0), "the manifest that is held");
+        transfers.release(LogIndex(7));
+        assert_eq!(transfers.least(now), Some(LogIndex(7)));
     }
 
     #[test]

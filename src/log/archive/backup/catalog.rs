@@ -1,0 +1,154 @@
+//! Lists a backup, and works out from its keys which entries can be restored. It reads no object.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::keys::{BASES, BaseKey, LOG, LogFolder, LogKey};
+use crate::state::archive::Tenure;
+use crate::store::{Store, StoreError};
+
+/// Folders that are listed at the same time.
+const LISTINGS_IN_FLIGHT: usize = 8;
+
+/// A log object and its size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogObject {
+    pub key: LogKey,
+    /// Its bytes, with those of its bundle.
+    pub bytes: u64,
+}
+
+/// The objects of one cluster's backup, each kind in index order.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    pub(crate) bases: Vec<BaseKey>,
+    pub(crate) log: Vec<LogObject>,
+}
+
+/// Consecutive entries, each of which a restore can end with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Restorable {
+    /// The index of the oldest base.
+    pub first_index: u64,
+    /// The last entry that follows it without a gap.
+    pub last_index: u64,
+    /// The time of the oldest base's last command.
+    pub first_ms: i64,
+    /// The greatest time of a command.
+    pub last_ms: i64,
+    /// The number of bases.
+    pub bases: usize,
+    /// The bytes of the bases and the log, without archived segments.
+    pub bytes: u64,
+}
+
+impl Catalog {
+    /// Lists the backup in `store`, a handle below the cluster id.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read(store: &Store) -> Result<Self, StoreError> {
+        // The log is listed second, so that on a running cluster it has reached the newest base.
+        let bases = bases(store).await?;
+        Ok(Self { bases, log: log_objects(store, log_folders(store).await?).await? })
+    }
+
+    /// Returns the ranges that can be restored, oldest first.
+    pub fn ranges(&self) -> Vec<Restorable> {
+        let mut ranges: Vec<Restorable> = Vec::new();
+        for base in &self.bases {
+            let (index, time) = (base.id.index, base.entry_ms);
+            let (last_index, log) = self.reach(base);
+            let last_ms = log.iter().map(|object| object.key.latest_ms).fold(time, i64::max);
+            let log_bytes = |after| log.iter().filter(|it| it.key.last > after).map(|it| it.bytes).sum::<u64>();
+            match ranges.last_mut().filter(|range| index <= range.last_index + 1) {
+                Some(range) => {
+                    range.bases += 1;
+                    range.bytes += base.bytes + log_bytes(range.last_index);
+                    (range.last_index, range.last_ms) = (range.last_index.max(last_index), range.last_ms.max(last_ms));
+                }
+                None => {
+                    let bytes = base.bytes + log_bytes(index);
+                    ranges.push(Restorable {
+                        first_index: index,
+                        last_index,
+                        first_ms: time,
+                        last_ms,
+                        bases: 1,
+                        bytes,
+                    });
+                }
+            }
+        }
+        ranges
+    }
+
+    /// Returns the log objects that may hold entries after `base`.
+    pub(crate) fn after(&self, base: &BaseKey) -> impl Iterator<Item = &LogObject> {
+        let (index, tenure) = (base.id.index, base.id.tenure);
+        self.log.iter().filter(move |object| object.key.last > index && may_follow(object.key.tenure(), tenure, index))
+    }
+
+    /// Returns the last entry that follows `base` without a gap, and the objects up to it.
+    pub(crate) fn reach(&self, base: &BaseKey) -> (u64, Vec<&LogObject>) {
+        let (mut last, mut objects) = (base.id.index, Vec::new());
+        for object in self.after(base) {
+            if object.key.first > last + 1 {
+                break;
+            }
+            last = last.max(object.key.last);
+            objects.push(object);
+        }
+        (last, objects)
+    }
+
+    /// Returns the greatest term in the backup.
+    pub(crate) fn last_term(&self) -> u64 {
+        let terms = self.log.iter().map(|object| object.key.term).chain(self.bases.iter().map(|base| base.term));
+        terms.max().unwrap_or(0)
+    }
+}
+
+/// Returns whether the objects of `tenure` can continue a state that has applied `applied` and whose tenure is
+/// `current`. A leader uploads no entry after its tenure has ended. So later entries in the objects of any other tenure
+/// that has begun by then were written by a copy of the cluster.
+pub(crate) fn may_follow(tenure: Tenure, current: Tenure, applied: u64) -> bool {
+    tenure == current || tenure.index.0 > applied
+}
+
+/// Returns whether `store` holds a base.
+pub(crate) async fn has_backup(store: &Store) -> Result<bool, StoreError> {
+    Ok(!bases(store).await?.is_empty())
+}
+
+/// Lists the complete bases in index order.
+pub(super) async fn bases(store: &Store) -> Result<Vec<BaseKey>, StoreError> {
+    let mut bases: Vec<_> = store.list(BASES).await?.iter().filter_map(|object| BaseKey::parse(&object.key)).collect();
+    bases.sort_unstable();
+    Ok(bases)
+}
+
+/// Lists the folders of the log in index order.
+pub(super) async fn log_folders(store: &Store) -> Result<Vec<LogFolder>, StoreError> {
+    let mut folders: Vec<_> = store.folders(LOG).await?.iter().filter_map(|name| LogFolder::parse(name)).collect();
+    folders.sort_unstable();
+    Ok(folders)
+}
+
+/// Lists the log objects of these folders in index order.
+pub(super) async fn log_objects(store: &Store, folders: Vec<LogFolder>) -> Result<Vec<LogObject>, StoreError> {
+    let list = |folder: LogFolder| async move { store.list(&folder.key()).await };
+    let mut listings = stream::iter(folders).map(list).buffered(LISTINGS_IN_FLIGHT);
+    let mut objects: Vec<LogObject> = Vec::new();
+    while let Some(listing) = listings.try_next().await? {
+        for found in listing {
+            if let Some(key) = LogKey::parse(&found.key) {
+                objects.push(LogObject { key, bytes: found.len });
+            } else if let Some(object) = objects.last_mut().filter(|it| Some(it.key) == LogKey::owning(&found.key)) {
+                // The blocks of an object's bundle sort directly after it.
+                object.bytes += found.len;
+            }
+        }
+    }
+    objects.sort_unstable();
+    Ok(objects)
+}

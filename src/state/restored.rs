@@ -1,0 +1,65 @@
+//! Forgets the clients of the cluster that a backup was taken from.
+//!
+//! A restore goes back in time, and the old clients may have gone on. None of them may continue a transaction or keep
+//! its place in a group. Users, ACLs, quotas, settings, committed offsets and deduplication keys stay.
+
+use super::Machine;
+use super::command::Effects;
+use super::configs::Configs;
+
+/// How far producer ids rise. The old cluster may have given out further ids after the restored entry.
+const PRODUCER_ID_STEP: i64 = 1 << 32;
+
+impl Machine {
+    /// Removes the transactional ids with their open transactions, the group members, the outbox workers and the node
+    /// in maintenance. The hidden partitions of spilled stages are released with the entry's other stage effects.
+    pub(super) fn forget_old_clients(&mut self, effects: &mut Effects) {
+        let transactions = &mut self.transactions;
+        let producer_ids: Vec<i64> = transactions.owned_producer_ids().map(|(id, _)| id).collect();
+        for producer_id in producer_ids {
+            transactions.disown(producer_id);
+            self.producers.by_id.remove(&producer_id);
+        }
+        let ids: Vec<String> = transactions.iter().map(|(id, _)| id.to_owned()).collect();
+        for id in ids {
+            // This frees the id's stage, chunks and grant too.
+            transactions.forget(&id);
+        }
+        transactions.handed = Default::default();
+        self.producers.next_producer_id += PRODUCER_ID_STEP;
+        self.groups = Default::default();
+        self.outbox = Default::default();
+        self.apply_alter_configs(&[Configs::maintenance_change(None)], effects);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::archive::ArchiveChange;
+    use crate::state::command::{Command, Entry, FeatureLevel, InitProducerId};
+    use crate::state::groups::{GroupAction, GroupChange, GroupHeader};
+    use crate::types::{LogIndex, Term};
+
+    #[test]
+    fn transactional_ids_groups_and_maintenance_are_forgotten_and_producer_ids_rise() {
+        let init = InitProducerId { transactional_id: Some("t".into()), timeout_ms: 1, given: None };
+        let action = GroupAction::Update(GroupHeader::Consumer { epoch: 3, assignment_epoch: 3 });
+        let mut machine = Machine::default();
+        let before = [
+            Command::RaiseFeatureLevel(FeatureLevel::RESTARTS),
+            Command::InitProducerId(init),
+            Command::Group(GroupChange { group: "g".into(), staged: 0, members: Vec::new(), action }),
+            Command::AlterConfigs(vec![Configs::maintenance_change(Some(2))]),
+        ];
+        for (index, command) in (1..).zip(before) {
+            machine.apply(LogIndex(index), Term(1), &Entry { now_ms: 1, command });
+        }
+        machine.transactions.grants.insert("t".into(), Term(1));
+        assert_eq!((machine.transactions.len(), machine.groups.iter().count()), (1, 1));
+        let command = Command::Archive(ArchiveChange::Restored { base: LogIndex(1), topics: Vec::new() });
+        machine.apply(LogIndex(5), Term(1_001), &Entry { now_ms: 2, command });
+        assert_eq!((&machine.transactions, &machine.groups), (&Default::default(), &Default::default()));
+        assert_eq!((machine.configs.maintenance(), machine.producers.next_producer_id), (None, (1 << 32) + 1));
+    }
+}
