@@ -14,6 +14,8 @@ use crate::tls::client::ClientFiles;
 
 /// The commands that use a Kafka port.
 const KAFKA_COMMANDS: [&str; 7] = ["topic", "group", "txn", "bench", "user", "acl", "quota"];
+/// The only subcommand of its command that uses a Kafka port.
+const KAFKA_SUBCOMMAND: (&str, &str) = ("backup", "resume");
 /// The commands that use the admin port, whose TLS has variables of its own.
 const ADMIN_COMMANDS: [&str; 3] = ["cluster", "health", "top"];
 const ADMIN_VARIABLES: [(&str, &str); 4] = [
@@ -75,6 +77,7 @@ pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
     for name in KAFKA_COMMANDS {
         line = line.mut_subcommand(name, Login::augment_args);
     }
+    line = line.mut_subcommand(KAFKA_SUBCOMMAND.0, |it| it.mut_subcommand(KAFKA_SUBCOMMAND.1, Login::augment_args));
     for name in ADMIN_COMMANDS {
         let own_variable = |command: clap::Command, (flag, variable)| command.mut_arg(flag, |flag| flag.env(variable));
         line = line.mut_subcommand(name, |command| {
@@ -89,9 +92,11 @@ pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
 pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
     let Some((name, matches)) = matches.subcommand() else { return Ok(()) };
     let is_admin = ADMIN_COMMANDS.contains(&name);
-    if !is_admin && !KAFKA_COMMANDS.contains(&name) {
-        return Ok(());
-    }
+    let matches = match matches.subcommand() {
+        Some((below, matches)) if (name, below) == KAFKA_SUBCOMMAND => matches,
+        _ if is_admin || KAFKA_COMMANDS.contains(&name) => matches,
+        _ => return Ok(()),
+    };
     let mut login = Login::from_arg_matches(matches).map_err(|error| error.to_string())?;
     for option in std::mem::take(&mut login.options) {
         login.apply(&option, is_admin)?;

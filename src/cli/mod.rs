@@ -2,6 +2,7 @@
 //!
 //! Doc comments on clap items are the `--help` texts.
 
+mod backup;
 pub mod bench;
 mod broker;
 mod client;
@@ -75,6 +76,8 @@ enum CommandLine {
     #[command(flatten)]
     Public(Command),
     #[command(flatten)]
+    Backup(backup::BackupCommand),
+    #[command(flatten)]
     Recover(recover::RecoverCommand),
     #[command(flatten)]
     Security(security::SecurityCommand),
@@ -105,6 +108,7 @@ pub fn run() -> std::process::ExitCode {
     let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         CommandLine::Security(command) => return security::run(&command),
         CommandLine::Public(command) => command,
+        CommandLine::Backup(command) => return backup::run(&command),
         CommandLine::Recover(command) => return recover::run(&command),
         CommandLine::Rpk { words } => return rpk::run(words),
     };

@@ -74,6 +74,7 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<Output, Box<d
         return Err("nothing was changed; add --execute to make this change".into());
     }
     let (last, mut shown) = (dir.last_index(), Instant::now());
+    let old_prefix = dir.has_used_store.then(|| dir.node.kafka_cluster_id());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::default());
     let node = dir.rebuild(&disk, &mut |index| {
         if shown.elapsed() >= PROGRESS_EVERY {
@@ -83,7 +84,8 @@ fn recover(command: &RecoverCommand, args: &RecoverArgs) -> Result<Output, Box<d
     });
     let node = node.map_err(|error| format!("{error}. No data was removed; fix the cause and run this again"))?;
     facts["new_cluster_id"] = json!(node.kafka_cluster_id());
-    Ok(Output::Document(next_steps(&node, &args.directory), facts))
+    let store_steps = old_prefix.map(|old| store_steps(&old, &node.kafka_cluster_id())).unwrap_or_default();
+    Ok(Output::Document(next_steps(&node, &args.directory) + &store_steps, facts))
 }
 
 /// Describes the directory, what is kept and what may be lost.
@@ -120,5 +122,14 @@ fn next_steps(node: &NodeFile, directory: &Path) -> String {
         "done: node {id} is now the only member of cluster {cluster}\n\
          start it with `katomic serve --node-id {id} --data-dir {}`, and with --rpc-addr if more nodes will join\n",
         directory.display()
+    )
+}
+
+/// Says what the new cluster id means for the object store.
+fn store_steps(old: &str, new: &str) -> String {
+    format!(
+        "the new cluster has its own prefix in the object store, and begins a new backup there\n\
+         if it has tiered topics, first copy <katomic.store.url>/{old}/data/ to <katomic.store.url>/{new}/data/ with any \
+         tool: until then their old records cannot be read, and nothing is archived or backed up\n"
     )
 }

@@ -132,12 +132,12 @@ fn number(digits: &str) -> Option<i64> {
 }
 
 /// Parses milliseconds since 1970, a date, or a duration from `base`.
-fn time(typed: &str, base: i64) -> Option<i64> {
+pub(in crate::cli) fn time(typed: &str, base: i64) -> Option<i64> {
     number(typed).or_else(|| parse_date(typed)).or_else(|| Some(base.checked_add(duration(typed)?)?.max(0)))
 }
 
 /// Parses a duration such as `-1h30m` into milliseconds.
-fn duration(typed: &str) -> Option<i64> {
+pub(in crate::cli) fn duration(typed: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     let (sign, mut rest) = typed.strip_prefix('-').map_or((1, typed.trim_start_matches('+')), |rest| (-1, rest));
     let mut total = 0_i64;
@@ -168,7 +168,7 @@ fn parse_date(typed: &str) -> Option<i64> {
 }
 
 /// Formats milliseconds since 1970 as RFC 3339 in UTC. A time outside the years 1970 to 9999 stays a number.
-pub(super) fn date(ms: i64) -> String {
+pub(in crate::cli) fn date(ms: i64) -> String {
     let seconds = u64::try_from(ms).ok().map(|ms| Duration::from_secs(ms / 1_000));
     match seconds.and_then(|seconds| DateTime::from_unix_duration(seconds).ok()) {
         Some(date) => format!("{}.{:03}Z", date.to_string().trim_end_matches('Z'), ms % 1_000),

@@ -1,0 +1,216 @@
+//! The flags that name a backup and a moment in it, and the search for the cluster's prefix in the store.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use tokio::runtime::Runtime;
+
+use crate::cli::records::position;
+use crate::log::archive::backup::catalog::has_backup;
+use crate::log::offline::restore::Until;
+use crate::store::{Credentials, Store, StoreOptions, UrlStyle};
+
+/// The characters of a cluster id.
+const CLUSTER_ID_CHARS: usize = 22;
+
+// Doc comments on these structs would replace the help text of each command.
+#[derive(Debug, Args)]
+pub(super) struct Source {
+    /// The store, as in katomic.store.url: s3://bucket/prefix, file:///folder or a path. It may end in the cluster id.
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// The id of the cluster that wrote the backup, if the store has several.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    cluster: Option<String>,
+    /// The S3 server, if it is not AWS: http(s)://host:port
+    #[arg(long, value_name = "URL", help_heading = "S3")]
+    endpoint: Option<String>,
+    /// The bucket's region [default: us-east-1]
+    #[arg(long, help_heading = "S3")]
+    region: Option<String>,
+    /// Where requests name the bucket [default: auto, which is path with an endpoint]
+    #[arg(long, value_name = "STYLE", ignore_case = true, help_heading = "S3")]
+    url_style: Option<Style>,
+    /// PEM file of the authorities to trust [default: the system's]
+    #[arg(long, value_name = "FILE", help_heading = "S3")]
+    trust_file: Option<PathBuf>,
+    /// Where the credentials come from [default: environment, which is AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+    /// AWS_SESSION_TOKEN]
+    #[arg(long, value_name = "SOURCE", ignore_case = true, help_heading = "S3")]
+    credentials_source: Option<CredentialsSource>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum Style {
+    Auto,
+    Path,
+    #[value(alias = "virtual-host")]
+    VirtualHost,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum CredentialsSource {
+    Environment,
+    #[value(alias = "aws-instance-metadata")]
+    AwsInstanceMetadata,
+    Sts,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Moment {
+    /// Stops before the first entry that is later than this: 2030-01-31T08:00:00+01:00, "2030-01-31 07:00" (UTC),
+    /// milliseconds since 1970, or a time ago such as -10m [default: the end of the backup]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
+    to_time: Option<i64>,
+    /// Stops after the log entry with this index.
+    #[arg(long, value_name = "INDEX", conflicts_with = "to_time")]
+    to_index: Option<u64>,
+}
+
+impl Moment {
+    pub fn until(&self) -> Until {
+        self.to_time.map(Until::Time).or(self.to_index.map(Until::Index)).unwrap_or(Until::Latest)
+    }
+}
+
+fn parse_time(typed: &str) -> Result<i64, String> {
+    let (typed, now) = (typed.trim().trim_start_matches('@'), crate::cli::records::now_ms());
+    match position::time(typed, now) {
+        Some(time @ 1_000_000_000..10_000_000_000) if typed.parse() == Ok(time) => {
+            Err(format!("a number counts milliseconds; for seconds, write {time}000"))
+        }
+        Some(_) if !typed.starts_with('-') && position::duration(typed).is_some() => {
+            Err(format!("a time ago begins with a minus: -{}", typed.trim_start_matches('+')))
+        }
+        Some(time) => Ok(time),
+        None => Err("expected a time such as 2030-01-31T08:00:00+01:00 or \"2030-01-31 07:00\" (UTC), milliseconds \
+                     since 1970, or a time ago such as -10m or -1h30m"
+            .to_owned()),
+    }
+}
+
+/// The backup of one cluster.
+pub(super) struct Backup {
+    /// The cluster's id, or the name of the folder that its prefix was copied to.
+    pub cluster: String,
+    /// A handle below that id.
+    pub store: Store,
+    /// The URL that the cluster was given. None if the backup's folder is not named by a cluster id.
+    pub root_url: Option<String>,
+}
+
+impl Source {
+    /// Opens a store with the S3 flags.
+    pub fn open(&self, url: &str) -> Result<Store, String> {
+        let options = StoreOptions {
+            url: url.to_owned(),
+            region: self.region.clone(),
+            endpoint: self.endpoint.clone(),
+            url_style: self.url_style.and_then(|style| match style {
+                Style::Auto => None,
+                Style::Path => Some(UrlStyle::Path),
+                Style::VirtualHost => Some(UrlStyle::VirtualHost),
+            }),
+            trust_file: self.trust_file.clone(),
+            credentials: match self.credentials_source {
+                None | Some(CredentialsSource::Environment) => Credentials::Environment,
+                Some(CredentialsSource::AwsInstanceMetadata) => Credentials::InstanceMetadata,
+                Some(CredentialsSource::Sts) => Credentials::WebIdentity,
+            },
+        };
+        Store::open(&options).map_err(|error| error.to_string())
+    }
+
+    /// Returns the backups that the flags name, at least one. `target` is another store that the command uses.
+    pub fn find_all(&self, runtime: &Runtime, target: Option<&Store>) -> Result<Vec<Backup>, String> {
+        let root = self.open(&self.from)?;
+        if !std::iter::once(&root).chain(target).any(is_s3) {
+            self.refuse_s3_flags()?;
+        }
+        let mut backups = runtime.block_on(search(&root)).map_err(|error| error.to_string())?;
+        let all = clusters(&backups);
+        backups.retain(|backup| self.cluster.as_ref().is_none_or(|cluster| cluster.trim() == backup.cluster));
+        match &self.cluster {
+            _ if !backups.is_empty() => Ok(backups),
+            Some(cluster) if !all.is_empty() => {
+                Err(format!("{} has no backup of cluster {cluster}, only of {all}", root.url()))
+            }
+            _ => Err(format!(
+                "{} has no backup. A cluster writes one if it has katomic.backup.retention.ms and this katomic.store.url",
+                root.url()
+            )),
+        }
+    }
+
+    /// Returns the one backup that the flags name.
+    pub fn find(&self, runtime: &Runtime, target: Option<&Store>) -> Result<Backup, String> {
+        <[Backup; 1]>::try_from(self.find_all(runtime, target)?).map(|[backup]| backup).map_err(|several| {
+            let all = clusters(&several);
+            format!(
+                "the store has backups of several clusters: {all}. Compare them with `katomic backup list`, and \
+                     choose one with --cluster"
+            )
+        })
+    }
+
+    fn refuse_s3_flags(&self) -> Result<(), String> {
+        let flags = [
+            ("--endpoint", self.endpoint.is_some()),
+            ("--region", self.region.is_some()),
+            ("--url-style", self.url_style.is_some()),
+            ("--trust-file", self.trust_file.is_some()),
+            ("--credentials-source", self.credentials_source.is_some()),
+        ];
+        let given = flags.iter().find(|(_, is_given)| *is_given);
+        given.map_or(Ok(()), |(flag, _)| Err(format!("{flag} is for s3:// URLs, and the store is a folder")))
+    }
+}
+
+pub(super) fn is_s3(store: &Store) -> bool {
+    store.url().starts_with("s3://")
+}
+
+fn clusters(backups: &[Backup]) -> String {
+    backups.iter().map(|backup| backup.cluster.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+/// Finds the backups below `root`, or the one that it is itself.
+async fn search(root: &Store) -> Result<Vec<Backup>, crate::store::StoreError> {
+    let url = root.url();
+    if has_backup(root).await? {
+        let (parent, name) = url.rsplit_once('/').unwrap_or_default();
+        let root_url = is_cluster_id(name).then(|| parent.to_owned());
+        return Ok(vec![Backup { cluster: name.to_owned(), store: root.clone(), root_url }]);
+    }
+    let mut backups = Vec::new();
+    for cluster in root.folders("").await?.into_iter().filter(|name| is_cluster_id(name)) {
+        let store = root.below(&cluster);
+        if has_backup(&store).await? {
+            backups.push(Backup { cluster, store, root_url: Some(url.clone()) });
+        }
+    }
+    Ok(backups)
+}
+
+fn is_cluster_id(name: &str) -> bool {
+    name.len() == CLUSTER_ID_CHARS && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_as_people_type_them() {
+        for typed in ["2023-11-14T22:13:20Z", "2023-11-14 22:13:20", " 2023-11-14T23:13:20+01:00", "@1700000000000"] {
+            assert_eq!(parse_time(typed), Ok(1_700_000_000_000), "{typed}");
+        }
+        let ago = crate::cli::records::now_ms() - parse_time("-1h10m").unwrap();
+        assert!(ago.abs_diff(4_200_000) < 60_000, "{ago}");
+        for (typed, hint) in [("1700000000", "1700000000000"), ("10m", "-10m"), ("yesterday", "expected a time")] {
+            assert!(parse_time(typed).unwrap_err().contains(hint), "{typed}");
+        }
+    }
+}
