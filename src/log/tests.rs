@@ -19,6 +19,7 @@ use crate::state::command::{NewTopic, OffsetWrite};
 use crate::types::record_batch::sample;
 use crate::types::{ConnectionId, Offset, Refusal, TopicId, TopicPartition};
 
+mod archive;
 mod catch_up;
 mod cluster;
 mod features;
@@ -74,7 +75,11 @@ pub(super) fn segment_options() -> SegmentOptions {
 }
 
 fn open(disk: &Arc<dyn Disk>, options: LogOptions) -> Result<TestNode, LogError> {
-    let (segments, checkpoint) = Segments::open(disk.clone(), segment_options()).unwrap();
+    open_with(disk, options, segment_options())
+}
+
+fn open_with(disk: &Arc<dyn Disk>, options: LogOptions, of_segments: SegmentOptions) -> Result<TestNode, LogError> {
+    let (segments, checkpoint) = Segments::open(disk.clone(), of_segments).unwrap();
     let log = Log::open(options, disk.clone(), segments.clone(), checkpoint, Arc::new(|_| ()))?;
     Ok(TestNode { log, segments })
 }

@@ -12,9 +12,11 @@ pub(super) struct Cluster {
     pub(super) disks: Vec<FaultyDisk>,
     pub(super) addresses: Vec<String>,
     pub(super) nodes: Vec<Option<TestNode>>,
-    /// What every node's options are changed by.
-    change: fn(&mut LogOptions),
+    opener: Opener,
 }
+
+/// Opens a node on its disk, with the options that the cluster suggests.
+pub(super) type Opener = Arc<dyn Fn(&FaultyDisk, LogOptions) -> TestNode + Send + Sync>;
 
 pub(super) fn node_options(id: u64, addresses: &[String], listener: Option<TcpListener>) -> LogOptions {
     let rpc = addresses[id as usize - 1].clone();
@@ -29,20 +31,30 @@ impl Cluster {
 
     /// With options of its own.
     pub(super) async fn with(seed: u64, change: fn(&mut LogOptions)) -> Self {
-        let listeners: Vec<TcpListener> = (0..NODES).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let addresses: Vec<String> = listeners.iter().map(|l| l.local_addr().unwrap().to_string()).collect();
-        let disks: Vec<FaultyDisk> = (0..NODES).map(|node| FaultyDisk::new(seed * 10 + node)).collect();
-        let starting = (1..=NODES).zip(listeners).map(|(id, listener)| {
-            let (disk, mut options) = (disk(&disks[id as usize - 1]), node_options(id, &addresses, Some(listener)));
+        let opener = move |faulty: &FaultyDisk, mut options| {
             change(&mut options);
-            tokio::task::spawn_blocking(move || open(&disk, options).unwrap())
-        });
-        let starting: Vec<_> = starting.collect();
-        let mut nodes = Vec::new();
-        for node in starting {
-            nodes.push(Some(node.await.unwrap()));
+            open(&disk(faulty), options).unwrap()
+        };
+        Self::opened_by((0..NODES).map(|node| FaultyDisk::new(seed * 10 + node)).collect(), Arc::new(opener)).await
+    }
+
+    /// Starts a node on each disk.
+    pub(super) async fn opened_by(disks: Vec<FaultyDisk>, opener: Opener) -> Self {
+        let listeners: Vec<TcpListener> = disks.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let addresses: Vec<String> = listeners.iter().map(|l| l.local_addr().unwrap().to_string()).collect();
+        let mut cluster = Self { disks, addresses, nodes: Vec::new(), opener };
+        let starting = listeners.into_iter().enumerate().map(|(at, listener)| cluster.open(at, Some(listener)));
+        for node in starting.collect::<Vec<_>>() {
+            cluster.nodes.push(Some(node.await.unwrap()));
         }
-        Self { disks, addresses, nodes, change }
+        cluster
+    }
+
+    /// Opens a node on its present disk.
+    pub(super) fn open(&self, at: usize, listener: Option<TcpListener>) -> tokio::task::JoinHandle<TestNode> {
+        let (disk, options) = (self.disks[at].clone(), node_options(at as u64 + 1, &self.addresses, listener));
+        let opener = self.opener.clone();
+        tokio::task::spawn_blocking(move || opener(&disk, options))
     }
 
     /// The node that serves, as soon as there is one.
@@ -92,22 +104,17 @@ impl Cluster {
     }
 
     pub(super) async fn restart(&mut self, at: usize) {
-        let (disk, mut options) = {
-            // The killed node's listener goes with its runtime, a moment later.
-            let bound = async {
-                loop {
-                    match TcpListener::bind(&self.addresses[at]) {
-                        Ok(listener) => return listener,
-                        Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-                    }
+        // The killed node's listener goes with its runtime, a moment later.
+        let bound = async {
+            loop {
+                match TcpListener::bind(&self.addresses[at]) {
+                    Ok(listener) => return listener,
+                    Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
                 }
-            };
-            let listener = tokio::time::timeout(LONG, bound).await.expect("the port is free again");
-            (disk(&self.disks[at]), node_options(at as u64 + 1, &self.addresses, Some(listener)))
+            }
         };
-        (self.change)(&mut options);
-        let node = tokio::task::spawn_blocking(move || open(&disk, options).unwrap()).await.unwrap();
-        self.nodes[at] = Some(node);
+        let listener = tokio::time::timeout(LONG, bound).await.expect("the port is free again");
+        self.nodes[at] = Some(self.open(at, Some(listener)).await.unwrap());
     }
 
     /// Waits until every running node has applied what any of them has, and compares them with `at`, byte by byte.
