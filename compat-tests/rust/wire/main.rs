@@ -12,6 +12,7 @@
 )]
 
 mod admin;
+mod backup;
 mod changing;
 mod cli;
 mod client;
@@ -48,6 +49,7 @@ mod retention;
 mod security;
 mod sessions;
 mod settings;
+mod tiering;
 mod traces;
 mod transactions;
 mod versions;

@@ -9,7 +9,7 @@ use crate::changing::{SET, change};
 use crate::client::{Broker, asked, fresh, until};
 use crate::cluster::Cluster;
 
-fn put(admin: &str, body: &Value) -> (u16, Value) {
+pub fn put(admin: &str, body: &Value) -> (u16, Value) {
     let request = ureq::put(format!("http://{admin}/v1/cluster_config")).config();
     let mut response = request.proxy(None).http_status_as_error(false).build().send(body.to_string()).unwrap();
     (response.status().as_u16(), serde_json::from_str(&response.body_mut().read_to_string().unwrap()).unwrap())

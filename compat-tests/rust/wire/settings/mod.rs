@@ -11,16 +11,17 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::client::{Client, NOBODY, batch};
 use super::producing::produce;
+pub use cluster_wide::put;
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
 
-fn is_foreign() -> bool {
+pub fn is_foreign() -> bool {
     std::env::var("BOOTSTRAP").is_ok()
 }
 
 /// Returns the value that DescribeConfigs reports.
-fn described(client: &mut Client, kind: i8, name: &str, setting: &str) -> String {
+pub fn described(client: &mut Client, kind: i8, name: &str, setting: &str) -> String {
     let resource = m::describe_configs_request::DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(StrBytes::from_string(name.to_owned()))

@@ -50,6 +50,8 @@ fn a_setting_about_keeping_data_that_cannot_be_followed_stops_the_start() {
         (&["redpanda.log_retention_mss=-1"], "did you mean log_retention_ms?"),
         (&["redpanda.log_cleanup_policy=compcat"], "must be one of: compact, delete"),
         (&["log.cleanup.policy=compact", "katomic.feature.level.max=0"], "at least 1 to follow log.cleanup.policy"),
+        (&["redpanda.cloud_storage_enabled=true", "redpanda.cloud_storage_bucket=b"], "must be given for S3"),
+        (&["redpanda.cloud_storage_azure_container=c"], "Azure and Google Cloud Storage are not supported"),
         (&["num.partition=3"], "did you mean num.partitions?"),
     ] {
         let mut command = Command::new(KATOMIC);
