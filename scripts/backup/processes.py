@@ -162,14 +162,13 @@ class Cluster:
             node.kill()
 
     def start_another(self) -> Node:
-        """Starts an empty node, which waits to be added."""
+        """Starts an empty node. It waits to be added, unless the cluster has only one node."""
         number = len(self.nodes) + 1
         node = Node(number, self.directory / str(number), self.settings)
         node.seeds = self.nodes[0].seeds
         self.nodes.append(node)
         node.start()
-        log = node.directory.with_suffix(".log")
-        until(f"node {node.id} waits to be added", lambda: b"waits to be added" in log.read_bytes())
+        node.wait_for("live")
         return node
 
     def leader(self) -> Node:

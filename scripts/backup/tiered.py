@@ -135,16 +135,31 @@ def cold_against_download(leader: Node, store: Store, sizes: Sizes) -> str:
     return " ".join(figures)
 
 
+def add(node: Node, leader: Node) -> None:
+    """Returns when the node votes."""
+
+    def is_added() -> bool:
+        try:
+            katomic("cluster", "add", node.rpc, "--admin-addr", leader.admin)
+        except Failure as failure:
+            if "still looks for a cluster" in str(failure):
+                return False
+            raise
+        return True
+
+    until(f"node {node.id} has found the cluster", is_added)
+
+
 def join(nodes: Cluster, sizes: Sizes) -> float:
-    """Returns the seconds until a new node votes. It then leads, and must serve both ends of the topic."""
+    """Returns the seconds from the start of a new node until it votes. It then leads, and must serve both ends of the topic."""
     leader = nodes.leader()
     os.sync()
     # Time for the checkpoint of the last writes, so that both clusters are at rest.
     time.sleep(6)
+    began = said = time.monotonic()
     node = nodes.start_another()
     with ThreadPoolExecutor(1) as pool:
-        began = said = time.monotonic()
-        adding = pool.submit(katomic, "cluster", "add", node.rpc, "--admin-addr", leader.admin)
+        adding = pool.submit(add, node, leader)
         while not adding.done():
             if time.monotonic() > said + 10:
                 said = time.monotonic()
