@@ -13,6 +13,8 @@ mod cache;
 #[cfg(any(test, feature = "simulation"))]
 pub mod faulty;
 mod options;
+#[cfg(all(test, not(feature = "simulation")))]
+mod tests;
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
@@ -64,9 +66,9 @@ trait Backend: Send + Sync + Debug {
     /// Stores the concatenation of `parts`, atomically and durably.
     fn put(&self, key: &str, parts: [Bytes; 2]) -> Answer<()>;
     fn get(&self, key: &str, bytes_max: u64) -> Answer<Bytes>;
-    /// Returns all objects below a folder, in any order.
+    /// Returns all objects below a folder, in any order and perhaps twice.
     fn list(&self, folder: &str) -> Answer<Vec<Object>>;
-    /// Returns the names of the folders directly below a folder, in any order.
+    /// Returns the names of the folders directly below a folder, in any order and perhaps twice.
     fn folders(&self, folder: &str) -> Answer<Vec<String>>;
     /// Succeeds for a missing object too.
     fn delete(&self, key: &str) -> Answer<()>;
@@ -166,16 +168,19 @@ impl Store {
         };
         let mut objects: Vec<Object> = found.into_iter().filter_map(relative).collect();
         objects.sort();
+        objects.dedup();
         Ok(objects)
     }
 
-    /// Returns the sorted names of the folders directly below `folder`. The root is `""`.
+    /// Returns the sorted names of the folders directly below `folder`. The root is `""`. Some servers still name a
+    /// folder for a while after its last object was deleted.
     ///
     /// # Errors
     /// If the store fails. A missing folder is empty.
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         let mut names = self.request("list", folder, |folder| self.backend.folders(folder)).await?;
         names.sort();
+        names.dedup();
         Ok(names)
     }
 

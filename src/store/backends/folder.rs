@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, collect, last_names, path_below, within, write_timeout};
+use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
 use crate::store::{Answer, Backend, Object};
 
 /// Requests that use the file system at once. A system call cannot be cancelled, so on a mount that hangs this bounds
@@ -106,7 +107,11 @@ impl Backend for Folder {
 
     fn list(&self, folder: &str) -> Answer<Vec<Object>> {
         self.run(WALK_TIMEOUT, folder, |files, folder| async move {
-            collect(&files.root, files.store.list(Some(&path_below(&files.root, &folder)?)), explain).await
+            let (mut listing, mut objects) = (files.store.list(Some(&path_below(&files.root, &folder)?)), Vec::new());
+            while let Some(object) = within(TIMEOUT, listing.next()).await? {
+                objects.extend(relative(&files.root, &object.map_err(explain)?));
+            }
+            Ok(objects)
         })
     }
 

@@ -11,8 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
 use object_store::path::Path;
 use object_store::{GetResult, ObjectMeta};
 
@@ -93,20 +92,10 @@ fn check_size(object: &GetResult, bytes_max: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads a listing to its end, with keys relative to `root`.
-async fn collect(
-    root: &Path,
-    mut listing: BoxStream<'static, object_store::Result<ObjectMeta>>,
-    explain: fn(object_store::Error) -> io::Error,
-) -> io::Result<Vec<Object>> {
-    let mut objects = Vec::new();
-    while let Some(object) = within(TIMEOUT, listing.next()).await? {
-        let object = object.map_err(explain)?;
-        if let Some(key) = object.location.as_ref().strip_prefix(root.as_ref()) {
-            objects.push(Object { key: key.trim_start_matches('/').to_owned(), len: object.size });
-        }
-    }
-    Ok(objects)
+/// Returns an entry of a listing with its key relative to `root`.
+fn relative(root: &Path, object: &ObjectMeta) -> Option<Object> {
+    let key = object.location.as_ref().strip_prefix(root.as_ref())?;
+    Some(Object { key: key.trim_start_matches('/').to_owned(), len: object.size })
 }
 
 fn last_names(folders: &[Path]) -> Vec<String> {

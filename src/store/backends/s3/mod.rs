@@ -14,10 +14,11 @@ use bytes::Bytes;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectMeta, ObjectStoreExt, PutPayload};
 
-use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, collect, last_names, path_below, within, write_timeout};
+use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
 use crate::store::{Answer, Backend, Object, StoreOptions};
 
 /// The time without an answer after which a request is sent again. A write gets as much again for each MiB.
@@ -101,10 +102,7 @@ impl Backend for S3 {
     }
 
     fn folders(&self, folder: &str) -> Answer<Vec<String>> {
-        self.run(folder, |bucket, path| async move {
-            let listing = first_answer(STALL * 3, TIMEOUT, || bucket.client.list_with_delimiter(Some(&path))).await?;
-            Ok(last_names(&listing.common_prefixes))
-        })
+        self.run(folder, |bucket, path| async move { Ok(last_names(&bucket.read_pages(&path, Some("/")).await?.1)) })
     }
 
     fn delete(&self, key: &str) -> Answer<()> {
@@ -122,7 +120,35 @@ impl Backend for S3 {
 
 impl Bucket {
     async fn list(&self, folder: &Path) -> io::Result<Vec<Object>> {
-        collect(&self.root, self.client.list(Some(folder)), explain).await
+        // Consoles create an empty object for a folder, whose key the crate shows without its last slash.
+        let objects = self.read_pages(folder, None).await?.0.into_iter().filter(|object| object.location != *folder);
+        Ok(objects.filter_map(|object| relative(&self.root, &object)).collect())
+    }
+
+    /// Returns the objects and the folders of all pages of a listing.
+    async fn read_pages(
+        &self,
+        folder: &Path,
+        delimiter: Option<&'static str>,
+    ) -> io::Result<(Vec<ObjectMeta>, Vec<Path>)> {
+        let prefix = (!folder.as_ref().is_empty()).then(|| format!("{folder}/"));
+        let mut options = PaginatedListOptions { delimiter: delimiter.map(Into::into), ..Default::default() };
+        let (mut objects, mut folders) = (Vec::new(), Vec::new());
+        loop {
+            let send = || self.client.list_paginated(prefix.as_deref(), options.clone());
+            let page = first_answer(STALL * 3, TIMEOUT, send).await?;
+            let last = page.result.objects.last().map(|object| object.location.to_string());
+            objects.extend(page.result.objects);
+            folders.extend(page.result.common_prefixes);
+            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok((objects, folders)) };
+            // SeaweedFS 4.09 gives a wrong token for a page that ends in a subfolder, and the listing would end there
+            // without an error. So the next page starts after the last key where there is one.
+            if delimiter.is_none() && last.is_some() && last != options.offset {
+                (options.offset, options.page_token) = (last, None);
+            } else if options.page_token.replace(token.clone()) == Some(token) {
+                return Err(io::Error::other("the server repeats a page of the listing"));
+            }
+        }
     }
 
     async fn delete(self, path: Path) -> io::Result<()> {

@@ -1,0 +1,63 @@
+//! Tests of the store. `suite.rs` holds what every backend must do.
+
+mod cache;
+mod connections;
+mod faulty;
+mod folder;
+mod requests;
+mod s3;
+mod suite;
+mod urls;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::*;
+
+const BLOCK: usize = BLOCK_BYTES as usize;
+
+/// Returns bytes in which every range differs from every other.
+fn content(len: usize) -> Bytes {
+    let mut bytes = vec![0; len];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    bytes.into()
+}
+
+async fn write_bundle(store: &Store, key: &str, content: &[u8]) {
+    let mut writer = BundleWriter::new(store.clone(), key.to_owned());
+    writer.write(content).await.unwrap();
+    assert_eq!(writer.finish().await.unwrap(), content.len() as u64);
+}
+
+async fn keys(store: &Store, folder: &str) -> Vec<String> {
+    store.list(folder).await.unwrap().into_iter().map(|object| object.key).collect()
+}
+
+fn url(url: impl ToString) -> StoreOptions {
+    StoreOptions { url: url.to_string(), ..StoreOptions::default() }
+}
+
+fn s3_options(location: &str, endpoint: &str) -> StoreOptions {
+    let credentials = Credentials::Keys { id: "katomic-test".into(), secret: "katomic-test-secret".into() };
+    StoreOptions { endpoint: Some(endpoint.to_owned()), credentials, ..url(location) }
+}
+
+/// Blocks until `condition` holds.
+#[track_caller]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "the condition never held");
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// Returns the message of a `Failed`.
+#[track_caller]
+fn failure<T: Debug>(result: Result<T, StoreError>) -> String {
+    match result {
+        Err(StoreError::Failed(message)) => message,
+        other => panic!("not a failure: {other:?}"),
+    }
+}

@@ -1,0 +1,214 @@
+//! What the S3 backend sends, and to whom. Its HTTP client is replaced by one that opens no socket.
+
+use object_store::ClientOptions;
+use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use parking_lot::Mutex;
+
+use super::*;
+use crate::store::backends::s3::{S3, client};
+
+/// The status and body for a URL, given the number of earlier requests. `None` never answers.
+type Script = fn(&str, usize) -> Option<(u16, &'static str)>;
+
+#[derive(Clone, Debug)]
+struct Server {
+    script: Script,
+    requests: Arc<Mutex<Vec<HttpRequest>>>,
+}
+
+impl HttpConnector for Server {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Server {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let answer = (self.script)(&request.uri().to_string(), self.requests.lock().len());
+        self.requests.lock().push(request);
+        let Some((status, body)) = answer else { return std::future::pending().await };
+        let mut response = HttpResponse::new(body.to_owned().into());
+        *response.status_mut() = status.try_into().unwrap();
+        response.headers_mut().insert("etag", "\"1\"".try_into().unwrap());
+        Ok(response)
+    }
+}
+
+impl Server {
+    fn new(script: Script) -> Self {
+        Self { script, requests: Arc::default() }
+    }
+
+    fn open(&self, bucket: &str, options: &StoreOptions, variables: &[(&str, &str)]) -> Result<Store, String> {
+        let variable = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|found| found.1.to_owned());
+        let client = client::configure(bucket, options, &variable)?.with_http_connector(self.clone()).build().unwrap();
+        Ok(Store {
+            backend: Arc::new(S3::new(client, "prefix")?),
+            root: "s3://bucket/prefix".into(),
+            prefix: "".into(),
+        })
+    }
+
+    /// Returns the URLs that were asked for, without their queries.
+    fn urls(&self) -> Vec<String> {
+        let url = |request: &HttpRequest| request.uri().to_string().split('?').next().unwrap().to_owned();
+        self.requests.lock().iter().map(url).collect()
+    }
+
+    fn last_header(&self, name: &str) -> String {
+        let requests = self.requests.lock();
+        requests.last().unwrap().headers().get(name).map_or("", |value| value.to_str().unwrap()).to_owned()
+    }
+}
+
+const OBJECT: &str = "https://s3.test/bucket/prefix/key";
+const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "from-variable"), ("AWS_SECRET_ACCESS_KEY", "secret")];
+
+fn with(credentials: Credentials) -> StoreOptions {
+    StoreOptions { credentials, ..s3_options("", "s3.test") }
+}
+
+fn accept(_: &str, _: usize) -> Option<(u16, &'static str)> {
+    Some((200, ""))
+}
+
+#[test]
+fn an_incomplete_source_of_credentials_is_an_error_and_no_other_is_tried() {
+    let (token, role) = (("AWS_WEB_IDENTITY_TOKEN_FILE", "/token"), ("AWS_ROLE_ARN", "role"));
+    let cases: [(_, &[_], _); 6] = [
+        (Credentials::None, &[KEYS[0], KEYS[1], token, role], "name a credentials source"),
+        (Credentials::Environment, &[token, role], "AWS_ACCESS_KEY_ID is not set"),
+        (Credentials::Environment, &[KEYS[0], ("AWS_SECRET_ACCESS_KEY", "")], "AWS_SECRET_ACCESS_KEY is not set"),
+        (Credentials::Environment, &[KEYS[0], KEYS[1], ("AWS_SESSION_TOKEN", "a\nb")], "AWS_SESSION_TOKEN is empty"),
+        (Credentials::WebIdentity, &[KEYS[0], KEYS[1], role], "AWS_WEB_IDENTITY_TOKEN_FILE is not set"),
+        (Credentials::WebIdentity, &[token], "AWS_ROLE_ARN is not set"),
+    ];
+    let server = Server::new(accept);
+    for (credentials, variables, expected) in cases {
+        let error = server.open("bucket", &with(credentials), variables).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(server.urls().is_empty());
+}
+
+#[tokio::test]
+async fn keys_sign_requests_and_only_the_endpoint_is_asked() {
+    let variables = [KEYS[0], KEYS[1], ("AWS_SESSION_TOKEN", "session\n"), ("AWS_ENDPOINT", "https://other.test")];
+    let given = Credentials::Keys { id: " given\n".into(), secret: "secret".into() };
+    for (credentials, id, token) in [(given, "given", ""), (Credentials::Environment, "from-variable", "session")] {
+        let server = Server::new(accept);
+        let store = server.open("bucket", &with(credentials), &variables).unwrap();
+        assert!(server.urls().is_empty());
+        store.put("key", content(1)).await.unwrap();
+        assert_eq!(server.urls(), [OBJECT]);
+        assert!(server.last_header("authorization").contains(&format!("Credential={id}/")));
+        assert_eq!(server.last_header("x-amz-security-token"), token);
+    }
+}
+
+#[tokio::test]
+async fn web_identity_asks_only_sts_also_when_that_fails() {
+    const GRANT: &str = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>from-sts</AccessKeyId>
+        <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>
+        </Credentials></AssumeRoleWithWebIdentityResult></R>";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "hunter2").unwrap();
+    let variables = [("AWS_WEB_IDENTITY_TOKEN_FILE", file.path().to_str().unwrap()), ("AWS_ROLE_ARN", "role")];
+    let server = Server::new(|_, earlier| Some([(404, "no"), (200, GRANT), (200, "")][earlier]));
+    let store = server.open("bucket", &with(Credentials::WebIdentity), &variables).unwrap();
+    assert!(!failure(store.get("key").await).contains("hunter2"));
+    store.put("key", content(1)).await.unwrap();
+    let sts = "https://sts.us-east-1.amazonaws.com/";
+    assert_eq!(server.urls(), [sts, sts, OBJECT]);
+    assert!(server.last_header("authorization").contains("Credential=from-sts/"));
+}
+
+#[tokio::test]
+async fn the_instance_role_is_used_if_it_is_named() {
+    const GRANT: &str =
+        r#"{"AccessKeyId":"of-role","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
+    let server = Server::new(|_, earlier| Some((200, ["token", "role", GRANT, ""][earlier])));
+    // The address is replaced as well, so that not even a request without a socket names the real one.
+    let builder = client::configure("bucket", &with(Credentials::InstanceMetadata), &|_| Some("variable".into()));
+    let builder = builder.unwrap().with_metadata_endpoint("http://metadata.test").with_http_connector(server.clone());
+    let backend = S3::new(builder.build().unwrap(), "prefix").unwrap();
+    backend.put("key", [content(1), Bytes::new()]).await.unwrap();
+    let urls = server.urls();
+    assert_eq!([&urls[0], &urls[3]], ["http://metadata.test/latest/api/token", OBJECT]);
+    assert!(server.last_header("authorization").contains("Credential=of-role/"));
+}
+
+#[tokio::test]
+async fn requests_go_to_the_endpoint_in_the_right_style() {
+    let (path, host) = (Some(UrlStyle::Path), Some(UrlStyle::VirtualHost));
+    let cases = [
+        ("bucket", None, None, None, "https://bucket.s3.us-east-1.amazonaws.com"),
+        ("my.bucket", None, Some("eu-west-1"), None, "https://s3.eu-west-1.amazonaws.com/my.bucket"),
+        ("bucket", None, Some("cn-north-1"), path, "https://s3.cn-north-1.amazonaws.com.cn/bucket"),
+        ("bucket", Some("http://s3.test:9000/"), None, None, "http://s3.test:9000/bucket"),
+        ("bucket", Some("s3.test:9000"), Some("auto"), host, "https://bucket.s3.test:9000"),
+        ("bucket", Some("http://[::1]:9000"), None, None, "http://[::1]:9000/bucket"),
+    ];
+    for (bucket, endpoint, region, url_style, expected) in cases {
+        let (server, endpoint) = (Server::new(accept), endpoint.map(str::to_owned));
+        let options = StoreOptions { endpoint, region: region.map(str::to_owned), url_style, ..s3_options("", "") };
+        server.open(bucket, &options, &[]).unwrap().put("key", content(1)).await.unwrap();
+        assert_eq!(server.urls(), [format!("{expected}/prefix/key")]);
+        assert!(server.last_header("authorization").contains(&format!("/{}/s3/", region.unwrap_or("us-east-1"))));
+    }
+}
+
+#[tokio::test]
+async fn a_write_is_sent_again_after_a_stall_or_a_server_error() {
+    let scripts: [Script; 2] =
+        [|_, earlier| (earlier > 0).then_some((200, "")), |_, earlier| Some((if earlier > 0 { 200 } else { 503 }, ""))];
+    for script in scripts {
+        let server = Server::new(script);
+        server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap().put("key", content(1)).await.unwrap();
+        assert_eq!(server.urls()[..2], [OBJECT, OBJECT]);
+    }
+}
+
+#[tokio::test]
+async fn errors_keep_only_the_code_and_message_of_the_server() {
+    let server = Server::new(|url, _| match url.rsplit('/').next().unwrap() {
+        "expired" => Some((400, "<E><Code>ExpiredToken</Code><Message>Too\nold</Message><Token-0>t</Token-0></E>")),
+        "bucket" => Some((404, "<Error><Code>NoSuchBucket</Code></Error>")),
+        _ => Some((404, "<Error><Code>NoSuchKey</Code></Error>")),
+    });
+    let store = server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap();
+    assert_eq!(failure(store.get("expired").await), "cannot get s3://bucket/prefix/expired: ExpiredToken: Too old");
+    assert_eq!(failure(store.get("bucket").await), "cannot get s3://bucket/prefix/bucket: NoSuchBucket");
+    failure(store.delete("bucket").await);
+    assert!(matches!(store.get("key").await, Err(StoreError::NotFound(_))));
+    store.delete("key").await.unwrap();
+}
+
+/// A page of a listing that has one key, and a token or none.
+macro_rules! page {
+    ($key:literal $(, $token:literal)?) => {
+        concat!(
+            "<R><Contents><Key>prefix/", $key, "</Key><Size>5</Size>",
+            "<LastModified>2000-01-01T00:00:00Z</LastModified></Contents>",
+            $("<NextContinuationToken>", $token, "</NextContinuationToken>",)? "</R>"
+        )
+    };
+}
+
+#[tokio::test]
+async fn a_listing_continues_after_its_last_key_and_never_ends_early_or_loops() {
+    let list =
+        async |script| Server::new(script).open("bucket", &s3_options("", "s3.test"), &[]).unwrap().list("a").await;
+    let with_wrong_token = list(|url, _| match url {
+        _ if url.contains("continuation-token") => Some((200, "<R></R>")),
+        _ if url.contains("start-after=prefix%2Fa%2F1%2F0") => Some((200, page!("a/2/0"))),
+        _ if url.contains("start-after") => Some((200, page!("a/1/0", "wrong"))),
+        _ => Some((200, page!("a/", "wrong"))),
+    });
+    let without_start_after =
+        list(|url, _| Some((200, if url.contains("token=next") { page!("a/2/0") } else { page!("a/1/0", "next") })));
+    let expected = ["a/1/0", "a/2/0"].map(|key| Object { key: key.into(), len: 1 });
+    assert_eq!([with_wrong_token.await.unwrap(), without_start_after.await.unwrap()], [expected.clone(), expected]);
+    assert!(failure(list(|_, _| Some((200, page!("a/1/0", "same")))).await).contains("repeats a page"));
+}
