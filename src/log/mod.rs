@@ -284,8 +284,7 @@ impl Log {
         let (identity, listener) = start::identity(runtime, listener, &options, &entry, &disk)?;
         let me = Member { node_id: identity.node_id, ..options.me.clone() };
         let entry = entry::Node { directory: identity.directory, ..entry };
-        let (fatal, meters, sole) =
-            (Fatal::default(), Arc::new(LogMetrics::default()), raft::executor::SoleMember::default());
+        let (fatal, meters, sole) = (Fatal::default(), Arc::<LogMetrics>::default(), Default::default());
         let archive = archive::ArchiveRuntime::open(&options, &identity, &disk, &segments)?;
         let (wal, recovered) = start::wal(disk, &options, &identity)?;
         segments.refer_to_log(start::locate_in(&wal, options.log_file_bytes_max));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::plan::partitions_of;
-use super::{ArchiveError, Archiver, Rounds};
+use super::{ArchiveError, Archiver, Blocked, Rounds};
 use crate::segments::{Evictable, LocalLimits};
 use crate::state::archive::BundleId;
 
@@ -22,16 +22,17 @@ async fn round(archiver: &Arc<Archiver>) -> Result<(), ArchiveError> {
     for segment in archiver.blocking(due).await? {
         by_bundle.entry((segment.bundle, segment.bundle_len)).or_default().push(segment);
     }
-    let mut result = Ok(());
+    let mut missing = None;
     for ((bundle, len), segments) in by_bundle {
         if archiver.store.has_bundle(&bundle.key(), len).await? {
             archiver.replica.segments().evict(segments);
         } else {
             let (url, key) = (archiver.store.url(), bundle.key());
-            result = Err(ArchiveError::Other(format!("{url} lacks {key}, so its segments stay on this node")));
+            missing = Some(format!("{url} lacks {key}, so its segments stay on this node"));
         }
     }
-    result
+    archiver.blocks.set(Blocked::Missing, missing);
+    Ok(())
 }
 
 /// Returns the segments beyond their topics' local limits, and the oldest others if the disk is filling up.

@@ -7,7 +7,7 @@ use metrics::{Unit, describe_counter, describe_gauge, gauge};
 
 use super::{Archiver, Rounds, backup};
 
-/// Why the leader does not upload or delete.
+/// Why a node does not upload, evict or delete.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Blocked {
     /// A voter does not use the leader's store. No segment is uploaded.
@@ -20,10 +20,12 @@ pub(super) enum Blocked {
     Limit,
     /// The feature level is too low. Nothing is uploaded.
     Level,
+    /// This node, leader or not, does not find a bundle whose segments it should evict.
+    Missing,
 }
 
 /// The label of each [`Blocked`].
-const REASONS: [&str; 5] = ["member", "store", "copy", "limit", "level"];
+const REASONS: [&str; 6] = ["member", "store", "copy", "limit", "level", "missing"];
 
 /// Which conditions hold.
 #[derive(Debug, Default)]
@@ -42,9 +44,9 @@ impl Blocks {
         !held && why.is_some()
     }
 
-    /// Forgets all conditions, because this node does not lead.
+    /// Forgets the leader's conditions, because this node does not lead.
     pub fn clear(&self) {
-        self.0.iter().for_each(|held| held.store(false, Ordering::Relaxed));
+        self.0[..Blocked::Missing as usize].iter().for_each(|held| held.store(false, Ordering::Relaxed));
     }
 }
 
@@ -84,7 +86,7 @@ pub(crate) fn describe_metrics() {
     describe_gauge!("katomic_archive_pending_bytes", Unit::Bytes, "Sealed segments that the store lacks");
     describe_gauge!("katomic_archive_segments", "Segments in the object store");
     describe_gauge!("katomic_archive_bytes", Unit::Bytes, "Segments in the object store, also those to be deleted");
-    describe_gauge!("katomic_archive_blocked", "1 on the leader while this reason stops uploads or deletions");
+    describe_gauge!("katomic_archive_blocked", "1 while this reason stops uploads, evictions or deletions");
     describe_counter!("katomic_archive_evicted_bytes_total", Unit::Bytes, "Archived segments removed from this node");
     backup::describe_metrics();
 }

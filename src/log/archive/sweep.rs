@@ -44,6 +44,10 @@ async fn unknown_marker(archiver: &Archiver) -> Result<Option<String>, ArchiveEr
 }
 
 async fn sweep(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+    // As with retention, a clock that has jumped forward must not expire anything.
+    if archiver.sequencer.look_at_clock().is_some() {
+        return Ok(());
+    }
     let pruned = backup::prune(archiver, tenure).await;
     delete_retired(archiver, tenure).await?;
     delete_orphans(archiver, tenure).await?;

@@ -30,7 +30,8 @@ pub(crate) struct Evictable {
 
 impl Segments {
     /// Returns the archived segments of a partition that are still local, oldest first. As with retention, one is due
-    /// if enough bytes remain without it or its records are too old, and all before it are due.
+    /// if enough bytes remain without it or its records are too old, and all before it are due. A damaged one is
+    /// due too: the other replicas may have evicted theirs, and the store has an intact copy.
     pub(crate) fn evictable(&self, of: TopicPartition, limits: LocalLimits, now_ms: i64) -> Vec<Evictable> {
         let Some(partition) = self.shared.table.read().get(&of).cloned() else { return Vec::new() };
         let list = partition.files.lock();
@@ -44,6 +45,7 @@ impl Segments {
             let greatest_ms = Some(segment.facts().greatest_ms).filter(|ms| *ms <= now_ms).unwrap_or(written_ms);
             is_due &= u64::try_from(limits.bytes).is_ok_and(|limit| left >= limit)
                 || (limits.ms >= 0 && now_ms.saturating_sub(greatest_ms) > limits.ms);
+            let is_due = is_due || self.shared.damage.finding((of, segment.name())).is_some();
             let (bundle, bundle_len) = (archived.bundle, archived.bundle_len);
             found.push(Evictable { of, base: segment.base, bundle, bundle_len, bytes, written_ms, is_due });
         }
