@@ -45,7 +45,7 @@ pub struct Archive {
     rows: OrdMap<(TopicPartition, Offset), BundleId>,
     #[serde(deserialize_with = "ordered")]
     bundles: OrdMap<BundleId, Bundle>,
-    /// The topics that were tiered while they had rows. Some node may lack their files, so they are never compacted.
+    /// The topics that a leader has tiered. Some node may lack their files, so they are never compacted.
     #[serde(deserialize_with = "ordered")]
     evictable: OrdMap<TopicId, ()>,
     /// The size of all bundles, retired ones included.
@@ -187,6 +187,10 @@ impl Machine {
                     archive.rows.keys().filter(|(of, _)| !archive.is_evictable(of.topic)).copied().collect();
                 archive.unarchive(at, &local, effects);
             }
+            ArchiveChange::Tiered(topics) => {
+                let is_tiered = |id: &&TopicId| self.topics.get(**id).is_some_and(|topic| topic.tiering().is_on);
+                Arc::make_mut(&mut self.archive).evictable.extend(topics.iter().filter(is_tiered).map(|id| (*id, ())));
+            }
             ArchiveChange::Restored { base, topics } => self.apply_restored(at, *base, topics, effects),
             ArchiveChange::Archived { .. }
             | ArchiveChange::Purged { .. }
@@ -215,7 +219,6 @@ impl Machine {
         let retired = (count == 0).then_some((at.index, at.now_ms));
         archive.bundles.insert(id, Bundle { topic, len, created: at.index, rows: count, retired });
         archive.bytes = archive.bytes.saturating_add(len);
-        self.follow_tiering(at, topic, effects);
     }
 
     fn apply_restored(&mut self, at: At, base: LogIndex, topics: &[TopicId], effects: &mut Effects) {
@@ -247,21 +250,10 @@ impl Machine {
             archive.evictable.remove(topic);
         }
         for topic in effects.reconfigured.clone() {
-            self.follow_tiering(at, topic, effects);
-        }
-    }
-
-    /// Takes the rows from a topic that has become compacted, or marks a tiered one as evictable.
-    fn follow_tiering(&mut self, at: At, topic: TopicId, effects: &mut Effects) {
-        let has_rows = self.archive.rows_of(topic).next().is_some();
-        let Some(found) = self.topics.get(topic).filter(|_| has_rows && !self.archive.is_evictable(topic)) else {
-            return;
-        };
-        if found.settings.compact {
-            let rows: Vec<_> = self.archive.rows_of(topic).collect();
-            Arc::make_mut(&mut self.archive).unarchive(at, &rows, effects);
-        } else if found.tiering().is_on {
-            Arc::make_mut(&mut self.archive).evictable.insert(topic, ());
+            if self.topics.get(topic).is_some_and(|found| !self.archive.accepts(found)) {
+                let rows: Vec<_> = self.archive.rows_of(topic).collect();
+                Arc::make_mut(&mut self.archive).unarchive(at, &rows, effects);
+            }
         }
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Plan {
     pub waiting: BTreeMap<TopicId, Vec<Sealed>>,
     /// The active segments of tiered topics that must be sealed.
     pub to_seal: Vec<(TopicPartition, Offset)>,
+    /// The tiered topics that have sealed segments, and are not evictable yet.
+    pub to_tier: Vec<TopicId>,
 }
 
 /// Returns a topic's partitions.
@@ -60,6 +62,10 @@ impl Archiver {
                     }
                     active => open.extend(active),
                 }
+            }
+            let has_rows = || partitions_of(topic).any(|of| archive.archived_until(of).is_some());
+            if is_tiered && !archive.is_evictable(topic.id) && (plan.waiting.contains_key(&topic.id) || has_rows()) {
+                plan.to_tier.push(topic.id);
             }
         }
         let segments = self.replica.segments();

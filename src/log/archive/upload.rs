@@ -58,6 +58,9 @@ impl Uploader<'_> {
         for segments in plan.to_seal.chunks(SEGMENTS_PER_ENTRY_MAX) {
             archiver.propose(ArchiveChange::Seal(segments.to_vec())).await?;
         }
+        for topics in plan.to_tier.chunks(SEGMENTS_PER_ENTRY_MAX) {
+            archiver.propose(ArchiveChange::Tiered(topics.to_vec())).await?;
+        }
         let is_full = archiver.archive().rows() >= ROWS_MAX;
         let why = || format!("the cluster has {ROWS_MAX} archived segments: raise segment.bytes, or lower retention");
         archiver.blocks.set(Blocked::Limit, is_full.then(why));

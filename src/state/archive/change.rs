@@ -123,6 +123,9 @@ pub enum ArchiveChange {
         /// The topics whose bundles, as far as the base has them, were copied to the new cluster's prefix.
         topics: Vec<TopicId>,
     },
+    /// Lets nodes evict the segments of these topics, if they are still tiered. A topic's settings alone must not do
+    /// that, because they may ask for tiered storage on a cluster that has it turned off.
+    Tiered(Vec<TopicId>),
 }
 
 /// What the segments must follow.

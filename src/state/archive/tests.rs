@@ -90,6 +90,8 @@ fn a_topic_that_turns_compacted_loses_its_rows_unless_it_was_tiered() {
         let tenure = machine.archive.tenure().unwrap();
         apply(&mut machine, archived(tenure, 0, &[(0, 10)]));
         apply(&mut machine, set("remote.storage.enable", &was_tiered.to_string()));
+        assert!(!machine.archive.is_evictable(TOPIC), "the cluster may have tiered storage turned off");
+        apply(&mut machine, Command::Archive(ArchiveChange::Tiered(vec![TOPIC])));
         apply(&mut machine, set("remote.storage.enable", "false"));
         let lost = apply(&mut machine, set("cleanup.policy", "compact")).archive;
         let compact = Compact { of: PARTITION, upto: Offset(10), delete_retention_ms: 0 };
@@ -105,6 +107,7 @@ fn a_changed_store_takes_only_the_rows_of_segments_that_every_node_has() {
         let mut machine = machine();
         let tenure = machine.archive.tenure().unwrap();
         apply(&mut machine, set("remote.storage.enable", &is_tiered.to_string()));
+        apply(&mut machine, Command::Archive(ArchiveChange::Tiered(vec![TOPIC])));
         apply(&mut machine, archived(tenure, 0, &[(0, 10)]));
         apply(&mut machine, Command::Archive(ArchiveChange::StoreChanged { tenure }));
         assert_eq!(machine.archive.rows(), usize::from(is_tiered));

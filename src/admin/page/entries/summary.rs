@@ -149,6 +149,7 @@ impl Summary {
             Command::Archive(ArchiveChange::Purged { .. }) => "archive_purge",
             Command::Archive(ArchiveChange::BackedUp { .. }) => "backup_progress",
             Command::Archive(ArchiveChange::StoreChanged { .. }) => "store_changed",
+            Command::Archive(ArchiveChange::Tiered(_)) => "tier_topics",
             Command::Archive(ArchiveChange::Restored { .. }) => "restore",
         })
     }
