@@ -129,7 +129,7 @@ fn next_steps(node: &NodeFile, directory: &Path) -> String {
 fn store_steps(old: &str, new: &str) -> String {
     format!(
         "the new cluster has its own prefix in the object store, and begins a new backup there\n\
-         if it has tiered topics, first copy <katomic.store.url>/{old}/data/ to <katomic.store.url>/{new}/data/ with any \
-         tool: until then their old records cannot be read, and nothing is archived or backed up\n"
+         if it has tiered topics, first copy <katomic.store.url>/{old}/data/ to <katomic.store.url>/{new}/data/ \
+         with any tool: until then their old records cannot be read, and nothing is archived or backed up\n"
     )
 }

@@ -32,7 +32,8 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The id of the restored node.
-    #[arg(long, value_name = "ID", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=i32::MAX as u64))]
+    #[arg(long, value_name = "ID", default_value_t = 0,
+        value_parser = clap::value_parser!(u64).range(..=i32::MAX as u64))]
     node_id: u64,
     /// The new cluster's store, to which the archived segments of tiered topics are copied. The S3 flags hold for it
     /// too [default: that of the backup]
@@ -134,8 +135,8 @@ fn run(
             let rows = ranges.iter().map(|range| row(&backup.cluster, range)).collect();
             write_stderr(&Output::Rows(RANGE_COLUMNS, rows).render(false));
             format!(
-                "the backup does not cover {until}. Choose from the ranges above, or leave out --to-time and --to-index \
-                 to restore up to its end"
+                "the backup does not cover {until}. Choose from the ranges above, or leave out --to-time and \
+                 --to-index to restore up to its end"
             )
         }
         _ => error.to_string(),
@@ -166,7 +167,8 @@ fn summary(verb: &str, backup: &Backup, report: &RestoreReport) -> String {
     let (cluster, time) = (&backup.cluster, date(report.last_time_ms));
     let notes: String = report.notes.iter().map(|note| format!("note: {note}\n")).collect();
     format!(
-        "{verb} cluster {cluster} up to entry {last_index} of {time}\nbase: entry {base_index}, topics: {topics}\n{notes}"
+        "{verb} cluster {cluster} up to entry {last_index} of {time}\n\
+         base: entry {base_index}, topics: {topics}\n{notes}"
     )
 }
 

@@ -138,7 +138,8 @@ impl Source {
                 Err(format!("{} has no backup of cluster {cluster}, only of {all}", root.url()))
             }
             _ => Err(format!(
-                "{} has no backup. A cluster writes one if it has katomic.backup.retention.ms and this katomic.store.url",
+                "{} has no backup. A cluster writes one if it has katomic.backup.retention.ms and this \
+                 katomic.store.url",
                 root.url()
             )),
         }

@@ -15,7 +15,14 @@ const DELETES_IN_FLIGHT: usize = 16;
 
 /// Returns the indexes of all bases in ascending order, including those that are still being written.
 pub(crate) async fn base_indexes(store: &Store) -> Result<Vec<u64>, ArchiveError> {
-    let mut indexes: Vec<u64> = base_bundles(store).await?.iter().map(|id| id.index).collect();
+    let (bundles, bases) = (base_bundles(store).await?, catalog::bases(store).await?);
+    let mut indexes: Vec<u64> = bases.iter().map(|base| base.id.index).collect();
+    for id in bundles.iter().filter(|id| bases.iter().all(|base| base.id != **id)) {
+        // SeaweedFS still names a folder after its last object was deleted.
+        if !store.list(&id.key()).await?.is_empty() {
+            indexes.push(id.index);
+        }
+    }
     indexes.sort_unstable();
     indexes.dedup();
     Ok(indexes)

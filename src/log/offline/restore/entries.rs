@@ -111,11 +111,11 @@ impl<'a> Entries<'a> {
     /// Returns whether an object may have further entries of this log. Notes it as skipped if a copy wrote it.
     fn accepts(&mut self, key: &LogKey) -> bool {
         let (tenure, is_ahead) = (key.tenure(), key.last > self.last);
-        let is_ours = may_follow(tenure, self.tenure, self.last);
+        let is_ours = may_follow(tenure, self.tenure, self.last) && !self.suspects.contains_key(&tenure);
         if is_ahead && !is_ours {
             self.skipped.insert(tenure);
         }
-        is_ahead && is_ours && !self.suspects.contains_key(&tenure)
+        is_ahead && is_ours
     }
 
     /// Makes `open` the objects that cover `index`.
