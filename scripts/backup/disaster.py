@@ -8,7 +8,6 @@ import shutil
 import signal
 import subprocess
 import time
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -90,7 +89,7 @@ def source(store: Store) -> list[str]:
 
 def live_and_die(store: Store, out: Path, seconds: float) -> tuple[History, dict[str, int]]:
     """Returns the history, and the times at which the backup began, the topic was deleted and the nodes were killed."""
-    times, faults = {}, Counter[str]()
+    times, faults = {}, 0
     with cluster(out / "lost", 3, SETTINGS + store.settings("disaster")) as nodes, contextlib.ExitStack() as stack:
         nodes.create_topic("plain", 2, "segment.bytes=65536")
         nodes.create_topic("compacted", 1, "segment.bytes=65536", "cleanup.policy=compact")
@@ -104,11 +103,11 @@ def live_and_die(store: Store, out: Path, seconds: float) -> tuple[History, dict
         times["backup"], began = now_ms(), time.monotonic()
         say(f"the backup is on; faults for {seconds:.0f} s")
         load.wait_for_commits()
-        while time.monotonic() < began + seconds:
-            # Each kind comes once before any comes again.
-            fault = random.choice([it for it in FAULTS if faults[it] == faults.total() // len(FAULTS)])
+        while time.monotonic() < began + seconds or "deletion" not in times:
+            # The first pass is in order, so that a short run has the most important kinds.
+            fault = FAULTS[faults] if faults < len(FAULTS) else random.choice(FAULTS)
             say(fault)
-            faults[fault] += 1
+            faults += 1
             inject(fault, nodes, store)
             load.wait_for_commits()
             time.sleep(random.uniform(0, 1))
@@ -123,7 +122,7 @@ def live_and_die(store: Store, out: Path, seconds: float) -> tuple[History, dict
         nodes.kill()
     history = History(load.journal.read_text())
     outcomes = ", ".join(f"{count} {outcome}" for outcome, count in sorted(history.outcomes().items()))
-    say(f"all nodes are killed and their disks deleted, after {faults.total()} faults; transactions: {outcomes}")
+    say(f"all nodes are killed and their disks deleted, after {faults} faults; transactions: {outcomes}")
     return history, times
 
 

@@ -151,7 +151,7 @@ def add(node: Node, leader: Node) -> None:
 
 
 def join(nodes: Cluster, sizes: Sizes) -> float:
-    """Returns the seconds from the start of a new node until it votes. It then leads, and must serve both ends of the topic."""
+    """Returns the seconds from the start of a new node until it votes. It must then serve both ends as leader."""
     leader = nodes.leader()
     os.sync()
     # Time for the checkpoint of the last writes, so that both clusters are at rest.

@@ -24,7 +24,10 @@ type object struct {
 }
 
 // It uses no proxy, and keeps a connection for each stream.
-var web = &http.Client{Timeout: stallLimit, Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
+var web = &http.Client{
+	Timeout:   stallLimit,
+	Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
+}
 
 // download takes the objects below the prefix, in the order of their numbers, as one byte string. It gets those that
 // begin in from..to, discards their data, and prints their bytes and the seconds. Listing them is not timed.
@@ -96,8 +99,9 @@ func list() ([]object, error) {
 		query.Set("continuation-token", page.NextContinuationToken)
 	}
 	digits, padded := regexp.MustCompile(`\d+`), map[string]string{}
+	pad := func(number string) string { return fmt.Sprintf("%020s", number) }
 	for _, object := range objects {
-		padded[object.Key] = digits.ReplaceAllStringFunc(object.Key, func(n string) string { return fmt.Sprintf("%020s", n) })
+		padded[object.Key] = digits.ReplaceAllStringFunc(object.Key, pad)
 	}
 	slices.SortFunc(objects, func(a, b object) int { return cmp.Compare(padded[a.Key], padded[b.Key]) })
 	return objects, nil
@@ -127,7 +131,8 @@ func sign(request *http.Request) {
 	now := time.Now().UTC().Format("20060102T150405Z")
 	scope := now[:8] + "/us-east-1/s3/aws4_request"
 	headers := fmt.Sprintf("host:%s\nx-amz-content-sha256:%s\nx-amz-date:%s\n", request.URL.Host, payload, now)
-	canonical := strings.Join([]string{"GET", request.URL.EscapedPath(), request.URL.RawQuery, headers, signed, payload}, "\n")
+	lines := []string{"GET", request.URL.EscapedPath(), request.URL.RawQuery, headers, signed, payload}
+	canonical := strings.Join(lines, "\n")
 	text := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", now, scope, sha256.Sum256([]byte(canonical)))
 	signature := []byte("AWS4" + os.Getenv("AWS_SECRET_ACCESS_KEY"))
 	for _, part := range append(strings.Split(scope, "/"), text) {

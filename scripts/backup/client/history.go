@@ -69,7 +69,8 @@ func compare() error {
 			return fmt.Errorf("at offset %d: %w", next, err)
 		}
 		for _, record := range fetches.Records() {
-			if record.Offset != next || !bytes.Equal(record.Key, keyOf(next)) || !bytes.Equal(record.Value, valueAt(next)) {
+			isEqual := bytes.Equal(record.Key, keyOf(next)) && bytes.Equal(record.Value, valueAt(next))
+			if record.Offset != next || !isEqual {
 				return fmt.Errorf("expected the record of offset %d, and got another at offset %d", next, record.Offset)
 			}
 			next++
