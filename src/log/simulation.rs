@@ -1,14 +1,21 @@
 //! What the simulator observes and controls inside a node. Built with the `simulation` feature only.
 
 use std::cell::RefCell;
+use std::time::Duration;
 
 use openraft::EntryPayload;
 
-use super::Log;
+use super::archive::backup::catalog::Catalog;
+pub use super::archive::backup::catalog::Restorable;
+use super::archive::{ArchiveOptions, ArchiveTimes};
+pub use super::offline::restore::{RestoreError, RestoreOptions, RestoreReport, Tiered, Until, restore};
 use super::raft::types::{RaftEntry, index_and_term};
+use super::{Archiving, Log};
+use crate::segments::Segments;
 use crate::state::Machine;
 use crate::state::command::{Effects, Entry, Outcome};
-use crate::types::{LogIndex, Term};
+use crate::store::{BLOCK_BYTES, Store, StoreError};
+use crate::types::{LogIndex, Offset, Term, TopicPartition};
 
 thread_local! {
     static APPLIED: RefCell<Vec<Applied>> = const { RefCell::new(Vec::new()) };
@@ -45,6 +52,44 @@ pub(super) fn record(entry: &RaftEntry, effects: Effects, outcome: &Outcome, mac
 /// Returns the entries applied on this OS thread since the last call.
 pub fn take_applied() -> Vec<Applied> {
     APPLIED.take()
+}
+
+/// Returns options for a backup and tiered storage, with times so short that a run of some seconds meets them all.
+pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {
+    let ms = Duration::from_millis;
+    let times = ArchiveTimes {
+        round: ms(250),
+        log_every: ms(200),
+        report_every: ms(1_000),
+        base_every: ms(4_000),
+        base_log_bytes_min: 128 << 10,
+        sweep_every: ms(700),
+        retired_for: ms(1_000),
+        orphans_for: ms(5_000),
+        tenure_max: ms(9_000),
+    };
+    let (backup_retention, cache_bytes) = (Some(backup_retention), BLOCK_BYTES);
+    Archiving(Some(ArchiveOptions {
+        is_tiering: true,
+        backup_retention,
+        cache_bytes,
+        times,
+        ..ArchiveOptions::new(store)
+    }))
+}
+
+/// Returns whether a read of a partition from this offset to its end would need the store.
+pub fn is_cold(segments: &Segments, of: TopicPartition, from: Offset) -> bool {
+    let offsets = segments.visible().and_then(|visible| segments.tiered_offsets(of, visible).ok());
+    offsets.is_some_and(|(first_local, _)| from < first_local)
+}
+
+/// Lists the entries that the backup in `store` can restore. Blocks, so call it from a simulated thread.
+///
+/// # Errors
+/// If the store fails.
+pub fn restorable(store: &Store) -> Result<Vec<Restorable>, StoreError> {
+    Ok(crate::os::block_on(&tokio::runtime::Handle::current(), Catalog::read(store))?.ranges())
 }
 
 impl Log {

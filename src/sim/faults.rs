@@ -5,6 +5,7 @@
 //! only checked afterwards. `lasting` has the faults during which writes must go on.
 
 use super::node::NodeId;
+use super::store;
 use super::world::{Event, World};
 
 /// How far a wall clock may be off.
@@ -50,6 +51,10 @@ pub enum Fault {
     Slow(NodeId, bool),
     /// A client's process dies and starts again.
     RestartClient(usize),
+    /// Draws the next fault of the object store.
+    NextInStore,
+    /// Ends the fault of the object store that has this number.
+    EndInStore(usize),
     /// Ends all faults for good.
     Peace,
 }
@@ -105,6 +110,8 @@ pub fn strike(world: &mut World, fault: Fault) {
             world.places[node].behaviour.lock().sync_ms = if slow { (5, 400) } else { world.setup.sync_ms() };
         }
         Fault::RestartClient(client) => world.restart_client(client),
+        Fault::NextInStore => store::next_fault(world),
+        Fault::EndInStore(number) => world.store.iter().for_each(|store| store.end_fault(number)),
         Fault::Peace => peace(world),
     }
 }
@@ -112,6 +119,7 @@ pub fn strike(world: &mut World, fault: Fault) {
 fn peace(world: &mut World) {
     world.at_peace = true;
     world.links.heal();
+    world.store.iter_mut().for_each(store::SharedStore::heal);
     for node in world.nodes() {
         let place = &mut world.places[node];
         (place.paused_until_us, place.may_stand) = (place.paused_until_us.min(world.now_us), true);

@@ -20,6 +20,7 @@ mod rng;
 mod run;
 mod scenarios;
 mod seeds;
+mod store;
 mod trace;
 mod world;
 

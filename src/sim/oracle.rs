@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use katomic::log::entry;
 use katomic::log::simulation::Applied;
+use katomic::state::Machine;
 use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outcome};
 use katomic::types::{ProducerIdAndEpoch, TopicPartition};
 
@@ -93,6 +94,9 @@ pub struct Counts {
     pub fused_commits: u64,
     pub grants: u64,
     pub partial_steps: u64,
+    pub archive_changes: u64,
+    pub cold_reads: u64,
+    pub restores: u64,
 }
 
 /// See the module.
@@ -100,6 +104,8 @@ pub struct Counts {
 pub struct Oracle {
     pub counts: Counts,
     pub canon: Vec<Canon>,
+    /// The state after each entry, if a backup is to be compared with it.
+    pub states: Option<Vec<Machine>>,
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
     pub txns: Vec<Txn>,
     pub batches: BTreeMap<BatchNumber, Sent>,
@@ -231,6 +237,7 @@ impl Oracle {
         }
         self.follow(applied, &records);
         self.canon.push(canon);
+        self.states.iter_mut().for_each(|states| states.push(applied.machine.clone()));
     }
 
     /// What the entry means for transactions, groups and producer ids.
@@ -270,6 +277,7 @@ impl Oracle {
         }
         match applied.entry.as_ref().map(|entry| &entry.command) {
             Some(Command::TxnCommitAndGrant(_)) => self.counts.grants += 1,
+            Some(Command::Archive(_)) => self.counts.archive_changes += 1,
             Some(Command::StampedStep(step)) => self.counts.partial_steps += u64::from(step.partial),
             _ => {}
         }

@@ -10,7 +10,7 @@ use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::faults::Fault;
-use super::invariants::everything_ends;
+use super::invariants::{everything_ends, restores, written_once};
 use super::lasting::{self, Lasting};
 use super::mutants::Mutant;
 use super::oracle::Counts;
@@ -36,6 +36,11 @@ fn lasting_fault(seed: u64) -> Option<&'static Lasting> {
     (seed % 3 == 2).then(|| &lasting::ALL[(seed / 3) as usize % lasting::ALL.len()])
 }
 
+/// Two of eleven seeds have an object store. No other choice depends on that remainder.
+pub fn has_store(seed: u64) -> bool {
+    matches!(seed % 11, 4 | 9)
+}
+
 /// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. A fifth
 /// of those with short faults begin at feature level 0 and are upgraded node by node.
 fn setup(seed: u64, mutant: Mutant) -> Setup {
@@ -51,7 +56,8 @@ fn setup(seed: u64, mutant: Mutant) -> Setup {
     let is_short = lasting_fault(seed).is_none();
     let upgraded_ms = if is_short && seed % 5 == 4 { rng.between(2_000, 8_000) } else { 0 };
     let proposal_timeout_ms = if is_short { 1_500 } else { 20_000 };
-    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms, proposal_timeout_ms }
+    let has_store = has_store(seed);
+    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms, proposal_timeout_ms, has_store }
 }
 
 fn style(world: &mut World, protocol: Protocol) -> Style {
@@ -106,6 +112,9 @@ pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Summary {
     trace::set_verbose(is_verbose);
     let world = &mut World::new(setup(seed, mutant));
     populate(world);
+    if world.setup.has_store {
+        world.after(0, Event::Fault(Fault::NextInStore));
+    }
     if let Some(fault) = lasting_fault(seed) {
         world.restarts_nodes = false;
         let calm_ms = world.rng.between(500, 2_000);
@@ -125,6 +134,11 @@ pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Summary {
     // Delayed requests still arrive, and the clients go on for a while without faults.
     world.run_ms(2_000);
     everything_ends::finish(world);
+    if world.setup.has_store {
+        everything_ends::evict(world);
+        restores::finish(world);
+        written_once::finish(world);
+    }
     let (entries, world_ms) = (world.oracle.canon.len(), world.now_us / 1_000);
     Summary { checksum: world.trace.checksum, entries, world_ms, counts: world.oracle.counts }
 }

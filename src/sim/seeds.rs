@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::mutants::{ALL, Mutant};
-use super::run::{Summary, run};
+use super::run::{Summary, has_store, run};
 
 /// Seeds that run in CI.
 const SEEDS: u64 = 200;
@@ -80,6 +80,9 @@ fn seeds_hold_and_enough_happens_in_them() {
         ("fused offset commits", mean(|run| run.counts.fused_commits), 5.0),
         ("grants", mean(|run| run.counts.grants), 1.0),
         ("partial steps", mean(|run| run.counts.partial_steps), 1.0),
+        ("entries of the archiver", mean(|run| run.counts.archive_changes), 5.0),
+        ("reads of evicted segments", mean(|run| run.counts.cold_reads), 3.0),
+        ("restores", mean(|run| run.counts.restores), 0.5),
     ] {
         assert!(mean >= least, "only {mean} {what} per seed");
     }
@@ -88,7 +91,7 @@ fn seeds_hold_and_enough_happens_in_them() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "the system's random numbers are replaced on Linux only")]
 fn a_seed_replays_exactly() {
-    for seed in 0..3 {
+    for seed in (0..3).chain((0..SEEDS).find(|seed| has_store(*seed))) {
         let first = run_child(seed, Mutant::None, false).unwrap();
         assert_eq!(first, run_child(seed, Mutant::None, true).unwrap());
         assert_ne!(first.checksum, run_child(seed + 1_000, Mutant::None, false).unwrap().checksum);
@@ -109,7 +112,7 @@ fn one_seed() {
     let (seed, is_verbose) = (number("SIM_SEED", 0), number("SIM_VERBOSE", 1) > 0);
     let (sender, result) = std::sync::mpsc::channel();
     // A new thread has drawn no random numbers yet.
-    std::thread::spawn(move || sender.send(run(seed, mutant, is_verbose)));
+    std::thread::spawn(move || sender.send(run(seed, mutant, is_verbose)).is_ok());
     match result.recv_timeout(SEED_WITHIN) {
         Ok(summary) => writeln!(std::io::stderr(), "{}", serde_json::to_string(&summary).unwrap()).unwrap(),
         Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("the simulation has deadlocked"),

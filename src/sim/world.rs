@@ -22,6 +22,7 @@ use super::network::{Conn, ConnId, Links, RequestId};
 use super::node::NodeId;
 use super::oracle::Oracle;
 use super::rng::Rng;
+use super::store::SharedStore;
 use super::trace::Trace;
 pub use nodes::{Place, address};
 
@@ -58,6 +59,8 @@ pub struct Setup {
     /// Nodes that start before this time stay at feature level 0.
     pub upgraded_ms: u64,
     pub proposal_timeout_ms: u64,
+    /// The nodes share an object store, for a backup and for tiered topics.
+    pub has_store: bool,
 }
 
 impl Setup {
@@ -99,6 +102,7 @@ pub struct World {
     pub network: Network,
     pub links: Links,
     pub places: Vec<Place>,
+    pub store: Option<SharedStore>,
     pub conns: BTreeMap<ConnId, Conn>,
     pub clients: Vec<Actor>,
     /// The `client.id` of those that have one.
@@ -133,11 +137,12 @@ impl World {
             network: Network::new((0..setup.staging.len()).map(address).collect()),
             links: Links::new(setup.rough, Rng::new(rng.next())),
             places: setup.staging.iter().map(|_| Place::new(&setup, &mut rng)).collect(),
+            store: setup.has_store.then(|| SharedStore::new(&setup)),
             rng,
             conns: BTreeMap::new(),
             clients: Vec::new(),
             client_ids: BTreeMap::new(),
-            oracle: Oracle::default(),
+            oracle: Oracle { states: setup.has_store.then(Vec::new), ..Oracle::default() },
             trace: Trace::new(),
             topics: BTreeMap::new(),
             probed: BTreeMap::new(),

@@ -4,6 +4,7 @@ use katomic::leader::request::{Request, Response};
 use katomic::state::command::NewTopic;
 use katomic::types::{Refusal, TopicId};
 
+use super::super::store;
 use super::super::world::World;
 use super::{Class, Client, Session, Tag};
 
@@ -23,7 +24,8 @@ impl Admin {
         self.created += 1;
         let mut id = [0; 16];
         (id[0], id[15]) = (name.len() as u8, self.created);
-        let topic = NewTopic { id: TopicId(id), name: name.to_owned(), partitions, configs: Vec::new() };
+        let configs = if world.setup.has_store { store::topic_settings(name) } else { Vec::new() };
+        let topic = NewTopic { id: TopicId(id), name: name.to_owned(), partitions, configs };
         session.ask(world, Class::Coordinator, Tag::Create, Request::CreateTopics(vec![topic]));
     }
 }

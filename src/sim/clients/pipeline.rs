@@ -40,6 +40,8 @@ fn read(world: &mut World, membership: &Membership) -> Option<(TopicPartition, i
     let count = 1 + world.rng.index(READ_MAX);
     let records = world.read(node, at, position, count).filter(|records| !records.is_empty())?;
     assert_eq!(records[0].base, position, "non-monotonic poll: a gap at the position of a reader");
+    let is_cold = world.places[node].node.as_ref().is_some_and(|node| node.is_cold(at, position));
+    world.oracle.counts.cold_reads += u64::from(is_cold);
     Some((at, position, records))
 }
 

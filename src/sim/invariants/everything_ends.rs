@@ -4,7 +4,7 @@
 use katomic::log::Log;
 
 use super::super::clients::Actor;
-use super::super::node::NodeId;
+use super::super::node::{Node, NodeId};
 use super::super::world::World;
 
 /// How long each step may take. It includes a pass of the scrub.
@@ -23,6 +23,18 @@ pub fn finish(world: &mut World) {
     assert!(world.poll_until(WITHIN_MS, is_level), "the replicas do not catch up: {}", world.describe());
     let state = |node| world.with(node, |log| log.read(|machine| machine.to_bytes()));
     assert!(world.nodes().all(|node| state(node) == state(0)), "replicas diverge: their states differ");
+}
+
+/// Waits until every node has evicted the start of the tiered topic, and compares the replicas' records again.
+pub fn evict(world: &mut World) {
+    let at = world.partition("in", 0);
+    let is_evicted = |world: &mut World| {
+        world.places.iter().all(|place| place.node.as_ref().is_some_and(|node| node.is_cold(at, 0)))
+    };
+    assert!(world.poll_until(WITHIN_MS, is_evicted), "nothing is evicted: {}", world.describe());
+    world.places.iter().flat_map(|place| &place.node).for_each(Node::forget_cold_reads);
+    let is_level = |world: &mut World| world.nodes().all(|node| has_everything(world, node));
+    assert!(world.poll_until(WITHIN_MS, is_level), "evicted records cannot be read: {}", world.describe());
 }
 
 /// Returns whether a node has applied every entry, serves every record and reports no lost or damaged data.

@@ -13,6 +13,8 @@ pub mod one_leader;
 pub mod produce_then_commit;
 pub mod reads;
 pub mod replicas_agree;
+pub mod restores;
 pub mod stale_leader;
 pub mod stale_offset;
 pub mod whole_transaction;
+pub mod written_once;

@@ -64,8 +64,8 @@ impl Stage {
 
     fn build(settings: LeaderSettings, staging: [Staging; NODES]) -> Self {
         let (mutant, staging) = (Mutant::None, staging.to_vec());
-        let setup =
-            Setup { seed: 1, mutant, rough: false, settings, staging, upgraded_ms: 0, proposal_timeout_ms: 1_500 };
+        let (rough, has_store, upgraded_ms, proposal_timeout_ms) = (false, false, 0, 1_500);
+        let setup = Setup { seed: 1, mutant, rough, settings, staging, upgraded_ms, proposal_timeout_ms, has_store };
         let mut stage = Self { world: World::new(setup) };
         stage.elect(0);
         // The feature level is raised, and the leader declares how it stages.

@@ -92,6 +92,9 @@ impl World {
         if self.now_us < self.setup.upgraded_ms * 1_000 {
             options.feature_level_max = FeatureLevel::INITIAL;
         }
+        if let Some(store) = &self.store {
+            options.archive = store.options(node);
+        }
         // Small files and caches, and frequent checkpoints: a node that falls behind soon needs a checkpoint.
         (options.log_file_bytes_max, options.log_prefill_bytes) = (64 << 10, 16 << 10);
         if self.setup.rough {
