@@ -55,8 +55,7 @@ async fn a_new_leader_continues_where_the_store_ends_although_no_progress_was_re
 async fn a_log_that_is_purged_before_its_upload_leaves_a_gap_and_gets_a_new_base() {
     let forgetful = |setup| {
         let change = |options: &mut LogOptions| {
-            (options.log_retained_bytes, options.log_file_bytes_max) = (0, 32 << 10);
-            options.checkpoint_every = ROUND;
+            (options.log_retained_bytes, options.log_file_bytes_max) = (64 << 10, 32 << 10);
         };
         Setup { change, ..setup }
     };
@@ -64,13 +63,16 @@ async fn a_log_that_is_purged_before_its_upload_leaves_a_gap_and_gets_a_new_base
     rig.create(TOPIC, "t", 1, "").await;
     let held = rig.store.add(Operation::Put, "/log/", Fault::Hold);
     // The leader cuts no further objects while this many are in flight.
+    let began = Instant::now();
     while held.hits() < 6 {
+        assert!(began.elapsed() < LONG, "{} uploads are held", held.hits());
         rig.alter(ConfigResource::Broker, "log.cleaner.threads=1").await;
         tokio::time::sleep(ROUND).await;
     }
     rig.fill(PARTITION, 0..1).await;
     let lost = rig.applied();
     rig.fill(PARTITION, 1..40).await;
+    rig.node(0).log.checkpoint().await.unwrap();
     rig.until("the log is purged", |rig| {
         rig.node(0).log.node.store.stored().purged.is_some_and(|id| id.index() >= lost)
     })
