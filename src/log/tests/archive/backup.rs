@@ -6,6 +6,7 @@ use crate::log::offline::restore::{RestoreError, RestoreOptions, RestoreReport, 
 use crate::store::Store;
 
 mod damage;
+mod shipping;
 mod transactions;
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
