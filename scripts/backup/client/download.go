@@ -83,9 +83,8 @@ func list() ([]object, error) {
 			return nil, err
 		}
 		var page struct {
-			Contents              []object
-			IsTruncated           bool
-			NextContinuationToken string
+			Contents    []object
+			IsTruncated bool
 		}
 		err = xml.NewDecoder(body).Decode(&page)
 		body.Close()
@@ -93,10 +92,11 @@ func list() ([]object, error) {
 			return nil, err
 		}
 		objects = append(objects, page.Contents...)
-		if !page.IsTruncated {
+		if !page.IsTruncated || len(page.Contents) == 0 {
 			break
 		}
-		query.Set("continuation-token", page.NextContinuationToken)
+		// With its continuation token, SeaweedFS 4.09 ends a recursive listing early.
+		query.Set("start-after", objects[len(objects)-1].Key)
 	}
 	digits, padded := regexp.MustCompile(`\d+`), map[string]string{}
 	pad := func(number string) string { return fmt.Sprintf("%020s", number) }
