@@ -13,7 +13,8 @@ mod cache;
 #[cfg(any(test, feature = "simulation"))]
 pub mod faulty;
 mod options;
-#[cfg(all(test, not(feature = "simulation")))]
+#[cfg(test)]
+#[cfg(not(feature = "simulation"))]
 mod tests;
 
 use std::fmt::Debug;

@@ -104,9 +104,12 @@ impl Backup {
     }
 }
 
+/// Offsets with their values.
+type Records = Vec<(i64, Vec<u8>)>;
+
 impl Restored {
     /// Returns the state, and the records of those of these partitions that exist.
-    fn read<const N: usize>(&self, partitions: [TopicPartition; N]) -> (Machine, [Vec<(i64, Vec<u8>)>; N]) {
+    fn read<const N: usize>(&self, partitions: [TopicPartition; N]) -> (Machine, [Records; N]) {
         let (segments, checkpoint) = Segments::open(disk(&self.disk), segment_options()).unwrap();
         let machine = Machine::from_bytes(&checkpoint.expect("a restore writes one").state).unwrap();
         let records =
