@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from history import Content, History
-from processes import Cluster, Failure, Node, Store, client, cluster, katomic, now_ms, say, succeeds, until
+from processes import Cluster, Failure, Node, Store, client, cluster, katomic, now_ms, say, until, verified_batches
 
 SETTINGS = [
     "katomic.txn.logged.id.prefixes=logged",
@@ -80,7 +80,7 @@ def turn_backup_on(nodes: Cluster, store: Store) -> None:
     for node in nodes.nodes:
         node.settings.append(BACKUP_ON)
     nodes.start()
-    until("the backup has a base", lambda: succeeds("backup", "verify", *source(store)), every=0.2)
+    verified_batches(source(store))
 
 
 def source(store: Store) -> list[str]:

@@ -4,7 +4,7 @@ import re
 import shlex
 from pathlib import Path
 
-from processes import Failure, Node, Store, katomic, say, succeeds, until
+from processes import Failure, Node, Store, katomic, say, until, verified_batches
 
 PAGE = Path(__file__).parents[2] / "docs/backup.md"
 SECTION = "## The store\n"
@@ -33,9 +33,9 @@ def run(store: Store, out: Path) -> str:
         node.wait_for("ready")
         katomic("topic", "create", "orders", "--bootstrap", node.kafka)
         katomic("topic", "produce", "orders", "--bootstrap", node.kafka, stdin="paid\n")
-        index = node.metric("katomic_raft_applied_index")
         source = ["--from", store.url("manual"), "--endpoint", store.endpoint]
-        until("the backup has the record", lambda: succeeds("backup", "verify", *source, f"--to-index={index:.0f}"))
+        # The applied index may never be restorable: it can precede the first base, or be a progress report.
+        until("the backup has the record", lambda: verified_batches(source) == 1, every=0.2)
         for words in others:
             katomic(*words)
         restored.start()

@@ -74,6 +74,13 @@ def succeeds(*words: object) -> bool:
     return False
 
 
+def verified_batches(source: Sequence[str]) -> int:
+    """Waits for the backup's first base, and returns the batches in a restore. Fails with the command's own error."""
+    with contextlib.suppress(Failure):
+        until("the backup has a base", lambda: succeeds("backup", "verify", *source), every=0.2)
+    return int(json.loads(katomic("backup", "verify", "--json", *source))["batches"])
+
+
 def client(*words: object) -> str:
     return run(os.environ["BACKUP_CLIENT"], *words)
 
