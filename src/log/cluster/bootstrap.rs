@@ -7,9 +7,9 @@
 //! - A node that names no other node founds a cluster alone, unless an existing one calls it (`second_cluster`).
 //! - If a seed already has a cluster, this node asks to join (`joining`), or stores that cluster's id and waits to be
 //!   added. First a majority of the newest voter set in any response must have responded, including voters that are not
-//!   seeds. If any of them lists this node id as a member, the node has lost the directory that it voted with. It must
-//!   not vote again and is refused. One response is not enough, because it may predate this node's membership. A newer
-//!   membership cannot have been committed without that majority.
+//!   seeds. If the newest membership lists this node id, the node has lost the directory that it voted with. It must
+//!   not vote again and is refused. While only older ones list it, the node waits. One response is not enough, because
+//!   it may predate this node's membership. A newer membership cannot have been committed without that majority.
 //!
 //! `node.json` records the outcome, so a restart continues from there whatever its seeds are.
 
@@ -327,7 +327,8 @@ impl Seeker<'_> {
                 let why = format!("{seed} belongs to cluster {name}, which is not the one asked for");
                 return Some(Verdict::Refuse(why));
             }
-            if node == id || members.nodes.contains_key(&id) {
+            let is_outdated = formed(answers).any(|(.., its, other)| its == cluster && members.at < other.at);
+            if node == id || (members.nodes.contains_key(&id) && !is_outdated) {
                 return Some(Verdict::Refuse(format!(
                     "cluster {name} has a node {id} already, as {seed} says, and this one's directory is empty. If it lost \
                      its disk: remove node {id} from the cluster (katomic cluster remove {id}), and start this one with a \
@@ -344,6 +345,10 @@ impl Seeker<'_> {
             }
         }
         let (seed, cluster, members) = newest?;
+        // A member that is catching up reports old memberships. But the newest one may be uncommitted, so wait.
+        if let Some((behind, ..)) = formed(answers).find(|(.., older)| older.nodes.contains_key(&id)) {
+            return Some(Verdict::Wait(format!("{behind} has an outdated membership that still lists a node {id}")));
+        }
         if members.voters.iter().all(|voters| voters.intersection(&answered).count() > voters.len() / 2) {
             return Some(Verdict::Join(cluster));
         }

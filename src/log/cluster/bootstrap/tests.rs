@@ -104,6 +104,17 @@ fn a_voter_that_lost_its_disk_is_refused_whatever_an_older_answer_says() {
 }
 
 #[test]
+fn a_node_waits_while_only_an_outdated_membership_lists_its_id() {
+    let decide = |answers| seeker(3, &ALL).decide([3; 16], answers);
+    let behind = || formed(2, 5, &[1, 2, 3]);
+    for answers in [vec![formed(1, 9, &[1]), behind()], vec![behind(), formed(1, 9, &[1])]] {
+        assert!(waits(decide(answers)).contains("n2:1 has an outdated membership"));
+    }
+    assert_eq!(decide(vec![formed(1, 9, &[1, 2]), formed(2, 9, &[1, 2])]), Verdict::Join([8; 16]));
+    assert!(refused(decide(vec![behind(), formed(1, 9, &[1, 3])])).contains("node 3 already"));
+}
+
+#[test]
 fn without_a_majority_of_the_newest_voters_nothing_is_joined() {
     let new = seeker(9, &ALL);
     let wait = waits(new.decide([9; 16], vec![formed(1, 5, &[1, 2, 3]), silent(2), silent(3)]));
