@@ -88,6 +88,21 @@ impl Shared {
         Ok(cache.file(archived.bundle.key(), archived.bundle_len, archived.range(segment, kind)))
     }
 
+    /// Removes an evicted segment from the cache after a read found damage. The upload and the download were both
+    /// verified, so the damage is in the cached copy.
+    pub(super) fn discard_cached(&self, partition: &Partition, segment: &Segment, error: &io::Error) {
+        let Some((cache, archived)) = self.cache.get().zip(partition.evicted(segment.base)) else { return };
+        tracing::warn!(
+            topic = %partition.topic,
+            partition = partition.id.partition,
+            offset = segment.base,
+            %error,
+            "the cached copy of an archived segment is damaged; it will be downloaded again"
+        );
+        let range = archived.position..archived.range(segment, Kind::Log).end;
+        cache.discard(&archived.bundle.key(), archived.bundle_len, range);
+    }
+
     /// Starts to download the beginning of the segment at `offset`, if it is evicted.
     fn prefetch_segment(&self, partition: &Partition, offset: i64) {
         let Some(segment) = partition.segment_from(offset) else { return };

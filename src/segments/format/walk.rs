@@ -317,6 +317,17 @@ impl<S: Source> Walk<S> {
         Ok(Bytes::copy_from_slice(&self.buffered(range.start)[..len]))
     }
 
+    /// Ends the walk and returns a part of the file, without a copy if it fills most of the buffer.
+    pub(in crate::segments) fn into_bytes(mut self, range: Range<u64>) -> Result<Bytes, Fault> {
+        let len = (range.end - range.start) as usize;
+        // The result keeps the whole buffer alive, but the memory for responses counts only its length.
+        if len <= self.buf.capacity() / 4 * 3 || self.buffered(range.start).len() < len {
+            return self.copy(range);
+        }
+        let skip = (range.start - self.buf_at) as usize;
+        Ok(Bytes::from(self.buf).slice(skip..skip + len))
+    }
+
     fn header_at(&mut self, position: u64) -> io::Result<Option<Header>> {
         if position + HEADER_BYTES as u64 > self.rules.len {
             return Ok(None);

@@ -117,6 +117,9 @@ impl<'a> Reading<'a> {
     }
 
     fn report(&self, fault: Fault) -> SegmentError {
+        if self.is_cold() && fault.error.kind() == io::ErrorKind::InvalidData {
+            self.shared.discard_cached(self.partition, &self.segment, &fault.error);
+        }
         self.shared.report(self.partition, &self.segment, fault)
     }
 
@@ -217,6 +220,7 @@ impl<'a> Reading<'a> {
         let bytes = usize::try_from(end.position - start).expect("a fetch's limit, or one batch");
         let piece = match counted {
             Some(counted) => ReadPiece::File(FileRange::new(self.log.clone(), start, bytes, counted)),
+            None if self.is_cold() => walk.into_bytes(start..end.position)?.into(),
             None => walk.copy(start..end.position)?.into(),
         };
         let next = if end.position == self.segment.len { self.segment.next } else { end.offset };

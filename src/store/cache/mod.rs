@@ -133,6 +133,13 @@ impl Cache {
         }
     }
 
+    /// Removes the cached blocks of `range`, so that the next read downloads them again.
+    pub fn discard(&self, key: &str, len: u64, range: Range<u64>) {
+        for number in block_numbers(&range) {
+            self.0.stored.remove(&Block::new(key, len, number));
+        }
+    }
+
     /// Asks the store, not the cache, whether it has all blocks of a bundle. Blocks.
     ///
     /// # Errors

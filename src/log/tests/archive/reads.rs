@@ -97,6 +97,30 @@ async fn failed_and_damaged_downloads_are_repeated_and_never_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_block_that_is_damaged_in_the_cache_is_downloaded_again_and_never_served() {
+    let rig = Rig::tiered(145, 1).await;
+    rig.fill(PARTITION, 0..5).await;
+    rig.evict(PARTITION, 4).await;
+    let reader = Reader::new(rig.node(0).segments.clone(), 0);
+    consume(reader.clone(), PARTITION, 5, ROUND).await;
+    let (disk, path) = (&rig.cluster.disks[0], Path::new(DIR).join("store-cache/0.block"));
+    rig.until("the block is cached", |_| disk.open(&path, false).is_ok_and(|file| file.len().unwrap() > 0)).await;
+    let file = disk.open(&path, false).unwrap();
+    let (mut byte, middle) = ([0], file.len().unwrap() / 2);
+    file.read_at(&mut byte, middle).unwrap();
+    file.write_all_at(&[&[byte[0] ^ 1]], middle).unwrap();
+
+    let (downloads, began) = (rig.store.add(Operation::Get, "/data/", Fault::Delay(Duration::ZERO)), Instant::now());
+    // A read can still get the block from memory just after its file was written.
+    while downloads.hits() == 0 {
+        assert!(began.elapsed() < LONG, "the block was not downloaded again");
+        consume(reader.clone(), PARTITION, 5, ROUND).await;
+    }
+    assert_eq!(rig.node(0).segments.damage_counts(), (0, 0), "there is no local segment to repair");
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_consumers_progress_with_downloads_slower_than_their_fetches_and_a_cache_of_two_blocks() {
     const CONSUMERS: i32 = 40;
     const CACHE_BYTES: u64 = 2 * BLOCK_BYTES;
