@@ -70,7 +70,9 @@ def seaweedfs(directory: Path) -> Iterator[Store]:
 
 def unit_tests(store: Store) -> str:
     os.environ["KATOMIC_TEST_S3_ENDPOINT"] = store.endpoint
-    output = run("cargo", "test", "--locked", "--lib", "store::tests::s3", "--", "--ignored", seconds=3600)
+    # When one test cancels a GET, SeaweedFS 4.09 can fail the PUTs of another with InvalidRequest.
+    flags = ["--ignored", "--test-threads=1"]
+    output = run("cargo", "test", "--locked", "--lib", "store::tests::s3", "--", *flags, seconds=3600)
     passed = int(output.partition("test result: ok. ")[2].split()[0])
     if not passed:
         raise Failure("there is no ignored unit test in store::tests::s3")
