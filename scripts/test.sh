@@ -123,6 +123,7 @@ stage "an operator's day"        scripts/operators_day.sh
 stage "containers"               docker/test.sh
 stage "10,000 partitions"        scripts/partitions.sh
 stage "10,000 partitions, three nodes" scripts/partitions.sh --nodes 3
+stage "10,000 tiered partitions" cargo test --locked --lib archive::idle -- --ignored
 stage "lost leaders"             scripts/failover.sh
 stage "two hours of transactions" scripts/soak.sh --seconds 7200 --kill-every 300
 stage "upgrade"                  scripts/upgrade.sh --from "${UPGRADE_FROM:-11dadd3}"
