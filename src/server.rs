@@ -44,6 +44,11 @@ use crate::traces::Tracer;
 use options::{net_settings, segment_options};
 use signals::Signals;
 
+/// What `katomic --version` prints: the release, and the highest feature level that it supports.
+pub(crate) static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+    format!("{} (feature level {})", env!("CARGO_PKG_VERSION"), crate::state::command::FeatureLevel::LATEST)
+});
+
 /// How long pending responses may take during a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a whole stop may take. An interrupted checkpoint loses nothing, and only makes the next start slower.

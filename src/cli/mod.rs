@@ -23,6 +23,8 @@ pub mod top;
 pub mod topic;
 pub mod txn;
 
+use std::path::PathBuf;
+
 use broker::Broker;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
@@ -91,7 +93,23 @@ enum CommandLine {
 }
 
 fn command_line() -> clap::Command {
-    login::add_flags(CommandLine::command())
+    // The released `Command::Man` cannot gain a field.
+    let dir = clap::arg!(--dir <DIR> "Writes a page for every command into this directory instead");
+    let dir = dir.value_parser(clap::value_parser!(PathBuf));
+    let line = CommandLine::command().long_version(crate::server::VERSION.as_str());
+    login::add_flags(line.mut_subcommand("man", |man| man.arg(dir)))
+}
+
+/// Returns the main manual page, or writes all pages into `dir`.
+fn manual(dir: Option<&PathBuf>) -> Result<output::Output, String> {
+    let mut page = Vec::new();
+    match dir {
+        None => clap_mangen::Man::new(command_line()).render(&mut page).map_err(|error| error.to_string())?,
+        Some(dir) => std::fs::create_dir_all(dir)
+            .and_then(|()| clap_mangen::generate_to(command_line(), dir))
+            .map_err(|error| format!("cannot write the manual pages into {}: {error}", dir.display()))?,
+    }
+    Ok(output::Output::Text(String::from_utf8_lossy(&page).into_owned()))
 }
 
 /// Runs the command line of this process, and returns the exit code.
@@ -129,10 +147,6 @@ pub fn run() -> std::process::ExitCode {
             clap_complete::generate(shell, &mut command_line(), "katomic", &mut out);
             output::end(Ok(output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
-        Command::Man => {
-            let mut out = Vec::new();
-            let page = clap_mangen::Man::new(command_line()).render(&mut out).map_err(|error| error.to_string());
-            output::end(page.map(|()| output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
-        }
+        Command::Man => output::end(manual(matches.subcommand().and_then(|(_, man)| man.get_one("dir"))), false),
     }
 }

@@ -306,3 +306,21 @@ fn shells_and_readers_of_manuals_are_served() {
     assert!(done(&broker, &["completions", "bash"], "").contains("complete -F _katomic"));
     assert!(done(&broker, &["man"], "").contains(".TH katomic 1"));
 }
+
+#[test]
+fn the_version_names_the_highest_feature_level() {
+    let broker = Broker::start();
+    let Some(level) = broker.metric("katomic_feature_level_supported") else { return };
+    let expected = format!("katomic {} (feature level {level})\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(done(&broker, &["--version"], ""), expected);
+}
+
+#[test]
+fn every_command_gets_a_manual_page() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("man1");
+    assert_eq!(done(&Broker::start(), &["man", "--dir", dir.to_str().unwrap()], ""), "");
+    for (page, word) in [("katomic.1", "serve"), ("katomic-serve.1", "seeds"), ("katomic-backup-verify.1", "scratch")] {
+        assert!(std::fs::read_to_string(dir.join(page)).unwrap().contains(word), "{page}");
+    }
+}
