@@ -476,8 +476,9 @@ async fn whoever_does_not_lead_refuses_in_the_words_that_make_clients_ask_the_le
                 ApiKey::ListGroups => leader.map_or(COORDINATOR_NOT_AVAILABLE, |_| 0),
                 _ => NOT_COORDINATOR,
             };
-            for version in row.served_from..=row.max {
-                let codes = codes(&api, row.key, version).await;
+            // A node holds some requests for a moment before it refuses them, so all versions are sent at once.
+            let answers = (row.served_from..=row.max).map(|version| codes(&api, row.key, version));
+            for (version, codes) in (row.served_from..).zip(futures_util::future::join_all(answers).await) {
                 assert_eq!(codes.is_empty(), ANSWERED_ANYWHERE.contains(&row.key), "{} v{version}", row.name);
                 let wrong: Vec<i16> = codes.into_iter().filter(|code| *code != expected).collect();
                 assert_eq!(wrong, [0i16; 0], "{} v{version}, {who}", row.name);

@@ -45,11 +45,11 @@ impl Change {
             Self::Write(position, bytes) => {
                 let end = position + bytes.len();
                 if content.len() < end {
-                    content.resize(end, 0);
+                    resize(content, end);
                 }
                 content[*position..end].copy_from_slice(bytes);
             }
-            Self::SetLen(len) => content.resize(*len, 0),
+            Self::SetLen(len) => resize(content, *len),
         }
     }
 }
@@ -99,4 +99,10 @@ impl Node {
 fn applied(mut content: Vec<u8>, change: &Change) -> Vec<u8> {
     change.apply(&mut content);
     content
+}
+
+/// Truncates, or extends with zeros. `Vec::resize` writes byte by byte in a debug build.
+fn resize(content: &mut Vec<u8>, len: usize) {
+    content.truncate(len);
+    content.extend_from_slice(&vec![0; len - content.len()]);
 }

@@ -144,6 +144,12 @@ impl CrossCheck {
         self.state.lock().peers.get(&node).is_some_and(|peer| peer.differs || peer.report.is_recovering)
     }
 
+    /// Returns the newest committed entry that a peer is known to have synced.
+    #[cfg(test)]
+    pub fn synced_by(&self, node: u64) -> Option<Id> {
+        self.state.lock().peers.get(&node)?.had
+    }
+
     /// Returns the time to use for decisions.
     pub fn now(&self) -> Now {
         self.local.get().map_or_else(super::clock::now, |local| local.sequencer.clock().now())

@@ -1,5 +1,6 @@
 //! Tests large batches that stay in the files of the Raft log, with a real log on the same faulty disk.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::repair::others;
@@ -34,10 +35,11 @@ fn attach(segments: &Segments, wal: &Wal) {
     segments.refer_to_log(crate::log::start::locate_in(wal, LOG_FILE_BYTES));
 }
 
-/// A large batch in which no two blocks are alike.
+/// A large batch in which no two blocks are alike. Each is built once, because that is slow in a debug build.
 fn large(number: u64) -> RecordBatch {
+    static BODIES: parking_lot::Mutex<BTreeMap<u64, Vec<u8>>> = parking_lot::Mutex::new(BTreeMap::new());
     let words = (0..BATCH_BYTES_MIN as u64 / 8 + number).flat_map(|word| (word << 16 | number | 1 << 63).to_le_bytes());
-    sample::batch((-1, -1), -1, 1, false, &words.collect::<Vec<u8>>())
+    sample::batch((-1, -1), -1, 1, false, BODIES.lock().entry(number).or_insert_with(|| words.collect()))
 }
 
 impl Node {

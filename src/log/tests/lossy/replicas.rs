@@ -4,8 +4,15 @@ use super::relay::Net;
 use super::rig::{Rig, until};
 use super::*;
 
-/// Long enough for a node to report what it has synced, and for an election.
-const A_WHILE: Duration = Duration::from_secs(4);
+/// Long enough for an election that must not happen.
+const ELECTION: Duration = Duration::from_secs(4);
+
+/// Waits until `witness` knows that `node` has synced all that the leader has applied.
+async fn until_witnessed(rig: &Rig, node: usize, witness: usize) {
+    let applied = rig.node(rig.leader().await).log.node.replica.log_hash().mark().map(|mark| mark.id);
+    let (id, check) = (rig.node(node).log.node.identity.node_id, rig.node(witness).log.node.peers.cross_check());
+    until("the witness has the node's report", || check.synced_by(id) >= applied).await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_restarts_from_an_older_copy_is_repaired() {
@@ -33,14 +40,14 @@ async fn a_node_that_lost_entries_does_not_elect_one_that_never_had_them() {
     let lagging = 3 - leader - reverted;
     rig.link(leader, lagging, Net::hold);
     rig.produce(b"acknowledged").await;
-    tokio::time::sleep(A_WHILE).await;
+    until_witnessed(&rig, reverted, lagging).await;
     rig.kill(reverted);
     rig.kill(leader);
     rig.disks[reverted] = copy;
     rig.start(reverted).await;
     let is_known = |at: usize| rig.node(at).log.replica_problems() == ["replica_lost_entries"];
     until("both know of the loss", || is_known(reverted) && is_known(lagging)).await;
-    tokio::time::sleep(A_WHILE).await;
+    tokio::time::sleep(ELECTION).await;
     assert_eq!(rig.serving(), None);
     rig.net.heal();
     rig.start(leader).await;
@@ -54,7 +61,8 @@ async fn the_one_intact_node_repairs_two_that_lost_entries() {
     let copies = [rig.copy(0).await, rig.copy(1).await];
     rig.produce(b"acknowledged").await;
     rig.verified().await;
-    tokio::time::sleep(A_WHILE).await;
+    until_witnessed(&rig, 0, 2).await;
+    until_witnessed(&rig, 1, 2).await;
     for (at, copy) in copies.into_iter().enumerate() {
         rig.kill(at);
         rig.disks[at] = copy;
