@@ -4,7 +4,8 @@
 #
 #   scripts/upgrade.sh [--from OLD] [--to NEW] [--keep]
 #
-#   --from   the build that runs first: a program, or a commit that is built (default: 11dadd3, the last release)
+#   --from   the build that runs first: a program, or a commit that is built (default: each release in
+#            scripts/releases.txt, one after the other)
 #   --to     the program that takes over (default: KATOMIC_BIN, or a release build of this tree)
 #
 # With two programs nothing is built. The feature level must stay as it is while a node is old, down, or holds it with
@@ -14,7 +15,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
-from=11dadd3 to=${KATOMIC_BIN:-} keep='' dir=''
+from='' to=${KATOMIC_BIN:-} keep='' dir=''
 while [ $# -gt 0 ]; do
   case $1 in
     --from) from=${2:?}; shift ;;
@@ -26,6 +27,14 @@ while [ $# -gt 0 ]; do
 done
 python=$(python_venv)
 to=$(KATOMIC_BIN=$to katomic_bin)
+if [ -z "$from" ]; then
+  mapfile -t releases <"$ROOT/scripts/releases.txt"
+  for release in "${releases[@]}"; do
+    echo "upgrade: from $release"
+    "$0" --from "$release" --to "$to" ${keep:+--keep}
+  done
+  exit
+fi
 if [ ! -x "$from" ]; then
   commit=$(git -C "$ROOT" rev-parse --verify "$from^{commit}") || die "$from is neither a program nor a commit"
   built=$COMPAT_CACHE/builds/$commit

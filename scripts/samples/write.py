@@ -218,7 +218,7 @@ def write_replicated(data: Path, _out: Path) -> None:
 def keep(data: Path, sample: Path) -> None:
     """Copies a data directory without its lock, and without the zeros ahead of the log's writer."""
     shutil.copytree(data, sample, ignore=shutil.ignore_patterns("*lock*", "*LOCK*", "*.spare", "*.tmp"))
-    for path in sample.glob("log/*.wal"):
+    for path in sample.rglob("*.wal"):
         content = path.read_bytes()
         path.write_bytes(content[: (len(content.rstrip(b"\0")) // BLOCK + 2) * BLOCK])
 

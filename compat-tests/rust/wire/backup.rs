@@ -3,6 +3,7 @@
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
 mod refusals;
+mod releases;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,10 @@
-//! Imports every public module and module-level item of release 11dadd3. This file stops compiling if one is lost.
+//! Imports every public module and module-level item of the releases. This file stops compiling if one is lost.
 //!
 //! Add the paths of each new release. Never remove or change a line.
 
 #![allow(unused_imports, reason = "the imports are the test")]
 
+// 11dadd3
 use katomic::admin::cluster::{
     NewNode as _, Target as _, add as _, begin_maintenance as _, end_maintenance as _, remove as _, status as _,
     transfer as _,
@@ -294,3 +295,161 @@ use katomic::wal::{
     Around as _, Done as _, Dump as _, DumpedFrame as _, Frame as _, OPAQUE_BYTES_MAX as _, PAYLOAD_BYTES_MAX as _,
     Recovered as _, StoredFrame as _, Wal as _, WalError as _, WalOptions as _, WalStats as _, dump as _,
 };
+
+// Added by 97f757c
+use katomic::admin::Modules as _;
+use katomic::admin::groups::GroupParams as _;
+use katomic::admin::loggers::LevelParams as _;
+use katomic::api::cluster::api_versions::{handle as _, unsupported as _};
+use katomic::api::cluster::log_dirs::handle as _;
+use katomic::api::cluster::metadata::handle as _;
+use katomic::api::cluster::quorum::{describe as _, elect as _};
+use katomic::api::cluster::view::{
+    Cluster as _, KnownTerm as _, PartitionRole as _, Standing as _, View as _, id as _, preferred_replica as _,
+};
+use katomic::api::cluster::voters::{add as _, remove as _};
+use katomic::api::configs::alter::{change as _, replace as _};
+use katomic::api::configs::list::list as _;
+use katomic::api::forward::proxy::{Link as _, leader as _, named_alone as _, names_nodes as _, pass_on as _};
+use katomic::api::forward::upstream::{RELAYED_TAG as _, Upstream as _, forward as _};
+use katomic::api::groups::admin::{delete as _, delete_offsets as _, describe as _, list as _};
+use katomic::api::groups::classic::{heartbeat as _, join as _, leave as _, sync as _};
+use katomic::api::groups::consumer::{describe as _, heartbeat as _};
+use katomic::api::groups::offsets::{commit as _, fetch as _};
+use katomic::api::schema::requests::{
+    ADD_OFFSETS_TO_TXN as _, ADD_PARTITIONS_TO_TXN as _, ADD_RAFT_VOTER as _, ALTER_CONFIGS as _,
+    ALTER_PARTITION_REASSIGNMENTS as _, API_VERSIONS as _, CONSUMER_GROUP_DESCRIBE as _, CONSUMER_GROUP_HEARTBEAT as _,
+    CREATE_ACLS as _, CREATE_PARTITIONS as _, CREATE_TOPICS as _, DELETE_ACLS as _, DELETE_GROUPS as _,
+    DELETE_RECORDS as _, DELETE_TOPICS as _, DESCRIBE_ACLS as _, DESCRIBE_CLUSTER as _, DESCRIBE_CONFIGS as _,
+    DESCRIBE_GROUPS as _, DESCRIBE_LOG_DIRS as _, DESCRIBE_PRODUCERS as _, DESCRIBE_QUORUM as _,
+    DESCRIBE_TOPIC_PARTITIONS as _, DESCRIBE_TRANSACTIONS as _, ELECT_LEADERS as _, END_TXN as _, FETCH as _,
+    FIND_COORDINATOR as _, HEARTBEAT as _, INCREMENTAL_ALTER_CONFIGS as _, INIT_PRODUCER_ID as _, JOIN_GROUP as _,
+    LEAVE_GROUP as _, LIST_CONFIG_RESOURCES as _, LIST_GROUPS as _, LIST_OFFSETS as _,
+    LIST_PARTITION_REASSIGNMENTS as _, LIST_TRANSACTIONS as _, METADATA as _, OFFSET_COMMIT as _, OFFSET_DELETE as _,
+    OFFSET_FETCH as _, OFFSET_FOR_LEADER_EPOCH as _, PRODUCE as _, REMOVE_RAFT_VOTER as _, SYNC_GROUP as _,
+    TXN_OFFSET_COMMIT as _,
+};
+use katomic::api::schema::{
+    Field as _, Kind as _, Misshapen as _, Schema as _, SchemaError as _, Shape as _, all as _, between as _,
+    check_header as _, since as _, until as _,
+};
+use katomic::api::shape::requests::{
+    ADD_OFFSETS_TO_TXN as _, ADD_PARTITIONS_TO_TXN as _, ADD_RAFT_VOTER as _, ALTER_CONFIGS as _,
+    ALTER_PARTITION_REASSIGNMENTS as _, API_VERSIONS as _, CONSUMER_GROUP_DESCRIBE as _, CONSUMER_GROUP_HEARTBEAT as _,
+    CREATE_ACLS as _, CREATE_PARTITIONS as _, CREATE_TOPICS as _, DELETE_ACLS as _, DELETE_GROUPS as _,
+    DELETE_RECORDS as _, DELETE_TOPICS as _, DESCRIBE_ACLS as _, DESCRIBE_CLUSTER as _, DESCRIBE_CONFIGS as _,
+    DESCRIBE_GROUPS as _, DESCRIBE_LOG_DIRS as _, DESCRIBE_PRODUCERS as _, DESCRIBE_QUORUM as _,
+    DESCRIBE_TOPIC_PARTITIONS as _, DESCRIBE_TRANSACTIONS as _, ELECT_LEADERS as _, END_TXN as _, FETCH as _,
+    FIND_COORDINATOR as _, HEARTBEAT as _, INCREMENTAL_ALTER_CONFIGS as _, INIT_PRODUCER_ID as _, JOIN_GROUP as _,
+    LEAVE_GROUP as _, LIST_CONFIG_RESOURCES as _, LIST_GROUPS as _, LIST_OFFSETS as _,
+    LIST_PARTITION_REASSIGNMENTS as _, LIST_TRANSACTIONS as _, METADATA as _, OFFSET_COMMIT as _, OFFSET_DELETE as _,
+    OFFSET_FETCH as _, OFFSET_FOR_LEADER_EPOCH as _, PRODUCE as _, REMOVE_RAFT_VOTER as _, SYNC_GROUP as _,
+    TXN_OFFSET_COMMIT as _,
+};
+use katomic::api::shape::{Schema as _, SchemaError as _};
+use katomic::api::spans::{answered as _, errors_noted as _, follow as _};
+use katomic::api::topics::create_partitions::handle as _;
+use katomic::api::topics::delete_records::handle as _;
+use katomic::api::topics::describe::handle as _;
+use katomic::api::topics::list_offsets::{handle as _, handle_leader_epoch as _};
+use katomic::api::topics::reassignments::{alter as _, list as _};
+use katomic::api::transactions::describe::{describe as _, list as _, producers as _};
+use katomic::api::view::PartitionRole as _;
+use katomic::config::settings::Changes as _;
+use katomic::leader::cleanup::retention_window::{
+    FactsAt as _, Found as _, Only as _, Window as _, each as _, each_unstarted as _,
+};
+use katomic::leader::groups::consumer::heartbeat::ConsumerGroupStatus as _;
+use katomic::leader::inspect::TransactionStatus as _;
+use katomic::leader::request::ConsumerGroupStatus as _;
+use katomic::leader::transactions::describe::{
+    DescribedTransaction as _, ListedTransactions as _, Standing as _, TransactionStatus as _,
+};
+use katomic::leader::{RetentionLimits as _, StagingSettings as _};
+use katomic::log::checkpoint::catch_up::{
+    ASK_EVERY as _, CatchUp as _, CatchUpProgress as _, Offered as _, offer as _, piece as _,
+};
+use katomic::log::checkpoint::purge::{Needs as _, purge_upto as _};
+use katomic::log::checkpoint::recovery::{ReplayProgress as _, load as _, replay as _};
+use katomic::log::checkpoint::scheduler::{CheckpointScheduler as _, CheckpointTimes as _, Keeper as _};
+use katomic::log::checkpoint::throttle::{
+    Felt as _, Giver as _, Pace as _, RateController as _, Throttle as _, Window as _, WriteLatency as _,
+};
+use katomic::log::checkpoint::{Builder as _, CheckpointError as _, Checkpoints as _, Cut as _, Written as _};
+use katomic::log::cleanup::retention::{partitions_where as _, run as _};
+use katomic::log::cluster::address_change as _;
+use katomic::log::cluster::bootstrap::{Seeker as _, invite as _};
+use katomic::log::cluster::identity::{Identity as _, IdentityError as _, Role as _, draw as _};
+use katomic::log::cluster::leader_transfer::{Transfer as _, TransferError as _};
+use katomic::log::cluster::listeners::{Listeners as _, pack as _, unpack as _};
+use katomic::log::cluster::maintenance::{Maintenance as _, stand as _};
+use katomic::log::cluster::membership::{Change as _, Changed as _, Membership as _, MembershipError as _};
+use katomic::log::cluster::overview::{MemberView as _, Overview as _, members as _};
+use katomic::log::fatal::AbortOnPanic as _;
+use katomic::log::house::CheckpointScheduler as _;
+use katomic::log::in_flight::{ProposalResult as _, WriteLatency as _};
+use katomic::log::lease::acks::{LeaseClient as _, LeaseNetwork as _, Witness as _, Witnessed as _};
+use katomic::log::lease::witness::{LeaseClient as _, LeaseNetwork as _};
+use katomic::log::meters::LogMetrics as _;
+use katomic::log::metrics::{LogMetrics as _, Meters as _};
+use katomic::log::options::{Forming as _, Transport as _};
+use katomic::log::pace::{RateController as _, Throttle as _, WriteLatency as _};
+use katomic::log::peers::addresses::{AddressOverrides as _, Book as _};
+use katomic::log::peers::book::AddressOverrides as _;
+use katomic::log::peers::message::{ClusterStatus as _, Invitation as _, PeerRequest as _};
+use katomic::log::peers::payloads::{Change as _, Changed as _, Id as _, MemberView as _, Offered as _, Overview as _};
+use katomic::log::raft::entry_cache::{EntryCache as _, Tail as _, next as _};
+use katomic::log::raft::lease::acks::{LeaseClient as _, LeaseNetwork as _, Witness as _, Witnessed as _};
+use katomic::log::raft::lease::witness::{LeaseClient as _, LeaseNetwork as _, Witness as _, Witnessed as _};
+use katomic::log::raft::lease::{LEASE_MS as _, LOST_MS as _, Lease as _, PROMISE_MS as _, Sent as _};
+use katomic::log::raft::log_store::{LogStore as _, Stored as _};
+use katomic::log::raft::replica::{Item as _, Replica as _};
+use katomic::log::raft::state_machine::{Item as _, Replica as _, StateMachine as _, Wake as _};
+use katomic::log::raft::types::{
+    Completer as _, LogId as _, Membership as _, OnComplete as _, Proposal as _, RaftEntry as _, RaftMetrics as _,
+    StoredMembership as _, TypeConfig as _, Vote as _, WriteResult as _, decode as _, decode_log_id as _,
+    decode_membership as _, decode_vote as _, encode as _, encode_log_id as _, encode_membership as _,
+    encode_vote as _, index_and_term as _, log_id as _, members_of as _, membership_of as _,
+};
+use katomic::log::sequencer::in_flight::{
+    Completion as _, Completions as _, Fate as _, InFlight as _, ProposalResult as _, Share as _, WriteLatency as _,
+};
+use katomic::log::snapshot::catch_up::{
+    ASK_EVERY as _, CatchUp as _, CatchUpProgress as _, Offered as _, offer as _, piece as _,
+};
+use katomic::log::snapshot::purge::{Needs as _, purge_upto as _};
+use katomic::log::snapshot::recovery::{ReplayProgress as _, load as _, replay as _};
+use katomic::log::snapshot::scheduler::{CheckpointScheduler as _, CheckpointTimes as _, Keeper as _};
+use katomic::log::snapshot::throttle::{
+    Felt as _, Giver as _, Pace as _, RateController as _, Throttle as _, Window as _, WriteLatency as _,
+};
+use katomic::log::tail::EntryCache as _;
+use katomic::log::{Archiving as _, RaftTiming as _};
+use katomic::read::sessions::{PartitionSummary as _, SessionRequest as _};
+use katomic::segments::PieceRequest as _;
+use katomic::state::archive::{
+    Archive as _, ArchiveChange as _, ArchiveEffect as _, BackupProgress as _, BundleId as _, Row as _, Tenure as _,
+};
+use katomic::state::command::{
+    FeatureLevel as _, GroupChange as _, MemberOffsets as _, StageEffects as _, StagingMember as _, StampedStep as _,
+    chunks_crc as _,
+};
+use katomic::state::groups::{
+    ClassicHeader as _, ClassicMember as _, ConsumerMember as _, GroupAction as _, GroupChange as _, GroupHeader as _,
+    GroupMember as _, MemberChange as _, MemberState as _, Opaque as _,
+};
+use katomic::state::security::{
+    Acls as _, Entity as _, ITEMS_MAX as _, NAME_BYTES_MAX as _, Name as _, QuotaChange as _, QuotaKind as _,
+    Quotas as _, Security as _, SecurityChange as _, User as _, UserChange as _, Who as _,
+};
+use katomic::state::transactions::Handed as _;
+use katomic::traces::{RequestTrace as _, TraceAttributes as _};
+use katomic::types::acl::{
+    ANONYMOUS as _, ANY_USER as _, Acl as _, CLUSTER as _, Operation as _, Pattern as _, PatternType as _,
+    Permission as _, Policy as _, ResourceType as _, Rule as _, ScramHash as _, USER_PREFIX as _, WILDCARD as _,
+    network as _,
+};
+use katomic::types::codec::CodecChoice as _;
+use katomic::types::credential::{Credential as _, ITERATIONS as _};
+use katomic::types::records::{Filtered as _, KeysFault as _};
+use katomic::types::settings::TopicDefaults as _;

@@ -13,7 +13,7 @@ use crate::log::peers::message::{self, Answer, Class, Hello, PeerRequest};
 use crate::state::command::{Command, FeatureLevel};
 use crate::types::{RecordBatch, records};
 
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples/11dadd3");
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples");
 /// The keys of topic `events` in every sample.
 const HISTORY: [&str; 5] = ["plain-0", "plain-1", "large-0", "large-1", "large-2"];
 
@@ -126,7 +126,7 @@ impl TestNode {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
-    let disk = disk_with("log-only");
+    let disk = disk_with("11dadd3/log-only");
     let node = start_sample(&disk, FeatureLevel::LATEST).await;
     assert!(matches!(&node.log.node.identity.role, Role::Founder(members) if members.keys().eq(&[1, 2])));
     assert_eq!(node.log.status().members.len(), 1);
@@ -154,7 +154,7 @@ async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checkpoint_with_the_chunks_of_an_open_transaction_is_opened() {
-    let disk = disk_with("checkpoint");
+    let disk = disk_with("11dadd3/checkpoint");
     assert_eq!(checkpoint_formats(&disk), (3, 4));
     let node = start_sample(&disk, FeatureLevel::LATEST).await;
     assert!(!node.commits("lost").await, "its last record was in the old leader's memory");
@@ -166,7 +166,7 @@ async fn a_checkpoint_with_the_chunks_of_an_open_transaction_is_opened() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_replicated_transactions_commit_at_either_level_and_after_another_restart() {
     for (level, restarts) in [(FeatureLevel::INITIAL, 1), (FeatureLevel::LATEST, 0), (FeatureLevel::LATEST, 1)] {
-        let disk = disk_with("replicated");
+        let disk = disk_with("11dadd3/replicated");
         assert_eq!(checkpoint_formats(&disk), (4, 5));
         for _ in 0..restarts {
             start_sample(&disk, level).await.stop().await;
@@ -203,26 +203,45 @@ struct Decoded {
     requests: Vec<PeerRequest>,
     answers: Vec<Answer>,
     entries: Vec<RaftEntry>,
+    /// Those of the hellos and the welcome.
+    capabilities: Vec<Capabilities>,
 }
 
 impl Decoded {
+    /// Decodes the frames of a release, and checks that this build encodes them to the same bytes.
+    async fn of(release: &str) -> Self {
+        let recorded = std::fs::read(Path::new(SAMPLES).join(release).join("peer-frames.bin")).unwrap();
+        let (mut reader, mut decoded, mut written) = (FrameReader::new(&recorded[..]), Self::default(), Vec::new());
+        while let Some(frame) = reader.next().await.unwrap() {
+            frame::write(&mut written, frame.kind, frame.id, &decoded.add(&frame)).await.unwrap();
+        }
+        assert_eq!(written, recorded);
+        decoded
+    }
+
+    fn add_capabilities(&mut self, bytes: &[u8]) -> Option<Bytes> {
+        let capabilities = Capabilities::decode(bytes).unwrap();
+        self.capabilities.push(capabilities);
+        (capabilities != Capabilities::VERSION_2).then(|| capabilities.encode())
+    }
+
     /// Decodes a frame, and returns its body as this build encodes it.
     fn add(&mut self, frame: &Frame) -> Vec<Bytes> {
         fn small<M: serde::Serialize + serde::de::DeserializeOwned>(body: Bytes, all: &mut Vec<M>) -> Vec<Bytes> {
             let (decoded, attached) = message::decode::<M>(body).unwrap();
-            assert!(attached.is_empty());
             all.push(decoded);
-            message::encode(&all[all.len() - 1], None)
+            message::encode(&all[all.len() - 1], Some(attached))
         }
         let body = frame.body.clone();
         match frame.kind {
-            message::HELLO => small(body, &mut self.hellos),
+            message::HELLO => {
+                let (hello, attached) = message::decode::<Hello>(body).unwrap();
+                self.hellos.push(hello.clone());
+                message::encode(&hello, self.add_capabilities(&attached))
+            }
             message::ASK => small(body, &mut self.requests),
             message::ANSWER => small(body, &mut self.answers),
-            message::WELCOME => {
-                assert_eq!(Capabilities::decode(&body).unwrap(), Capabilities::VERSION_2);
-                Vec::new()
-            }
+            message::WELCOME => self.add_capabilities(&body).into_iter().collect(),
             message::APPEND => {
                 let (request, in_sync) = message::decode_append(body).unwrap();
                 self.entries.extend(request.entries.iter().cloned());
@@ -236,13 +255,8 @@ impl Decoded {
 
 #[tokio::test]
 async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
-    let recorded = std::fs::read(Path::new(SAMPLES).join("peer-frames.bin")).unwrap();
-    let (mut reader, mut decoded, mut written) = (FrameReader::new(&recorded[..]), Decoded::default(), Vec::new());
-    while let Some(frame) = reader.next().await.unwrap() {
-        frame::write(&mut written, frame.kind, frame.id, &decoded.add(&frame)).await.unwrap();
-    }
-    assert_eq!(written, recorded);
-    let Decoded { hellos, requests, answers, entries } = decoded;
+    let Decoded { hellos, requests, answers, entries, capabilities } = Decoded::of("11dadd3").await;
+    assert_eq!(capabilities, [Capabilities::VERSION_2; 5]);
     let classes: Vec<_> = hellos.iter().map(|hello| hello.class).collect();
     assert_eq!(classes, [Class::Append, Class::Heartbeat, Class::Control, Class::Control]);
     for hello in &hellos {
@@ -267,4 +281,23 @@ async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
     assert_eq!(produced.map(|batch| batch.view().record_count()).collect::<Vec<_>>(), [1]);
+}
+
+#[tokio::test]
+async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
+    let Decoded { hellos, requests, answers, entries, capabilities } = Decoded::of("97f757c").await;
+    assert!(capabilities.iter().all(|peer| (peer.version_max, peer.supported) == (3, FeatureLevel::RESTARTS)));
+    for (hello, caller) in hellos.iter().zip(capabilities) {
+        assert_eq!(Capabilities::WITHOUT_LOG.accept(hello, caller).unwrap().version, 3);
+    }
+    assert!(requests.iter().any(|request| matches!(request, PeerRequest::CrossCheck(_))), "{requests:?}");
+    assert!(answers.iter().any(|answer| matches!(answer, Answer::CrossChecked { .. })), "{answers:?}");
+    assert!(!hellos.is_empty() && !entries.is_empty());
+}
+
+/// `compat-tests/rust/wire/backup/releases.rs` checks their content.
+#[test]
+fn the_samples_of_feature_level_1_cover_its_checkpoint_formats() {
+    let formats = |name| checkpoint_formats(&disk_with(&format!("97f757c/{name}")));
+    assert_eq!(["groups", "secured", "backed-up"].map(formats), [(3, 6), (3, 7), (5, 8)]);
 }
