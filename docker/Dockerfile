@@ -10,7 +10,8 @@
 # Each platform compiles for itself: give buildx a builder of either kind, since emulation takes hours.
 
 # Where the files come from: the stage below, or an image that has them in /image (docker/test.sh).
-ARG FILES=build
+# The default stands at FROM, because buildah 1.28 skips a stage that only the default of an ARG names.
+ARG FILES
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
@@ -19,7 +20,7 @@ RUN docker/image.sh /image
 # The authorities that an S3 server's certificate is checked against.
 RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt
 
-FROM ${FILES} AS files
+FROM ${FILES:-build} AS files
 
 FROM debian:bookworm-slim AS redpanda
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl && rm -rf /var/lib/apt/lists/*
@@ -34,7 +35,7 @@ CMD ["redpanda", "start"]
 
 FROM scratch
 COPY --from=files /image/ /
-# As in Redpanda's image, whose volumes it can take over.
+# The user of Redpanda's image, so that a set-up's mounts keep their owner.
 USER 101:101
 # Topics are created on first use, and who is told nothing else is told 127.0.0.1, where the ports are published. fsync is on.
 ENV KATOMIC_MODE=dev-container \

@@ -109,6 +109,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/katomic}
+            # `katomic backup verify` restores into it.
+            - {name: scratch, mountPath: /tmp}
+      volumes:
+        - {name: scratch, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Builds the static binary of the images and the release archives, and prints its path.
+# usage: docker/static.sh [x86_64 | aarch64]    by default for this machine
+set -euo pipefail
+cd "$(dirname "$0")/.."
+arch=${1:-$(uname -m)}
+out=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+built=$out/release/katomic cross=()
+if [ "$arch" != "$(uname -m)" ]; then
+  target=$arch-unknown-linux-gnu
+  built=$out/$target/release/katomic cross=(--target "$target" --config "target.$target.linker='$arch-linux-gnu-gcc'")
+fi
+# Static with glibc, whose resolver reads /etc/hosts and asks DNS without any other file. Only the link needs the flag,
+# so the library and the dependencies are those of the ordinary release build.
+cargo rustc --locked --release --bin katomic "${cross[@]}" -- -C target-feature=+crt-static >&2
+install -D "$built" "$out/static/$arch/katomic"
+echo "$out/static/$arch/katomic"

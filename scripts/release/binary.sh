@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Checks a release binary: its size, the symbols that a backtrace needs, and the README's example.
+# usage: scripts/release/binary.sh PROGRAM [EMULATOR]
+set -euo pipefail
+. "$(dirname "$0")/../../compat-tests/lib.sh"
+[ -x "${1:-}" ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+need readelf "apt-get install binutils"
+program=$(realpath "$1")
+bytes=$(stat -c %s "$program")
+[ "$bytes" -le 50000000 ] || die "$program has $bytes bytes, more than 50 MB"
+grep -q 'FUNC.*katomic.*server' <(readelf --wide --symbols "$program") || die "$program has no names of functions"
+echo "$("${@:2}" "$program" --version): $bytes bytes"
+"$ROOT/scripts/release/example.sh" "${@:2}" "$program" serve
