@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import clients
 import servers
+import warmup
 from rounds import Results, Row, Side
 from servers import Katomic, Server, Setup
 
@@ -37,9 +38,12 @@ class Form:
     groups: int = 1_000
     baseline: str = ""
     keep: bool = False
+    # The windows of Kafka's warm-up: for its first transactions on three nodes, and for each further workload.
+    first_window: float = 120
+    window: float = 5
 
 
-QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50)
+QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50, window=0)
 
 
 class Stage:
@@ -57,6 +61,8 @@ class Stage:
 
     def measure(self, name: str, sides: dict[str, Side], more_warmup: float = 0) -> None:
         form = self.form
+        if "kafka" in sides:
+            self.warm_kafka(name, sides["kafka"], form.window)
         self.results.measure(f"{self.nodes}-{name}", sides, form.rounds, form.warmup + more_warmup, form.duration)
 
     def compare(self, name: str, workload: str, among: dict[str, Server], more_warmup: float = 0) -> None:
@@ -65,6 +71,10 @@ class Stage:
     def note(self, name: str, sides: dict[str, dict[str, float]]) -> None:
         """Stores a single reading."""
         self.results.put(f"{self.nodes}-{name}", Row([sides]))
+
+    def warm_kafka(self, name: str, side: Side, window: float) -> None:
+        if self.form.window:
+            warmup.warm(self.results, name, side, window)
 
     def warm_up(self, label: str, server: Server, workloads: Sequence[str], seconds: float) -> None:
         self.results.say(f"warming up {label} for {seconds:.0f} s")
@@ -85,13 +95,16 @@ def against_kafka(stage: Stage, variant: str) -> None:
     workloads = ["txn --producers 10", worker("txn", 1000), "produce --size 100B", "txn"]
     stage.warm_up("the driver", ours, workloads, form.jvm_warmup / 3)
     stage.warm_up("Kafka", kafka, workloads, form.jvm_warmup)
+    # One JVM has the cores to itself, and compiles sooner.
+    stage.warm_kafka("transactions", stage.side(kafka, workloads[0]), form.first_window / (1 if nodes == 3 else 6))
     stage.compare(f"{variant}-txn-1", "txn", pair)
     stage.compare(f"{variant}-txn-10", "txn --producers 10", pair)
     if variant != ("tuned" if nodes == 3 else "plain"):
         return stage.compare(f"{variant}-worker-5000", worker("outbox", 5000), pair)
     if nodes == 3:
         stage.compare(f"{variant}-txn-100", "txn --producers 100", pair, more_warmup=2)
-    for rate in RATES[nodes]:
+    # The highest rate comes first, because it warms Kafka the most.
+    for rate in reversed(RATES[nodes]):
         sides = {"ordered": stage.side(ours, worker("outbox", rate)), "txn": stage.side(ours, worker("txn", rate))}
         sides["kafka"] = stage.side(kafka, worker("txn" if nodes == 3 else "outbox", rate))
         stage.measure(f"worker-{rate}", sides)
