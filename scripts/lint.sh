@@ -1,18 +1,25 @@
 #!/usr/bin/env bash
 # Lints what scripts/check.sh does not: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go, and
 # rustfmt and clippy for the crate in scripts/bench/floor. Never writes to the tree.
-# usage: scripts/lint.sh
+# usage: scripts/lint.sh [--floor | --no-floor]    only, or without, the floor's Clippy run, which needs its own build
 #
 # It checks every file that git does not ignore, except those in scripts/lint/exempt.txt. mypy leaves out tests
 # (test_*.py, conftest.py). The last line is `lint: PASS ...` or `lint: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
-[ $# = 0 ] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
+case $* in '' | --floor | --no-floor) ;; *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;; esac
 cd "$ROOT"
 CONFIG=$ROOT/scripts/lint
 VENV=$COMPAT_CACHE/lint-venv
 
 need cargo "your Rust toolchain (rustup), 1.95 or later"
+floor=scripts/bench/floor/Cargo.toml
+lint_floor() { cargo clippy --quiet --locked --manifest-path "$floor" --target-dir "$COMPAT_CACHE/lint-floor" -- -D warnings; }
+if [ "$*" = --floor ]; then
+  lint_floor || { echo "lint: FAIL [clippy of the floor]"; exit 1; }
+  echo "lint: PASS the floor"
+  exit
+fi
 need git "apt-get install git"
 need shellcheck "apt-get install shellcheck"
 need python3 "apt-get install python3 python3-venv"
@@ -51,10 +58,8 @@ for folder in "${!go_packages[@]}"; do
   need go "your Go toolchain, 1.26 or later"
   (cd "$folder" && go vet -mod=readonly .) || failed+=("go vet in $folder")
 done
-floor=scripts/bench/floor/Cargo.toml
 cargo fmt --check --manifest-path "$floor" || failed+=("rustfmt of the floor")
-cargo clippy --quiet --locked --manifest-path "$floor" --target-dir "$COMPAT_CACHE/lint-floor" -- -D warnings ||
-  failed+=("clippy of the floor")
+[ "$*" = --no-floor ] || lint_floor || failed+=("clippy of the floor")
 
 if [ ${#failed[@]} -gt 0 ]; then
   echo "lint: FAIL$(printf ' [%s]' "${failed[@]}")"

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs the simulator: real nodes in virtual time (docs/testing.md).
 #
-#   scripts/sim.sh                            the scenarios and 200 seeds, as CI does
+#   scripts/sim.sh                            the scenarios and 200 seeds
+#   scripts/sim.sh --short                    the scenarios and 50 seeds, on the dependencies of the debug build
 #   scripts/sim.sh COUNT [FROM]               COUNT seeds, from seed FROM (default 0), on all cores
 #   scripts/sim.sh --seed N                   replays one seed, and prints all that happens
 #   scripts/sim.sh --mutants [NAME...]        checks that the bugs of scripts/sim/mutants.patch are found
@@ -31,7 +32,7 @@ finds() {
   return 1
 }
 
-# Tries each mutant on the scenarios of leader changes, then on the seeds that CI runs.
+# Tries each mutant on the scenarios of leader changes, then on the first 200 seeds.
 mutants() {
   local program names=("$@") name seed reason missed=0
   program=$(build_mutants)
@@ -57,6 +58,8 @@ mutants() {
 sim=(cargo test --locked --profile sim --features simulation --test sim --)
 case ${1:-} in
   '') "${sim[@]}" ;;
+  --short) SIM_COUNT=50 cargo test --locked --features simulation --test sim \
+    --config profile.dev.package.katomic.opt-level=1 --config profile.dev.package.katomic.codegen-units=16 ;;
   --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
   --mutants) shift; mutants "$@" ;;
   --real) SIM_COUNT=${2:-100} SIM_FROM=${3:-0} SIM_JOBS=${SIM_JOBS:-6} cargo test --locked --lib lossy::many_seeds -- --ignored ;;

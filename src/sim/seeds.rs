@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::mutants::{ALL, Mutant};
 use super::run::{Summary, has_store, run};
 
-/// Seeds that run in CI.
+/// Seeds that run by default.
 const SEEDS: u64 = 200;
 /// Lines of a failed run that are shown.
 const LINES_MAX: usize = 200;
@@ -66,8 +66,8 @@ fn must_hold(seeds: Range<u64>) -> Vec<Summary> {
 
 #[test]
 fn seeds_hold_and_enough_happens_in_them() {
-    let summaries = must_hold(0..SEEDS);
-    let mean = |count: fn(&Summary) -> u64| summaries.iter().map(count).sum::<u64>() as f64 / SEEDS as f64;
+    let summaries = must_hold(0..number("SIM_COUNT", SEEDS));
+    let mean = |count: fn(&Summary) -> u64| summaries.iter().map(count).sum::<u64>() as f64 / summaries.len() as f64;
     for (what, mean, least) in [
         ("committed transactions", mean(|run| run.counts.committed), 50.0),
         ("aborted transactions", mean(|run| run.counts.nothing), 10.0),
