@@ -23,6 +23,7 @@ mod deletion;
 mod eviction;
 mod idle;
 mod reads;
+mod turned_off;
 mod uploads;
 
 /// The size of a record. Four fill a segment, and that fills two blocks of a bundle.

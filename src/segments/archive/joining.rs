@@ -1,4 +1,6 @@
 //! Decides which archived segments a node fetches with a checkpoint. It leaves those of tiered topics in the store.
+//!
+//! The backup goes on archiving a topic after its tiering was turned off. Those segments belong on every disk.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,13 +42,17 @@ impl Segments {
         };
         for topic in &mut manifest.topics {
             let may_skip = access.is_ok() && machine.archive().is_evictable(topic.id);
+            let tiering = machine.topics().get(topic.id).map(|found| found.tiering());
+            let is_tiered = tiering.is_some_and(|tiering| tiering.is_on && !tiering.is_copy_disabled);
             for entry in &mut topic.partitions {
-                let own = self.local_segments(TopicPartition { topic: topic.id, partition: entry.partition });
+                let of = TopicPartition { topic: topic.id, partition: entry.partition };
+                let (own, partition) = (self.local_segments(of), self.shared.table.read().get(&of).cloned());
+                let is_evicted = |base| partition.as_ref().is_some_and(|partition| partition.evicted(base).is_some());
                 for segment in &entry.segments {
                     let Some(archived) = entry.archived.get_mut(&segment.base) else { continue };
                     if own.get(&segment.base) == Some(segment) {
                         archived.is_local = true;
-                    } else if may_skip {
+                    } else if may_skip && (is_tiered || is_evicted(segment.base)) {
                         archived.is_local = false;
                     } else if let (false, Err(why)) = (archived.is_local, &access) {
                         let topic = &topic.name;
