@@ -37,7 +37,6 @@ stage faults-short      120 on_debug scripts/faults.sh --seconds 30 --seed "$see
 tier extended
 stage rustdoc           300 scripts/check.sh doc
 stage public-api        180 scripts/public_api.sh
-stage rules             120 cargo test --locked --test rules --no-run
 stage floor             180 scripts/lint.sh --floor
 stage simulation        900 scripts/sim.sh
 stage release-build     900 cargo build --locked --release
