@@ -2,7 +2,7 @@
 # Runs the simulator: real nodes in virtual time (docs/testing.md).
 #
 #   scripts/sim.sh                            the scenarios and 200 seeds
-#   scripts/sim.sh --short                    the scenarios and 50 seeds, on the dependencies of the debug build
+#   scripts/sim.sh --short [COUNT]            the scenarios and 50 or COUNT seeds, on the dependencies of the debug build
 #   scripts/sim.sh COUNT [FROM]               COUNT seeds, from seed FROM (default 0), on all cores
 #   scripts/sim.sh --seed N                   replays one seed, and prints all that happens
 #   scripts/sim.sh --mutants [NAME...]        checks that the bugs of scripts/sim/mutants.patch are found
@@ -58,7 +58,7 @@ mutants() {
 sim=(cargo test --locked --profile sim --features simulation --test sim --)
 case ${1:-} in
   '') "${sim[@]}" ;;
-  --short) SIM_COUNT=50 cargo test --locked --features simulation --test sim \
+  --short) SIM_COUNT=${2:-50} cargo test --locked --features simulation --test sim \
     --config profile.dev.package.katomic.opt-level=1 --config profile.dev.package.katomic.codegen-units=16 ;;
   --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
   --mutants) shift; mutants "$@" ;;

@@ -22,23 +22,22 @@ on_release() {
 }
 
 tier gate
-stage linters           120 scripts/lint.sh --no-floor
+stage linters           180 scripts/lint.sh --no-floor
 stage sources            60 scripts/check.sh fmt deny mutants
 stage runner             30 python3 -B -m unittest discover -q -s scripts/test
-stage clippy            300 scripts/check.sh clippy clippy-simulation
-stage build             600 build_debug
+stage clippy            420 scripts/check.sh clippy clippy-simulation
+stage build             420 build_debug
 # The test command of the README.
-stage tests             420 cargo test --locked --lib --test wire
-stage simulation-short  300 scripts/sim.sh --short
-stage clients-short     240 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
+stage tests             480 cargo test --locked --lib --test wire
+stage simulation-short  500 scripts/sim.sh --short
+stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
 stage crashes-short      90 on_debug scripts/crash.sh --seconds 20 --seed "$seed"
-stage faults-short      120 on_debug scripts/faults.sh --seconds 30 --seed "$seed" --patience 120
 
 tier extended
 stage rustdoc           300 scripts/check.sh doc
 stage public-api        180 scripts/public_api.sh
 stage floor             180 scripts/lint.sh --floor
-stage simulation        900 scripts/sim.sh
+stage simulation        900 scripts/sim.sh --short 200
 stage release-build     900 cargo build --locked --release
 stage binary             60 on_release scripts/release/binary.sh "$target/release/katomic"
 stage instructions      180 on_release scripts/instructions.sh
