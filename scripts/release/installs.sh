@@ -14,7 +14,7 @@ CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-installs.XXXXXX")
 # Cargo would take the package's build for that of the checkout.
-trap 'rm -rf "$dir"; cargo clean -q --profile "$profile" --package katomic --manifest-path "$ROOT/Cargo.toml"' EXIT
+trap 'cd "$ROOT"; rm -rf "$dir"; cargo clean -q --profile "$profile" --package katomic' EXIT
 
 # check_install ROOT SOURCE...
 check_install() {
