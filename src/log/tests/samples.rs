@@ -205,6 +205,8 @@ struct Decoded {
     entries: Vec<RaftEntry>,
     /// Those of the hellos and the welcome.
     capabilities: Vec<Capabilities>,
+    /// The bytes behind the requests and answers.
+    attached_bytes: usize,
 }
 
 impl Decoded {
@@ -227,9 +229,13 @@ impl Decoded {
 
     /// Decodes a frame, and returns its body as this build encodes it.
     fn add(&mut self, frame: &Frame) -> Vec<Bytes> {
-        fn small<M: serde::Serialize + serde::de::DeserializeOwned>(body: Bytes, all: &mut Vec<M>) -> Vec<Bytes> {
+        fn small<M>(body: Bytes, all: &mut Vec<M>, attached_bytes: &mut usize) -> Vec<Bytes>
+        where
+            M: serde::Serialize + serde::de::DeserializeOwned,
+        {
             let (decoded, attached) = message::decode::<M>(body).unwrap();
             all.push(decoded);
+            *attached_bytes += attached.len();
             message::encode(&all[all.len() - 1], Some(attached))
         }
         let body = frame.body.clone();
@@ -239,8 +245,8 @@ impl Decoded {
                 self.hellos.push(hello.clone());
                 message::encode(&hello, self.add_capabilities(&attached))
             }
-            message::ASK => small(body, &mut self.requests),
-            message::ANSWER => small(body, &mut self.answers),
+            message::ASK => small(body, &mut self.requests, &mut self.attached_bytes),
+            message::ANSWER => small(body, &mut self.answers, &mut self.attached_bytes),
             message::WELCOME => self.add_capabilities(&body).into_iter().collect(),
             message::APPEND => {
                 let (request, in_sync) = message::decode_append(body).unwrap();
@@ -255,7 +261,8 @@ impl Decoded {
 
 #[tokio::test]
 async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
-    let Decoded { hellos, requests, answers, entries, capabilities } = Decoded::of("11dadd3").await;
+    let Decoded { hellos, requests, answers, entries, capabilities, attached_bytes } = Decoded::of("11dadd3").await;
+    assert_eq!(attached_bytes, 0);
     assert_eq!(capabilities, [Capabilities::VERSION_2; 5]);
     let classes: Vec<_> = hellos.iter().map(|hello| hello.class).collect();
     assert_eq!(classes, [Class::Append, Class::Heartbeat, Class::Control, Class::Control]);
@@ -285,7 +292,7 @@ async fn frames_of_peer_protocol_2_are_decoded_and_encoded_to_the_same_bytes() {
 
 #[tokio::test]
 async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
-    let Decoded { hellos, requests, answers, entries, capabilities } = Decoded::of("97f757c").await;
+    let Decoded { hellos, requests, answers, entries, capabilities, .. } = Decoded::of("97f757c").await;
     assert!(capabilities.iter().all(|peer| (peer.version_max, peer.supported) == (3, FeatureLevel::RESTARTS)));
     for (hello, caller) in hellos.iter().zip(capabilities) {
         assert_eq!(Capabilities::WITHOUT_LOG.accept(hello, caller).unwrap().version, 3);
