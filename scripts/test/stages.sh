@@ -32,6 +32,7 @@ stage tests             480 cargo test --locked --lib --test wire
 stage simulation-short  500 scripts/sim.sh --short
 stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
 stage crashes-short      90 on_debug scripts/crash.sh --seconds 20 --seed "$seed"
+stage faults-short      120 on_debug scripts/faults.sh --seconds 30 --seed "$seed" --patience 120
 
 tier extended
 stage rustdoc           300 scripts/check.sh doc
