@@ -342,7 +342,8 @@ impl Writer {
     fn drop_below(&mut self, partition: &Arc<Partition>, index: LogIndex, start: i64) {
         self.bounds.get_mut(&partition.id).expect("trims come between create and delete").0 = start;
         let mut list = partition.files.lock();
-        while let Some(segment) = list.live().first().filter(|segment| segment.next <= start) {
+        // An empty segment at the log start stays. Its successor would get its file name, and be removed with it.
+        while let Some(segment) = list.live().first().filter(|segment| segment.base < start && segment.next <= start) {
             self.dirty.remove(&(partition.id, segment.base));
             self.removals.note(&self.shared, index, Gone::Segment(partition.clone(), segment.base));
             list.dropped += 1;
