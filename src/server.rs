@@ -11,6 +11,7 @@
 
 mod forming;
 mod options;
+pub(crate) mod protections;
 mod readiness;
 mod security;
 mod signals;
@@ -102,7 +103,17 @@ pub enum ServerError {
 ///
 /// # Errors
 /// If it cannot start, or had to stop.
-pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
+pub fn run(config: Config, read: Read) -> Result<(), ServerError> {
+    run_from(config, read, protections::Sources::default(), &|_| Ok(()))
+}
+
+/// Does what [`run`] does, and calls `when_locked` with the data directory once no other process can use that.
+pub(crate) fn run_from(
+    mut config: Config,
+    read: Read,
+    sources: protections::Sources,
+    when_locked: &dyn Fn(&Path) -> std::io::Result<()>,
+) -> Result<(), ServerError> {
     end_on_panic();
     config.warn_of_strangers();
     config.warn_of_traps();
@@ -115,7 +126,8 @@ pub fn run(mut config: Config, read: Read) -> Result<(), ServerError> {
     let path = data_dir.path.clone();
     // Hold the lock until the process exits: a thread that still opens or closes files may outlive this function.
     std::mem::forget(data_dir);
-    let result = runtime.block_on(serve(config, path, (as_given, read)));
+    when_locked(&path).map_err(|source| ServerError::DataDir { path: path.clone(), source })?;
+    let result = runtime.block_on(serve(config, path, (as_given, read, sources)));
     runtime.shutdown_background();
     result
 }
@@ -154,10 +166,14 @@ fn fit_open_files(settings: &mut Settings, limit: u64) {
     }
 }
 
-async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Read)) -> Result<(), ServerError> {
+async fn serve(
+    config: Config,
+    data_dir: PathBuf,
+    given: (Config, Read, protections::Sources),
+) -> Result<(), ServerError> {
     let exporter = Exporter::install(data_dir.clone(), &config)?;
     describe_metrics();
-    let (security, reload) = secure(as_given, read, &data_dir)?;
+    let (security, reload) = secure(given, &data_dir)?;
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let rooms = Arc::new(OnceLock::new());
@@ -188,6 +204,7 @@ async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Rea
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments } = opened;
+    security.protections.check(&log).map_err(std::io::Error::other)?;
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
     }
@@ -201,7 +218,7 @@ async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Rea
     let outcome = tokio::select! {
         () = signals.stop() => Ok(()),
         error = log.failed() => Err(ServerError::Failed(error)),
-        _ = &mut kafka => Err(ServerError::Failed("the Kafka listener has stopped".into())),
+        ended = &mut kafka => ended.unwrap_or(Ok(())).and(Err(ServerError::Failed("the Kafka listener has stopped".into()))),
     };
     tracing::info!("stopping");
     // Keep serving clients during the handover, so that their open transactions are logged and survive the stop.
@@ -219,8 +236,11 @@ async fn serve(config: Config, data_dir: PathBuf, (as_given, read): (Config, Rea
 }
 
 /// Opens the files of the security settings. Every reload reads the certificates again, even without `--config`.
-fn secure(config: Config, read: Read, data_dir: &Path) -> Result<(Arc<security::Opened>, Arc<Reload>), ServerError> {
-    let security = Arc::new(security::Opened::open(&config).map_err(std::io::Error::other)?);
+fn secure(
+    (config, read, sources): (Config, Read, protections::Sources),
+    data_dir: &Path,
+) -> Result<(Arc<security::Opened>, Arc<Reload>), ServerError> {
+    let security = Arc::new(security::Opened::open(&config, &sources).map_err(std::io::Error::other)?);
     security.restrict(data_dir);
     tokio::spawn(security.clone().keep_refreshing());
     let refreshed = security.clone();
@@ -238,7 +258,7 @@ async fn serve_clients(
     api: Api,
     security: Arc<security::Opened>,
     stopping: watch::Receiver<bool>,
-) {
+) -> Result<(), ServerError> {
     let settings = NetSettings { tracer: tracer(api.log.status().node_id), ..net_settings(&config.settings) };
     let first_user = tokio::spawn(security.clone().create_first_user(api.log.clone()));
     let introduced = async {
@@ -249,6 +269,9 @@ async fn serve_clients(
         tokio::select! { () = introduced => {}, () = stopped(stopping.clone()) => {} }
     };
     crate::net::hold(&sockets, ready).await;
+    // A new node knows the cluster's state only now.
+    security.protections.check(&api.log).map_err(std::io::Error::other)?;
+    tokio::spawn(security.protections.clone().record(api.log.clone()));
     if config.is_redpanda_start {
         tokio::spawn(readiness::announce(api.log.clone()));
     }
@@ -266,6 +289,7 @@ async fn serve_clients(
         ),
     };
     crate::net::serve_secured(sources, settings, stopping).await;
+    Ok(())
 }
 
 /// Registers the help texts of the modules' metrics.
@@ -282,7 +306,7 @@ fn describe_metrics() {
 }
 
 /// Stops the modules in dependency order: the listeners, the log, then the segments with their checkpoint.
-async fn stop_modules(kafka: JoinHandle<()>, log: Log, segments: Segments) {
+async fn stop_modules(kafka: JoinHandle<Result<(), ServerError>>, log: Log, segments: Segments) {
     if !kafka.is_finished() && kafka.await.is_err() {
         tracing::warn!("the listener ended in a panic");
     }

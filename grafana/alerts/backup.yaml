@@ -23,7 +23,7 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.job }} got a gap within the last hour"
           description: >-
-            Log entries were purged before they reached the store, so the moments from there to the next base cannot be restored.
+            The store has lost log entries or never got them, so the moments from there to the next base cannot be restored.
             The leader starts that base by itself, and `katomic backup list` shows the ranges. Raise katomic.log.retained.bytes to
             outlast longer outages of the store.
       - alert: KatomicBackupOnSomeNodesOnly
@@ -56,10 +56,20 @@ groups:
         annotations:
           summary: "Archiving in {{ $labels.job }} is blocked: {{ $labels.reason }}"
           description: >-
-            The node's log has the details. member: a node has no store, or another one. store: the store lacks the tiered
-            segments. missing: a node does not find segments there that it should evict. copy: a copy of the cluster writes below
-            the same prefix. limit: there are a million archived segments. level: the feature level is 0. docs/scaling.md says
-            what to do for each.
+            `katomic cluster status` has the details. member: a node has no store, or another one. store: the store lacks evicted
+            segments. missing: a node does not find segments there that it should evict. folder: the store is not mounted. space:
+            segments do not fit back on a disk. copy: the prefix has a second history. limit: there are a million archived
+            segments. level: the feature level is 0. docs/scaling.md says what to do for each.
+      - alert: KatomicStoreMissingRecords
+        expr: max by (job) (katomic_archive_missing_records) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The store of {{ $labels.job }} lacks {{ $value }} records that no node has"
+          description: >-
+            Consumers stall at them, and the backup may not restore. `katomic cluster status` names the topics and offsets. Bring
+            the objects back, and remove any lifecycle rule. If they are lost, delete the records up to the last missing one.
       - alert: KatomicStoreErrors
         expr: sum by (job, instance) (increase(katomic_store_requests_total{result="error"}[5m])) > 0
         for: 10m

@@ -502,6 +502,16 @@ tests:
           - {labels: '{alertname="KatomicArchiveBlocked",job="katomic"}', value: 1}
           - {labels: '{alertname="KatomicStoreErrors",job="katomic"}', value: 1}
       - {expr: *jobs, eval_time: 37m, exp_samples: []}
+  - name: the store lacks evicted records for five minutes
+    interval: 1m
+    input_series:
+      - {series: 'katomic_archive_missing_records{job="katomic",instance="a"}', values: '0 950x4 0x3'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 2m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="KatomicStoreMissingRecords",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 7m, exp_samples: []}
   - name: retention stays paused after a restore
     interval: 5m
     input_series:

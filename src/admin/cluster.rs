@@ -1,7 +1,7 @@
 //! Endpoints that show and change the cluster's membership. `log` implements the changes ([`Change`]).
 //!
 //! - `GET /v1/cluster/status` returns the leader, this node's feature levels, and each member with its progress,
-//!   `is_down` and `disk`.
+//!   `is_down` and `disk`. `store` has the state of the object store and the backup.
 //! - `POST /v1/cluster/nodes` with `{"address": "host:port", "node_id": 4}` adds a node. The id is optional.
 //! - `DELETE /v1/cluster/nodes/{id}`, or `PUT` or `POST /v1/brokers/{id}/decommission`, removes a node.
 //! - `POST /v1/cluster/transfer_leadership` with `{"to": 2}` moves leadership. The target is optional.
@@ -52,11 +52,13 @@ pub async fn status(State(state): State<AdminState>) -> Reply {
 
 /// Returns the status of the cluster and its members, including maintenance.
 pub(super) async fn overview(rooms: &Modules) -> Value {
-    let (overview, reached) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
+    let (overview, (reached, store)) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
     let is_from_leader = overview.leader == Some(overview.seen_by);
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));
     let levels = rooms.log.feature_levels();
     value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
+    value["store"] = json!(store);
+    value["store"]["problems"] = store.problems().into_iter().map(|(_, message)| message).collect();
     let maintenance = rooms.log.maintenance();
     for member in value["members"].as_array_mut().into_iter().flatten() {
         let own = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);

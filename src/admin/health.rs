@@ -58,11 +58,13 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     let status = status(&state).unwrap_or_default();
     // Nodes that are out of sync are reported anyway, and may not answer.
     let in_sync = |id| status.members.iter().any(|member| member.node_id == id && member.in_sync);
-    let disks = match state.rooms.get() {
+    let (disks, store) = match state.rooms.get() {
         Some(rooms) => rooms.log.probe(in_sync, PROBE_WITHIN).await,
-        None => Reached::new(),
+        None => Default::default(),
     };
     let mut health = health(&status, partitions, &disks);
+    reasons.extend(store.problems().into_iter().map(|(reason, _)| reason));
+    health["store"] = json!(store);
     for reason in reasons {
         health["is_healthy"] = json!(false);
         health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));

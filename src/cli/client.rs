@@ -18,6 +18,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, enco
 
 use super::output::warn;
 use crate::config::address::Address;
+use crate::state::topics::RESTORE_STATE;
 
 /// The default Kafka port.
 const PORT: u16 = 9092;
@@ -132,8 +133,16 @@ impl Client {
         }
         // A partition's leader is the Raft leader too. So is the controller, while there is a leader.
         let metadata = self.metadata(None)?;
-        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-        let id = partitions.next().map_or(metadata.controller_id, |partition| partition.leader_id);
+        let leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id);
+        // A topic that is being restored shows no leader, although there is one.
+        let mut is_being_restored = || {
+            let settings = metadata.topics[0].name.as_ref().and_then(|name| super::topic::settings(self, name).ok());
+            settings
+                .into_iter()
+                .flatten()
+                .any(|it| &*it.name == RESTORE_STATE && it.value.is_some_and(|value| !value.is_empty()))
+        };
+        let id = leaders.max().filter(|id| id.0 >= 0 || !is_being_restored()).unwrap_or(metadata.controller_id);
         let leader = metadata.brokers.iter().find(|broker| broker.node_id == id).ok_or("the cluster has no leader")?;
         Ok(format!("{}:{}", leader.host.as_str(), leader.port))
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::output::{Output, end, table as aligned, write_stderr};
 use super::{http, login};
+use crate::log::peers::store_report::StoreReport;
 
 /// How often the status is polled while waiting for a change.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -31,7 +32,8 @@ pub struct ClusterArgs {
 /// What can be done.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the leader and the members. Exits with 1 if there is no leader, or a voter is down or has a full disk.
+    /// Shows the leader and the members. Exits with 1 if there is no leader, a voter is down or has a full disk, the
+    /// backup is behind, or the store lacks records.
     Status {
         /// As JSON.
         #[arg(long)]
@@ -145,7 +147,25 @@ fn problems(overview: &Value) -> Vec<String> {
             problems.push("bring them back, or see `katomic unsafe-recover --help` if their disks are lost".to_owned());
         }
     }
+    problems.extend(store(overview).problems().into_iter().map(|(_, message)| message));
     problems
+}
+
+fn store(overview: &Value) -> StoreReport {
+    serde_json::from_value(overview["store"].clone()).unwrap_or_default()
+}
+
+/// Describes the backup, and what is wrong with the store.
+fn store_lines(store: &StoreReport) -> String {
+    let backup = store.backup.map(|backup| {
+        format!("backup: age {:.1} s{}\n", backup.age_seconds, if backup.has_base { "" } else { ", no base is known" })
+    });
+    let blocked = store
+        .blocked
+        .iter()
+        .map(|it| format!("node {}: archiving is blocked ({}): {}\n", it.node_id, it.reason, it.why));
+    let missing = store.missing.iter().map(|range| format!("missing from the store: {range}\n"));
+    backup.into_iter().chain(blocked).chain(missing).collect()
 }
 
 /// Describes a full disk from its figures in the admin API.
@@ -251,7 +271,7 @@ pub fn table(overview: &Value) -> String {
             text(&member["rack"]),
         ]);
     }
-    out + &aligned(rows) + &disks
+    out + &aligned(rows) + &disks + &store_lines(&store(overview))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 //!
 //! Only `start` is translated. `serve` accepts only its own flags.
 
+pub(super) mod bootstrap;
 pub(super) mod properties;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -7,10 +7,12 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use super::redpanda::bootstrap::Bootstrap;
 use super::redpanda::properties::Properties;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
+use crate::server::protections::Sources;
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 use clap::Args;
 
@@ -112,6 +114,15 @@ fn path(given: &Option<OsString>) -> Option<PathBuf> {
     given.as_ref().filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
+/// A configuration, and what else its sources have shown.
+struct Resolved {
+    config: Config,
+    /// The unknown names among Redpanda's properties.
+    unknown: Vec<String>,
+    bootstrap: Bootstrap,
+    sources: Sources,
+}
+
 impl ServeArgs {
     /// Converts the flags to a configuration source.
     fn choices(&self) -> Result<Choices, ConfigError> {
@@ -152,22 +163,40 @@ impl ServeArgs {
 
     /// Resolves the configuration from the flags, the file and the defaults.
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
-        self.resolve().map(|(config, _)| config)
+        self.resolve().map(|resolved| resolved.config)
     }
 
-    /// Resolves the configuration. Also returns the unknown names among Redpanda's properties.
-    fn resolve(&self) -> Result<(Config, Vec<String>), ConfigError> {
+    fn resolve(&self) -> Result<Resolved, ConfigError> {
         let is_yaml = |path: &&PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml");
         let file = path(&self.config);
-        let (yaml, mut properties) = (file.as_ref().filter(is_yaml), Properties::default());
+        let (yaml, mut properties, mut of_cluster) =
+            (file.as_ref().filter(is_yaml), Properties::default(), Properties::default());
         if let Some(path) = yaml {
             std::fs::metadata(path)
                 .map_err(|error| ConfigError::File { path: path.clone(), reason: error.to_string() })?;
         }
         if let Some(path) = yaml.map(PathBuf::as_path).or(self.is_start.then_some(Path::new(REDPANDA_YAML))) {
             properties.read(path)?;
-            properties.read(&path.with_file_name(".bootstrap.yaml"))?;
+            of_cluster.read(&path.with_file_name(".bootstrap.yaml"))?;
         }
+        let own = file.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
+        let with = |more: &Properties| Properties(properties.0.clone().into_iter().chain(more.0.clone()).collect());
+        let data_dir = Config::data_dir_of(&self.sources(&mut with(&of_cluster), own.clone())?.0)?;
+        let bootstrap = Bootstrap::read(of_cluster, &data_dir)?;
+        let mut properties = with(&bootstrap.properties);
+        let has_files = own.is_some() || !properties.0.is_empty();
+        let (choices, unknown) = self.sources(&mut properties, own)?;
+        let config = Config { is_redpanda_start: self.is_start, ..Config::resolve(&choices)? };
+        let sources = Sources { has_files, properties: properties.0.into_iter().map(|(name, _)| name).collect() };
+        Ok(Resolved { config, unknown, bootstrap, sources })
+    }
+
+    /// Adds the properties among the flags. Returns all sources in order, and the unknown properties.
+    fn sources(
+        &self,
+        properties: &mut Properties,
+        own: Option<Choices>,
+    ) -> Result<(Vec<Choices>, Vec<String>), ConfigError> {
         let mut flags = self.choices()?;
         if flags.kafka_addr.is_some() {
             properties.drop_default_listener();
@@ -181,10 +210,8 @@ impl ServeArgs {
                 properties.set(key.trim_start_matches("redpanda."), &value)?;
             }
         }
-        let (translated, unknown) = properties.translate()?;
-        let own = file.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
-        let sources: Vec<_> = [Some(translated), own, Some(flags)].into_iter().flatten().collect();
-        Ok((Config { is_redpanda_start: self.is_start, ..Config::resolve(&sources)? }, unknown))
+        let (translated, unknown) = properties.clone().translate()?;
+        Ok(([Some(translated), own, Some(flags)].into_iter().flatten().collect(), unknown))
     }
 
     /// Returns the flags of `start`, which also reads the files of Redpanda's image.
@@ -200,23 +227,26 @@ impl ServeArgs {
 
 /// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
-    let (config, unknown) =
-        args.resolve().map_or_else(|error| (Err(error), Vec::new()), |(config, names)| (Ok(config), names));
+    let resolved = args.resolve();
     let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
-    logging::install(config.as_ref().ok().and_then(|config| config.log.as_deref()), format == "json");
+    logging::install(resolved.as_ref().ok().and_then(|it| it.config.log.as_deref()), format == "json");
     if !matches!(format.as_str(), "" | "text" | "json") {
         tracing::warn!(format, "KATOMIC_LOG_FORMAT must be text or json; logging as text");
     }
-    let config = match config {
-        Ok(config) => config,
+    let Resolved { config, unknown, bootstrap, sources } = match resolved {
+        Ok(resolved) => resolved,
         Err(error) => {
             tracing::error!(target: logging::FATAL, %error, "bad configuration");
             return ExitCode::from(2);
         }
     };
     warn_of_unused(ignored, &unknown);
-    let sources = args.clone();
-    match crate::server::run(config, Box::new(move || sources.read_again())) {
+    if !bootstrap.kept.is_empty() {
+        let properties = bootstrap.kept.join(", ");
+        tracing::warn!(properties, "these values of an earlier .bootstrap.yaml stay; --set overrides them");
+    }
+    let args = args.clone();
+    match crate::server::run_from(config, Box::new(move || args.read_again()), sources, &|dir| bootstrap.save(dir)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(target: logging::FATAL, %error, "the node stopped");

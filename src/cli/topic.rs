@@ -95,6 +95,7 @@ enum TopicCommand {
     /// Shows the settings of a topic, and changes them.
     #[command(visible_alias = "alter-config")]
     Configs(ConfigsArgs),
+    Restore(Box<super::backup::topic::RestoreTopicArgs>),
     /// Writes each line of the standard input as a record.
     Produce(produce::ProduceArgs),
     /// Prints the records of topics.
@@ -139,6 +140,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
         TopicCommand::Delete { names, if_exists } => delete_all(at, names, *if_exists),
         TopicCommand::AddPartitions { names, num, total } => add_partitions(at, names, num.unwrap_or(0), *total),
         TopicCommand::Configs(args) => configs(at, args),
+        TopicCommand::Restore(args) => args.run(at).map_err(|error| error.to_string()),
         TopicCommand::Produce(args) => produce::produce(at, args, as_json),
         TopicCommand::Consume(args) => consume::consume(at, args, as_json),
     };

@@ -18,6 +18,7 @@ pub mod logging;
 #[cfg(test)]
 mod reference;
 pub mod reload;
+pub(crate) mod retention;
 pub(crate) mod security;
 pub mod settings;
 pub mod traces;
@@ -239,7 +240,7 @@ impl Config {
             return Err(ConfigError::bad("advertise_rpc_addr", &advertise_rpc_addr.to_string(), expected));
         }
         let config = Self {
-            data_dir: last(sources, |s| &s.data_dir).unwrap_or_else(|| PathBuf::from("katomic-data")),
+            data_dir: data_dir(sources),
             node_id,
             is_node_id_given: sources.iter().any(|source| source.node_id.is_some()),
             is_redpanda_start: false,
@@ -258,6 +259,11 @@ impl Config {
         };
         security::Security::of(&config)?;
         Ok(config)
+    }
+
+    /// Returns the data directory that the sources name, whether or not the rest is complete.
+    pub(crate) fn data_dir_of(sources: &[Choices]) -> Result<PathBuf, ConfigError> {
+        Ok(data_dir(&sources.iter().map(Choices::with_kafka_names).collect::<Result<Vec<_>, _>>()?))
     }
 
     /// Returns the number of threads that serve clients. A single node leaves one core to the log writer, which every
@@ -332,6 +338,10 @@ impl Config {
         ];
         same.into_iter().filter(|(_, same)| !same).map(|(key, _)| key).collect()
     }
+}
+
+fn data_dir(sources: &[Choices]) -> PathBuf {
+    sources.iter().rev().find_map(|source| source.data_dir.clone()).unwrap_or_else(|| PathBuf::from("katomic-data"))
 }
 
 /// Applies the settings of all sources, in order, to the defaults.

@@ -4,7 +4,7 @@ use super::proposals::Purpose;
 use super::request::{Caller, JoinGroup, MemberRef, Request, Response, Token};
 use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
-use crate::state::command::{Command, FeatureLevel, Outcome};
+use crate::state::command::{Command, Outcome};
 use crate::types::{LogIndex, Refusal};
 
 impl Leader {
@@ -61,22 +61,22 @@ impl Leader {
             Request::DeleteRecords(trims) => {
                 self.proposals.propose(cx, Command::DeleteRecords(trims), Purpose::Records(token));
             }
-            Request::AlterConfigs(changes) => {
-                self.proposals.propose(cx, Command::AlterConfigs(changes), Purpose::Configs(token));
-            }
-            Request::Security(_) | Request::Archive(_) if cx.machine.feature_level() < FeatureLevel::RESTARTS => {
-                cx.reply(token, Response::Refused(Refusal::PolicyViolation));
-            }
-            Request::Security(change) => {
-                self.proposals.propose(cx, Command::Security(change), Purpose::Configs(token));
-            }
-            Request::Archive(change) => {
-                self.proposals.propose(cx, Command::Archive(change), Purpose::Configs(token));
-            }
+            Request::AlterConfigs(changes) => self.propose_change(cx, token, Command::AlterConfigs(changes)),
+            Request::Security(change) => self.propose_change(cx, token, Command::Security(change)),
+            Request::Archive(change) => self.propose_change(cx, token, Command::Archive(change)),
+            Request::RaiseTieredOffsets(to) => self.propose_change(cx, token, Command::RaiseTieredOffsets(to)),
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
         }
         self.follow_groups(cx);
+    }
+
+    /// Proposes a command that has no result, if the feature level allows it.
+    fn propose_change(&mut self, cx: &mut EventContext<'_>, token: Token, command: Command) {
+        if cx.machine.feature_level() < command.feature_level() {
+            return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
+        }
+        self.proposals.propose(cx, command, Purpose::Configs(token));
     }
 
     /// Handles a proposal of this term that was applied.

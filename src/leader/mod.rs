@@ -117,6 +117,10 @@ pub struct Leader {
     /// The settings in effect: `node_settings`, overridden by the cluster's.
     settings: LeaderSettings,
     node_settings: LeaderSettings,
+    /// This leader has proposed a cluster-wide setting for retention that is not applied yet.
+    is_retention_changing: bool,
+    /// The defaults that this process was given before a reload.
+    given_before_reload: std::collections::BTreeSet<&'static str>,
     staging: StagingSettings,
     role: Role,
     proposals: proposals::Proposals,
@@ -141,6 +145,8 @@ impl Leader {
         Self {
             groups: Groups::new(settings.clone()),
             node_settings: settings.clone(),
+            is_retention_changing: false,
+            given_before_reload: Default::default(),
             settings,
             staging: StagingSettings::default(),
             role: Role::Loading,

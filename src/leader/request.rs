@@ -140,6 +140,8 @@ pub enum Request {
     Archive(crate::state::archive::ArchiveChange),
     /// Aborts the open transaction of this transactional id and producer, because the ACLs denied one of its batches.
     AbortDenied(Arc<str>, ProducerIdAndEpoch),
+    /// Lets nodes evict segments below these offsets. Refused with `PolicyViolation` below feature level 2.
+    RaiseTieredOffsets(Vec<(TopicPartition, crate::types::Offset)>),
 }
 
 /// Produce.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::cleanup::kept_retention;
 use super::outbox::OutboxSettings;
 use super::proposals::Purpose;
 use super::{Action, EventContext, Leader, Role, StagingSettings};
@@ -10,7 +11,7 @@ use crate::config::Mode;
 use crate::config::settings::{Settings, bytes};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
-use crate::state::configs::Configs;
+use crate::state::configs::{Configs, LEADER_DEFAULT};
 use crate::types::Now;
 use crate::types::acl::Policy;
 
@@ -59,7 +60,8 @@ pub struct LeaderSettings {
     pub principal_bytes_max: Option<usize>,
     /// Present if ACLs are checked. A pattern then matches only the topics that its member may describe.
     pub policy: Option<Arc<Policy>>,
-    /// This node's defaults for topic settings, by the names of the topic settings.
+    /// This node's defaults for topic settings, by the names of the topic settings. It also has the settings for
+    /// retention that the node was given, by their own names.
     pub topic_defaults: BTreeMap<&'static str, String>,
 }
 
@@ -98,8 +100,14 @@ impl LeaderSettings {
 impl Leader {
     /// Replaces this node's settings. The cluster's override them again before the next decision.
     pub fn change_settings(&mut self, settings: LeaderSettings) {
+        self.given_before_reload.extend(self.node_settings.topic_defaults.keys());
         self.node_settings = settings.clone();
         self.use_settings(settings);
+    }
+
+    /// Returns whether retention, compaction and expiry must delete nothing now.
+    pub(super) fn is_retention_paused(&self, machine: &Machine) -> bool {
+        self.is_retention_changing || machine.configs().is_retention_paused()
     }
 
     fn use_settings(&mut self, settings: LeaderSettings) {
@@ -113,7 +121,13 @@ impl Leader {
         self.use_settings(self.node_settings.under(machine.configs()));
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        let changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
+        let mut changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
+        changes.extend(kept_retention::changes(
+            machine.configs(),
+            &self.settings.topic_defaults,
+            &self.given_before_reload,
+        ));
+        self.is_retention_changing = changes.iter().any(|change| !change.name.starts_with(LEADER_DEFAULT));
         // A replica of the first release would store the defaults without applying them.
         if !changes.is_empty() && machine.feature_level() >= FeatureLevel::RESTARTS {
             self.proposals.propose(&mut cx, Command::AlterConfigs(changes), Purpose::Nothing);
@@ -145,7 +159,7 @@ impl From<&Settings> for LeaderSettings {
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
             principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
             policy: settings.security.policy(),
-            topic_defaults: settings.defaults_for_topics(),
+            topic_defaults: settings.defaults_for_topics().into_iter().chain(settings.given_retention()).collect(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
                 prefix: settings.outbox_fused_prefix.as_str().into(),

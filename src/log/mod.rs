@@ -265,6 +265,7 @@ impl Log {
         node.peers.set_admits(admits);
         if let Some(runtime) = &node.runtime.0 {
             runtime.spawn(cluster::second_cluster::watch(node.peers.clone(), watched.0, watched.1, node.fatal.clone()));
+            runtime.spawn(cluster::second_cluster::watch_seeds(node.peers.clone(), node.fatal.clone()));
         }
         node.archive.lock().iter().for_each(|archive| archive.start(&node));
         Ok(Self { node: Arc::new(node) })

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use openraft::EntryPayload;
 
-use super::archive::backup::catalog::Catalog;
 pub use super::archive::backup::catalog::Restorable;
+use super::archive::backup::outline::Outline;
 use super::archive::{ArchiveOptions, ArchiveTimes};
 pub use super::offline::restore::{RestoreError, RestoreOptions, RestoreReport, Tiered, Until, restore};
+pub use super::peers::store_report::StoreReport;
 use super::raft::types::{RaftEntry, index_and_term};
 use super::{Archiving, Log};
 use crate::segments::Segments;
@@ -55,7 +56,7 @@ pub fn take_applied() -> Vec<Applied> {
 }
 
 /// Returns options for a backup and tiered storage, with times so short that a run of some seconds meets them all.
-pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {
+pub fn archiving(store: Store, is_tiering: bool, backup_retention: Option<Duration>) -> Archiving {
     let ms = Duration::from_millis;
     let times = ArchiveTimes {
         round: ms(250),
@@ -63,16 +64,18 @@ pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {
         report_every: ms(1_000),
         base_every: ms(4_000),
         base_log_bytes_min: 128 << 10,
+        watch_every: ms(350),
+        audit_pause_per_request: ms(200),
+        first_sweep_after: ms(300),
         sweep_every: ms(700),
         retired_for: ms(1_000),
         orphans_for: ms(5_000),
         tenure_max: ms(9_000),
     };
-    let (backup_retention, cache_bytes) = (Some(backup_retention), BLOCK_BYTES);
     Archiving(Some(ArchiveOptions {
-        is_tiering: true,
+        is_tiering,
         backup_retention,
-        cache_bytes,
+        cache_bytes: BLOCK_BYTES,
         times,
         ..ArchiveOptions::new(store)
     }))
@@ -89,10 +92,16 @@ pub fn is_cold(segments: &Segments, of: TopicPartition, from: Offset) -> bool {
 /// # Errors
 /// If the store fails.
 pub fn restorable(store: &Store) -> Result<Vec<Restorable>, StoreError> {
-    Ok(crate::os::block_on(&tokio::runtime::Handle::current(), Catalog::read(store))?.ranges())
+    let ranges = async { Outline::read(store).await?.ranges(store).await };
+    crate::os::block_on(&tokio::runtime::Handle::current(), ranges)
 }
 
 impl Log {
+    /// Returns what this node reports of the store.
+    pub fn store_report(&self) -> StoreReport {
+        self.node.peers.store_report.lock().clone()
+    }
+
     /// Keeps this node from starting elections until the result is dropped.
     pub fn hold_elections(&self) -> Box<dyn Send> {
         Box::new(self.node.peers.elections().open_ballot())

@@ -242,7 +242,8 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         tokio::spawn(server::serve(listener, parts.peers.clone()));
     }
     if is_initialized {
-        if raft.voter_ids().eq([id]) {
+        second_cluster::check_seeds(&parts.peers).await?;
+        if raft.voter_ids().eq([id]) && elections::has_own_membership(&raft, &parts.peers) {
             // The only voter need not wait for an election timeout.
             raft.trigger().elect(false).await.map_err(|error| failed(&error))?;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
+use super::protections::{Protections, Sources};
 use crate::admin::AdminSecurity;
 use crate::api::security::Guard;
 use crate::api::security::login::Authenticator;
@@ -35,13 +36,14 @@ pub(super) struct Opened {
     pub admin: AdminSecurity,
     pub peers: PeerTransport,
     pub guard: Guard,
+    pub protections: Protections,
     certificates: Vec<Arc<Tls>>,
     first_user: Option<UserChange>,
 }
 
 impl Opened {
     /// Reads and checks all files, so that a mistake stops the start.
-    pub fn open(config: &Config) -> Result<Self, String> {
+    pub fn open(config: &Config, sources: &Sources) -> Result<Self, String> {
         let settings = Security::of(config).map_err(|error| error.to_string())?;
         let variable = std::env::var_os(FIRST_USER).map(|value| Zeroizing::new(value.to_string_lossy().into_owned()));
         let first_user =
@@ -66,7 +68,8 @@ impl Opened {
         let peers = settings.peers.as_ref().map(|peers| PeerTransport::new(peers, open(&peers.tls)?)).transpose()?;
         let fused_prefix = config.settings.outbox_fused_enabled.then(|| config.settings.outbox_fused_prefix.clone());
         let guard = Guard { policy: settings.policy.clone(), relays_as_peer: settings.is_on(), fused_prefix };
-        Ok(Self { settings, listeners, admin, peers: peers.unwrap_or_default(), guard, certificates, first_user })
+        let (peers, protections) = (peers.unwrap_or_default(), Protections::of(config, &settings, sources));
+        Ok(Self { settings, listeners, admin, peers, guard, protections, certificates, first_user })
     }
 
     /// Reads the certificates again where they have changed. Blocks.

@@ -7,13 +7,16 @@
 mod change;
 #[cfg(test)]
 mod tests;
+mod tiered;
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::command::Effects;
+use super::command::{Effects, FeatureLevel};
 use super::configs::RETENTION_PAUSED;
 use super::ordered::ordered;
 use super::topics::Topic;
@@ -26,7 +29,7 @@ pub use change::{ArchiveChange, ArchiveEffect, BackupProgress, BundleId, Row, Te
 pub(crate) struct Bundle {
     pub topic: TopicId,
     pub len: u64,
-    /// The index of the entry that added it.
+    /// The index of the entry that added it, or the oldest bundle that it replaces.
     pub created: LogIndex,
     /// How many rows name it.
     rows: u32,
@@ -47,16 +50,28 @@ pub struct Archive {
     bundles: OrdMap<BundleId, Bundle>,
     /// The topics that a leader has tiered. Some node may lack their files, so they are never compacted.
     #[serde(deserialize_with = "ordered")]
-    evictable: OrdMap<TopicId, ()>,
+    tiered_topics: OrdMap<TopicId, ()>,
     /// The size of all bundles, retired ones included.
     bytes: u64,
     backup: Option<BackupProgress>,
+    #[serde(skip)]
+    pub(super) extension: Extension,
+}
+
+/// What state format 9 adds. It stays empty below feature level 2.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Extension {
+    /// The tiered offset of each partition that has one above its log start.
+    #[serde(deserialize_with = "ordered")]
+    tiered_offsets: OrdMap<TopicPartition, Offset>,
+    /// Whether `tenures` still has the first one.
+    has_all_tenures: bool,
 }
 
 impl Archive {
     /// Returns whether the cluster has never used a store.
     pub(crate) fn is_unused(&self) -> bool {
-        self.tenures.is_empty() && self.bundles.is_empty() && self.evictable.is_empty()
+        self.tenures.is_empty() && self.bundles.is_empty() && self.tiered_topics.is_empty()
     }
 
     /// Returns the current tenure.
@@ -69,6 +84,17 @@ impl Archive {
         self.tenures.contains_key(&tenure)
     }
 
+    /// Returns whether another history began the tenure. One that is older than all known ones may just be forgotten.
+    pub(crate) fn is_foreign(&self, tenure: Tenure) -> bool {
+        let is_recent = self.tenures.get_min().is_some_and(|(oldest, _)| oldest.index <= tenure.index);
+        !self.knows(tenure) && (is_recent || self.extension.has_all_tenures)
+    }
+
+    /// Returns the index of the entry that ended a known tenure.
+    pub(crate) fn end_of(&self, tenure: Tenure) -> Option<u64> {
+        self.tenures.range(tenure..).nth(1).filter(|_| self.knows(tenure)).map(|(next, _)| next.index.0)
+    }
+
     /// Returns the ended tenures, each with the time of its end.
     pub(crate) fn ended_tenures(&self) -> impl Iterator<Item = (Tenure, i64)> {
         self.tenures.keys().copied().zip(self.tenures.values().copied().skip(1))
@@ -79,14 +105,14 @@ impl Archive {
         self.backup
     }
 
-    /// Returns whether nodes may lack the files of this topic's archived segments.
-    pub(crate) fn is_evictable(&self, topic: TopicId) -> bool {
-        self.evictable.contains_key(&topic)
+    /// Returns whether a leader has ever tiered this topic.
+    pub(crate) fn was_tiered(&self, topic: TopicId) -> bool {
+        self.tiered_topics.contains_key(&topic)
     }
 
     /// Returns whether a topic's segments may have rows. Compaction rewrites segments, so compacted topics have none.
     pub(crate) fn accepts(&self, topic: &Topic) -> bool {
-        !topic.settings.compact || self.is_evictable(topic.id)
+        !topic.settings.compact || self.was_tiered(topic.id)
     }
 
     /// Returns the offset after a partition's last archived segment.
@@ -98,6 +124,22 @@ impl Archive {
     /// Returns the number of archived segments.
     pub(crate) fn rows(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Returns the partition and end offset of each segment in these bundles, in that order.
+    pub(crate) fn rows_in(&self, bundles: &BTreeSet<BundleId>) -> Vec<(TopicPartition, Offset)> {
+        let in_use = bundles.iter().filter_map(|id| self.bundles.get(id)).filter(|bundle| bundle.retired.is_none());
+        let topics: BTreeSet<TopicId> = in_use.map(|bundle| bundle.topic).collect();
+        topics
+            .into_iter()
+            .flat_map(|topic| self.rows_of(topic))
+            .filter(|row| bundles.contains(&self.rows[row]))
+            .collect()
+    }
+
+    /// Returns the indexes at which a checkpoint refers to a bundle.
+    pub(crate) fn in_use(&self, bundle: BundleId) -> Range<u64> {
+        self.bundles.get(&bundle).map_or(0..0, |it| it.created.0..it.retired.map_or(u64::MAX, |(index, _)| index.0))
     }
 
     /// Returns the size of all bundles.
@@ -117,7 +159,7 @@ impl Archive {
 
     /// Returns the bundles that [`ArchiveChange::Restored`] would keep, with their lengths.
     pub(crate) fn kept_by_restore(&self, base: LogIndex, topics: &[TopicId]) -> Vec<(BundleId, u64)> {
-        let topics: std::collections::BTreeSet<_> = topics.iter().collect();
+        let topics: BTreeSet<_> = topics.iter().collect();
         let is_kept = |of: &Bundle| of.retired.is_none() && of.created <= base && topics.contains(&of.topic);
         self.bundles().filter(|(_, bundle)| is_kept(bundle)).map(|(id, bundle)| (id, bundle.len)).collect()
     }
@@ -162,7 +204,10 @@ impl Machine {
         let is_current = |tenure: &Tenure| current == Some(*tenure);
         match change {
             ArchiveChange::Begin { nonce } => {
-                Arc::make_mut(&mut self.archive).tenures.insert(Tenure { index: at.index, nonce: *nonce }, at.now_ms);
+                let archive = Arc::make_mut(&mut self.archive);
+                archive.extension.has_all_tenures |=
+                    current.is_none() && self.feature_level >= FeatureLevel::TIERED_OFFSETS;
+                archive.tenures.insert(Tenure { index: at.index, nonce: *nonce }, at.now_ms);
             }
             ArchiveChange::Seal(segments) => {
                 let known = segments.iter().filter(|(of, _)| self.topics.partition(*of).is_some());
@@ -176,6 +221,7 @@ impl Machine {
                 bundles.iter().for_each(|id| archive.forget_bundle(*id));
                 for ended in tenures.iter().filter(|ended| *ended != tenure) {
                     archive.tenures.remove(ended);
+                    archive.extension.has_all_tenures = false;
                 }
             }
             ArchiveChange::BackedUp { tenure, progress } if is_current(tenure) => {
@@ -184,12 +230,14 @@ impl Machine {
             ArchiveChange::StoreChanged { tenure } if is_current(tenure) => {
                 let archive = Arc::make_mut(&mut self.archive);
                 let local: Vec<_> =
-                    archive.rows.keys().filter(|(of, _)| !archive.is_evictable(of.topic)).copied().collect();
+                    archive.rows.keys().filter(|(of, _)| !archive.was_tiered(of.topic)).copied().collect();
                 archive.unarchive(at, &local, effects);
             }
             ArchiveChange::Tiered(topics) => {
                 let is_tiered = |id: &&TopicId| self.topics.get(**id).is_some_and(|topic| topic.tiering().is_on);
-                Arc::make_mut(&mut self.archive).evictable.extend(topics.iter().filter(is_tiered).map(|id| (*id, ())));
+                Arc::make_mut(&mut self.archive)
+                    .tiered_topics
+                    .extend(topics.iter().filter(is_tiered).map(|id| (*id, ())));
             }
             ArchiveChange::Restored { base, topics } => self.apply_restored(at, *base, topics, effects),
             ArchiveChange::Archived { .. }
@@ -199,25 +247,33 @@ impl Machine {
         }
     }
 
-    /// Adds a bundle with those of its rows that are still of use. Without any, it is retired at once.
+    /// Adds a bundle with those of its rows that are still of use. Without any, it is retired at once. From feature
+    /// level 2 on, a segment that is archived already moves to the new bundle.
     fn add_bundle(&mut self, at: At, (id, len): (BundleId, u64), topic: TopicId, rows: &[Row], effects: &mut Effects) {
         if self.archive.has(id) {
             return;
         }
         let is_wanted = self.topics.get(topic).is_some_and(|found| self.archive.accepts(found));
-        let (archive, mut count) = (Arc::make_mut(&mut self.archive), 0);
+        let (archive, mut count, mut created) = (Arc::make_mut(&mut self.archive), 0, at.index);
+        let may_move = self.feature_level >= FeatureLevel::TIERED_OFFSETS;
         for row in rows.iter().filter(|_| is_wanted) {
             let of = TopicPartition { topic, partition: row.partition };
             let Some(partition) = self.topics.partition(of) else { continue };
             let is_in_log = partition.log_start_offset < row.next && row.next <= partition.next_offset;
-            if is_in_log && row.base < row.next && archive.archived_until(of).is_none_or(|until| until <= row.base) {
+            let is_next = archive.archived_until(of).is_none_or(|until| until <= row.base);
+            let replaced =
+                archive.rows.get(&(of, row.next)).and_then(|id| archive.bundles.get(id)).filter(|_| may_move);
+            if is_in_log && row.base < row.next && (is_next || replaced.is_some()) {
+                // A restore from a base that has the old bundle needs the new one from here on.
+                created = replaced.map_or(created, |replaced| created.min(replaced.created));
+                archive.remove_rows(at, &[(of, row.next)]);
                 archive.rows.insert((of, row.next), id);
                 effects.archive.push(ArchiveEffect::Archived { of, bundle: id, bundle_len: len, row: *row });
                 count += 1;
             }
         }
         let retired = (count == 0).then_some((at.index, at.now_ms));
-        archive.bundles.insert(id, Bundle { topic, len, created: at.index, rows: count, retired });
+        archive.bundles.insert(id, Bundle { topic, len, created, rows: count, retired });
         archive.bytes = archive.bytes.saturating_add(len);
     }
 
@@ -230,7 +286,8 @@ impl Machine {
         let bundles: Vec<_> = archive.bundles.keys().copied().collect();
         bundles.into_iter().for_each(|id| archive.forget_bundle(id));
         let with_rows = topics.iter().filter(|topic| archive.rows_of(**topic).next().is_some());
-        archive.evictable = with_rows.map(|topic| (*topic, ())).collect();
+        archive.tiered_topics = with_rows.map(|topic| (*topic, ())).collect();
+        archive.limit_tiered_offsets();
         (archive.tenures, archive.backup) = (OrdMap::new(), None);
         self.configs.broker.insert(RETENTION_PAUSED.to_owned(), true.to_string());
         self.forget_old_clients(effects);
@@ -241,13 +298,20 @@ impl Machine {
         for (of, start) in &effects.trimmed {
             let rows = self.archive.rows.range((*of, Offset(0))..=(*of, *start));
             let rows: Vec<_> = rows.map(|(key, _)| *key).collect();
-            Arc::make_mut(&mut self.archive).remove_rows(at, &rows);
+            let archive = Arc::make_mut(&mut self.archive);
+            archive.remove_rows(at, &rows);
+            if archive.tiered_offset(*of) <= *start {
+                archive.extension.tiered_offsets.remove(of);
+            }
         }
         for topic in &effects.deleted {
             let archive = Arc::make_mut(&mut self.archive);
             let rows: Vec<_> = archive.rows_of(*topic).collect();
             archive.remove_rows(at, &rows);
-            archive.evictable.remove(topic);
+            archive.tiered_topics.remove(topic);
+            for (of, _) in &rows {
+                archive.extension.tiered_offsets.remove(of);
+            }
         }
         for topic in effects.reconfigured.clone() {
             if self.topics.get(topic).is_some_and(|found| !self.archive.accepts(found)) {

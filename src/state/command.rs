@@ -101,6 +101,8 @@ pub enum Command {
     Security(super::security::SecurityChange),
     /// Changes the catalogue of the object store.
     Archive(super::archive::ArchiveChange),
+    /// Lets nodes evict the archived segments of tiered partitions that end at or below these offsets.
+    RaiseTieredOffsets(Vec<(TopicPartition, Offset)>),
 }
 
 /// An offset for one partition, as a client commits it.

@@ -13,7 +13,7 @@ impl Machine {
     pub(super) fn apply_compact(&self, list: &[Compact], effects: &mut Effects) {
         let is_valid = |compact: &&Compact| {
             let is_compacted = self.topics.get(compact.of.topic).is_some_and(|topic| topic.settings.compact)
-                && !self.archive.is_evictable(compact.of.topic);
+                && !self.archive.was_tiered(compact.of.topic);
             let partition = self.topics.partition(compact.of).filter(|_| is_compacted);
             partition.is_some_and(|partition| compact.upto <= partition.next_offset)
         };

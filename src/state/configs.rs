@@ -18,8 +18,9 @@ const MAINTENANCE: &str = "katomic.maintenance.node";
 pub(crate) const NEXT_NODE_ID: &str = "katomic.node.id.next";
 
 /// The prefix of the keys that hold the leader's own defaults for topic settings, hidden like [`MAINTENANCE`]. These
-/// defaults change how entries are applied, so every node must use the same ones.
-const LEADER_DEFAULT: &str = "katomic.leader.default.";
+/// defaults change how entries are applied, so every node must use the same ones. Other keys with this prefix record
+/// what nodes were started with.
+pub(crate) const LEADER_DEFAULT: &str = "katomic.leader.default.";
 
 /// The setting that stops retention, compaction and expiry. A restore turns it on, because old records would otherwise
 /// be deleted at once.
@@ -43,6 +44,11 @@ impl Configs {
         let is_hidden = |name: &str| [MAINTENANCE, NEXT_NODE_ID].contains(&name) || name.starts_with(LEADER_DEFAULT);
         let settings = self.broker.iter().filter(move |(name, _)| !is_hidden(name));
         settings.map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Returns the values of the keys that begin with `prefix`, hidden ones included.
+    pub(crate) fn values_below(&self, prefix: &str) -> Vec<&str> {
+        self.broker.iter().filter(|(name, _)| name.starts_with(prefix)).map(|(_, value)| value.as_str()).collect()
     }
 
     /// Returns a setting's value, if it was set and can be parsed.
@@ -122,6 +128,7 @@ impl Machine {
         if !deduplicated.is_empty() {
             self.dedupe.follow(&self.topics, &deduplicated);
         }
+        self.delete_on_disable(effects);
     }
 }
 

@@ -166,6 +166,7 @@ impl Machine {
             Command::Group(change) => done(self.groups.apply(change)),
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
             Command::Archive(change) => done(self.apply_archive(at, change, effects)),
+            Command::RaiseTieredOffsets(offsets) => done(self.apply_tiered_offsets(offsets)),
         }
     }
 

@@ -5,11 +5,13 @@
 //! | from format 5 on: the replicated stages in postcard
 //! | from format 6 on: feature level, grants, details of the stages and group members in postcard
 //! | from format 7 on: users, ACLs and quotas in postcard
-//! | format 8 only: the catalogue of the object store in postcard
+//! | from format 8 on: the catalogue of the object store in postcard
+//! | format 9 only: the tiered offsets in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
+//! Format 9 is written from feature level 2 on, if it has something to add to format 8.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -42,7 +44,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_ARCHIVE}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_TIERED_OFFSETS}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -68,6 +70,8 @@ const FORMAT_WITH_FEATURES: u8 = 6;
 const FORMAT_WITH_SECURITY: u8 = 7;
 /// The format of a state with a catalogue of the object store.
 const FORMAT_WITH_ARCHIVE: u8 = 8;
+/// The format of a catalogue with the additions of feature level 2.
+const FORMAT_WITH_TIERED_OFFSETS: u8 = 9;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -110,6 +114,7 @@ impl Machine {
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self.feature_level {
+            _ if self.archive.extension != Default::default() => FORMAT_WITH_TIERED_OFFSETS,
             _ if !self.archive.is_unused() => FORMAT_WITH_ARCHIVE,
             _ if *self.security != Default::default() => FORMAT_WITH_SECURITY,
             FeatureLevel::INITIAL if self.transactions.stages.are_unused() => FORMAT,
@@ -138,6 +143,9 @@ impl Machine {
         if format >= FORMAT_WITH_ARCHIVE {
             out = postcard::to_extend(&self.archive, out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_TIERED_OFFSETS {
+            out = postcard::to_extend(&self.archive.extension, out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -163,7 +171,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_ARCHIVE).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_TIERED_OFFSETS).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -245,6 +253,9 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     if format >= FORMAT_WITH_ARCHIVE {
         (machine.archive, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if format >= FORMAT_WITH_TIERED_OFFSETS {
+        (Arc::make_mut(&mut machine.archive).extension, rest) = postcard::take_from_bytes(rest)?;
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

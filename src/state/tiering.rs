@@ -32,6 +32,13 @@ pub(crate) struct Tiering {
     pub local_bytes: i64,
 }
 
+impl Tiering {
+    /// Returns whether further segments may leave the nodes' disks.
+    pub fn evicts(&self) -> bool {
+        self.is_on && !self.is_copy_disabled
+    }
+}
+
 impl Topic {
     /// Returns the effective settings for tiered storage.
     pub(crate) fn tiering(&self) -> Tiering {

@@ -21,6 +21,9 @@ use crate::types::{Refusal, TopicId, TopicPartition};
 /// gets POLICY_VIOLATION. Replicas with different limits would diverge.
 pub const PARTITIONS_MAX: usize = 200_000;
 
+/// The setting that a topic has while it is copied from a backup. Its first word is the producer id of that copy.
+pub(crate) const RESTORE_STATE: &str = "katomic.restore.state";
+
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Topic {
@@ -40,6 +43,16 @@ impl Topic {
     /// Returns the value of a setting, if the topic or the cluster's defaults have one.
     pub(crate) fn config(&self, name: &str) -> Option<&str> {
         self.configs.get(name).or_else(|| self.settings.defaults.as_ref()?.get(name)).map(String::as_str)
+    }
+
+    /// Returns whether the topic is being copied from a backup, so that other clients must wait.
+    pub(crate) fn is_being_restored(&self) -> bool {
+        self.restoring_producer().is_some()
+    }
+
+    /// Returns the producer id of that copy.
+    pub(crate) fn restoring_producer(&self) -> Option<i64> {
+        self.configs.get(RESTORE_STATE)?.split(' ').next()?.parse().ok()
     }
 
     /// Returns the codec that batches are stored in (`compression.type`), or `None` if they are stored as sent.

@@ -4,7 +4,7 @@
 //! Each block has its own checksum, so a range can be verified without the rest, and an upload that is abandoned leaves
 //! only objects that a listing shows.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -58,6 +58,48 @@ impl Store {
         let objects = self.list(key).await?;
         let exists = |block: Block| objects.binary_search(&Object { key: block.key, len: block.len }).is_ok();
         Ok(block_numbers(&(0..len)).all(|number| exists(Block::new(key, len, number))))
+    }
+}
+
+/// Compares a listing with the bundles that it should have. It takes a byte for each block, and keeps no keys.
+pub(crate) struct Tally<Id> {
+    /// Each bundle's length, and the place of its first block in `is_found`.
+    bundles: BTreeMap<Id, (u64, usize)>,
+    is_found: Vec<bool>,
+    /// Returns the bundle that has a key.
+    parse: fn(&str) -> Option<Id>,
+    /// The objects that were listed.
+    pub listed: usize,
+}
+
+impl<Id: Copy + Ord> Tally<Id> {
+    /// Expects these bundles with these lengths.
+    pub fn new(bundles: impl Iterator<Item = (Id, u64)>, parse: fn(&str) -> Option<Id>) -> Self {
+        let mut blocks = 0;
+        let place = |(id, len): (Id, u64)| {
+            let first = blocks;
+            blocks += len.div_ceil(BLOCK_BYTES) as usize;
+            (id, (len, first))
+        };
+        Self { bundles: bundles.map(place).collect(), is_found: vec![false; blocks], parse, listed: 0 }
+    }
+
+    /// Notes a listed object.
+    pub fn add(&mut self, object: Object) {
+        self.listed += 1;
+        if let Some((key, number)) = object.key.rsplit_once('/')
+            && let Some((len, first)) = (self.parse)(key).and_then(|id| self.bundles.get(&id))
+            && let Some(number) = number.parse().ok().filter(|number| block_numbers(&(0..*len)).contains(number))
+        {
+            let block = Block::new(key, *len, number);
+            self.is_found[first + number as usize] |= block.key == object.key && block.len == object.len;
+        }
+    }
+
+    /// Returns the bundles that lack a block.
+    pub fn incomplete(&self) -> impl Iterator<Item = Id> {
+        let blocks = |(len, first): &(u64, usize)| &self.is_found[*first..][..len.div_ceil(BLOCK_BYTES) as usize];
+        self.bundles.iter().filter(move |(_, place)| blocks(place).contains(&false)).map(|(id, _)| *id)
     }
 }
 

@@ -13,7 +13,8 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Answer, Backend, Object, Store};
+use super::mount::Mounted;
+use super::{Answer, Backend, Each, Object, Store};
 
 /// A kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -220,7 +221,26 @@ impl FaultyStore {
 
     /// Returns an independent copy of the objects of a store in memory, without rules or counts.
     pub fn snapshot(&self) -> Self {
-        Self::in_memory(Memory(Arc::new(Mutex::new(self.memory().0.lock().clone()))))
+        Self::in_memory(Memory(Arc::new(Mutex::new(self.memory().0.lock().clone())), Arc::default()))
+    }
+
+    /// Puts an empty folder in the place of a store in memory.
+    pub fn unmount(&self) {
+        let Memory(objects, hidden) = self.memory();
+        hidden.lock().get_or_insert_with(|| std::mem::take(&mut objects.lock()));
+    }
+
+    /// Puts the store back. Returns the keys that were written meanwhile, which it now hides.
+    pub fn mount(&self) -> Vec<String> {
+        let Memory(objects, hidden) = self.memory();
+        let written = hidden.lock().take().map(|hidden| std::mem::replace(&mut *objects.lock(), hidden));
+        written.unwrap_or_default().into_keys().collect()
+    }
+
+    /// Returns this store under another URL.
+    pub fn at(mut self, url: &str) -> Self {
+        self.inner.root = url.into();
+        self
     }
 
     fn memory(&self) -> &Memory {
@@ -284,8 +304,8 @@ impl Backend for FaultyStore {
         })
     }
 
-    fn list(&self, folder: &str) -> Answer<Vec<Object>> {
-        self.request(Operation::List, folder, |this, folder, _| this.inner.backend.list(folder))
+    fn list(&self, folder: &str, each: Each) -> Answer<()> {
+        self.request(Operation::List, folder, |this, folder, _| this.inner.backend.list(folder, each))
     }
 
     fn folders(&self, folder: &str) -> Answer<Vec<String>> {
@@ -305,11 +325,18 @@ impl Backend for FaultyStore {
             this.inner.backend.delete_folder(folder)
         })
     }
+
+    fn mounted(&self, marker: &str) -> Option<Answer<Mounted>> {
+        self.inner.backend.mounted(marker)
+    }
 }
 
-/// Objects in memory. A request takes effect when it is made, before its answer is polled.
+/// Objects in memory, and those that are out of reach while it is unmounted. A request takes effect when it is made,
+/// before its answer is polled.
 #[derive(Clone, Default)]
-struct Memory(Arc<Mutex<BTreeMap<String, Bytes>>>);
+struct Memory(Arc<Mutex<Objects>>, Arc<Mutex<Option<Objects>>>);
+
+type Objects = BTreeMap<String, Bytes>;
 
 impl std::fmt::Debug for Memory {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -331,10 +358,11 @@ impl Backend for Memory {
         })
     }
 
-    fn list(&self, folder: &str) -> Answer<Vec<Object>> {
+    fn list(&self, folder: &str, each: Each) -> Answer<()> {
         let objects = self.0.lock();
         let below = objects.iter().filter(|(key, _)| relative(key, folder).is_some());
-        ready(Ok(below.map(|(key, object)| Object { key: key.clone(), len: object.len() as u64 }).collect()))
+        below.for_each(|(key, object)| each(Object { key: key.clone(), len: object.len() as u64 }));
+        ready(Ok(()))
     }
 
     fn folders(&self, folder: &str) -> Answer<Vec<String>> {
@@ -351,6 +379,12 @@ impl Backend for Memory {
     fn delete_folder(&self, folder: &str) -> Answer<()> {
         self.0.lock().retain(|key, _| relative(key, folder).is_none());
         ready(Ok(()))
+    }
+
+    fn mounted(&self, marker: &str) -> Option<Answer<Mounted>> {
+        let (hidden, objects) = (self.1.lock(), self.0.lock());
+        let has_marker = objects.range(marker.to_owned()..).next().is_some_and(|(key, _)| key.starts_with(marker));
+        Some(ready(Ok(Mounted { id: Some((hidden.is_some().into(), 0)), has_marker })))
     }
 }
 

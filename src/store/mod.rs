@@ -12,7 +12,9 @@ mod bundle;
 mod cache;
 #[cfg(any(test, feature = "simulation"))]
 pub mod faulty;
+mod mount;
 mod options;
+mod retrying;
 #[cfg(test)]
 #[cfg(not(feature = "simulation"))]
 mod tests;
@@ -22,13 +24,17 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, histogram};
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+pub(crate) use bundle::Tally;
 pub use bundle::{BLOCK_BYTES, BundleReader, BundleWriter};
 pub use cache::Cache;
+pub(crate) use mount::{FolderId, Mount};
 pub use options::{Credentials, StoreOptions, UrlStyle};
 
 /// The largest content of one object. An object is read into memory whole; what can be larger must be a bundle.
@@ -59,21 +65,29 @@ pub struct Object {
     pub len: u64,
 }
 
-/// The answer of a backend. A missing object is `NotFound`, and one that is too large is `FileTooLarge`.
+/// The answer of a backend. A missing object is `NotFound`, and one that is too large is `FileTooLarge`. A
+/// server that asks for a later try is `ResourceBusy`, and one that refuses the request is `PermissionDenied`.
 type Answer<T> = BoxFuture<'static, io::Result<T>>;
+
+/// Receives the objects of a listing.
+type Each = Arc<dyn Fn(Object) + Send + Sync>;
 
 /// Where the objects are. Keys are relative to the store's URL, and sizes include the checksum.
 trait Backend: Send + Sync + Debug {
     /// Stores the concatenation of `parts`, atomically and durably.
     fn put(&self, key: &str, parts: [Bytes; 2]) -> Answer<()>;
     fn get(&self, key: &str, bytes_max: u64) -> Answer<Bytes>;
-    /// Returns all objects below a folder, in any order and perhaps twice.
-    fn list(&self, folder: &str) -> Answer<Vec<Object>>;
+    /// Passes on all objects below a folder, in any order and perhaps twice.
+    fn list(&self, folder: &str, each: Each) -> Answer<()>;
     /// Returns the names of the folders directly below a folder, in any order and perhaps twice.
     fn folders(&self, folder: &str) -> Answer<Vec<String>>;
     /// Succeeds for a missing object too.
     fn delete(&self, key: &str) -> Answer<()>;
     fn delete_folder(&self, folder: &str) -> Answer<()>;
+    /// Looks at what is mounted at the store's path, and for the folder `marker` in it. None if there is no such path.
+    fn mounted(&self, _marker: &str) -> Option<Answer<mount::Mounted>> {
+        None
+    }
 }
 
 /// A handle to the objects below one prefix. Clones are cheap.
@@ -162,15 +176,40 @@ impl Store {
     /// # Errors
     /// If the store fails. A missing folder is empty.
     pub async fn list(&self, folder: &str) -> Result<Vec<Object>, StoreError> {
-        let found = self.request("list", folder, |folder| self.backend.list(folder)).await?;
-        let relative = |object: Object| {
-            let key = object.key.strip_prefix(&*self.prefix)?.trim_start_matches('/').to_owned();
-            Some(Object { key, len: object.len.saturating_sub(CHECKSUM_BYTES as u64) })
-        };
-        let mut objects: Vec<Object> = found.into_iter().filter_map(relative).collect();
+        let mut objects = self.fold(folder, Vec::new(), Vec::push).await?;
         objects.sort();
         objects.dedup();
         Ok(objects)
+    }
+
+    /// Adds each object below `folder` to `sum`, in any order and perhaps twice. The listing is not kept in memory.
+    pub(crate) async fn fold<T: Send + 'static>(
+        &self,
+        folder: &str,
+        sum: T,
+        add: fn(&mut T, Object),
+    ) -> Result<T, StoreError> {
+        let sum = Arc::new(Mutex::new(Some(sum)));
+        let (prefix, shared) = (self.prefix.clone(), sum.clone());
+        let each = move |Object { key, len }| {
+            if let Some((sum, key)) = shared.lock().as_mut().zip(key.strip_prefix(&*prefix)) {
+                let key = key.trim_start_matches('/').to_owned();
+                add(sum, Object { key, len: len.saturating_sub(CHECKSUM_BYTES as u64) });
+            }
+        };
+        self.request("list", folder, |folder| self.backend.list(folder, Arc::new(each))).await?;
+        Ok(sum.lock().take().expect("it is taken only here"))
+    }
+
+    /// Returns whether a small object exists. Unlike with [`Store::get`], a missing one does not count as an error.
+    pub(crate) async fn has(&self, key: &str) -> Result<bool, StoreError> {
+        let exists = |key: &str| {
+            self.backend.get(key, BLOCK_BYTES).map(|answer| match answer {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+                answer => answer.map(|_| true),
+            })
+        };
+        self.request("get", key, exists).await
     }
 
     /// Returns the sorted names of the folders directly below `folder`. The root is `""`. Some servers still name a
@@ -221,7 +260,7 @@ impl Store {
                 _ => StoreError::Failed(format!("cannot {operation} {url}: {error}")),
             }
         });
-        let result = if matches!(answer, Ok(_) | Err(StoreError::NotFound(_))) { "ok" } else { "error" };
+        let result = if answer.is_ok() { "ok" } else { "error" };
         counter!("katomic_store_requests_total", "operation" => operation, "result" => result).increment(1);
         histogram!("katomic_store_request_seconds", "operation" => operation).record(started.elapsed());
         answer

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub struct StoreOptions {
     /// `file:///dir`, a plain path, or `s3://bucket/prefix`.
     pub url: String,
-    /// The bucket's region. The default is `us-east-1`.
+    /// The bucket's region. The default is `AWS_REGION`, then `AWS_DEFAULT_REGION`, then `us-east-1`.
     pub region: Option<String>,
     /// `http(s)://host:port` of the S3 server. The default is AWS.
     pub endpoint: Option<String>,
@@ -18,6 +18,10 @@ pub struct StoreOptions {
     pub trust_file: Option<PathBuf>,
     /// The only source of credentials that is used.
     pub credentials: Credentials,
+    /// The server for [`Credentials::WebIdentity`]. The default is `AWS_ENDPOINT_URL_STS`, then that of the region.
+    pub sts_endpoint: Option<String>,
+    /// Leaves the header `x-amz-checksum-sha256` out of writes.
+    pub omits_checksum: bool,
 }
 
 /// Where an S3 request names the bucket.
@@ -48,6 +52,8 @@ pub enum Credentials {
     InstanceMetadata,
     /// The role `AWS_ROLE_ARN`, which STS grants for the token in `AWS_WEB_IDENTITY_TOKEN_FILE`.
     WebIdentity,
+    /// The role of an ECS task or of EKS Pod Identity, by the `AWS_CONTAINER_` variables.
+    Container,
 }
 
 impl fmt::Debug for Credentials {
@@ -58,6 +64,7 @@ impl fmt::Debug for Credentials {
             Self::Environment => "Environment",
             Self::InstanceMetadata => "InstanceMetadata",
             Self::WebIdentity => "WebIdentity",
+            Self::Container => "Container",
         })
     }
 }

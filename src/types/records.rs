@@ -22,7 +22,7 @@ pub struct Record<'a> {
     /// Offset since the batch's base offset.
     pub offset_delta: i64,
     /// The remaining fields, starting at the key length.
-    rest: Walk<'a>,
+    pub(crate) rest: Walk<'a>,
 }
 
 /// The parts of a record that compaction needs.

@@ -26,7 +26,8 @@ FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
-             "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused"}
+             "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused",
+             "KatomicStoreMissingRecords"}
 
 began = time.monotonic()
 

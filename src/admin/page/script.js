@@ -87,19 +87,24 @@ const usage = disk => {
   return [element('meter', { value: used, high, optimum: 0 }), `${Math.round(100 * used)}%`];
 };
 
-const showState = ({ members, leader }, isPaused) => {
+const showState = ({ members, leader, store }, isPaused) => {
   const down = members.filter(one => one.is_down);
   const behind = members.filter(one => leader != null && one.voter && !one.in_sync && !one.is_down);
   const full = members.filter(one => one.disk?.is_full);
   const low = members.filter(one => isLow(one.disk) && !one.disk.is_full);
   const named = (label, all) => all.length ? `${label}: ${all.map(one => `node ${one.node_id}`).join(', ')}. ` : '';
   const inSync = leader != null && !behind.length && !down.some(one => one.voter);
-  byId('state').className = !inSync || down.length || full.length ? 'bad' : low.length || isPaused ? 'warn' : '';
+  const isBad = !inSync || down.length || full.length || store.problems.length;
+  byId('state').className = isBad ? 'bad' : low.length || isPaused || store.blocked.length ? 'warn' : '';
   replace(byId('state'), [
     leader == null ? 'No node leads: nothing can be written. ' : `Node ${leader} leads. `,
     inSync ? 'All voters are in sync. ' : '', named('Down', down), named('Behind', behind), named('Low on disk', low),
     full.map(one => `The disk of node ${one.node_id} is full: ${space(one.disk)} are free, `
       + `and ${size(one.disk.min_free_bytes)} must stay free. `),
+    store.backup ? `The backup is ${store.backup.age_seconds.toFixed(1)} s ${store.backup.is_behind ? 'behind' : 'old'}. ` : '',
+    store.blocked.map(one => `Archiving is blocked on node ${one.node_id}: ${one.why}. `),
+    store.missing.slice(0, 10).map(one =>
+      `Missing from the store: offsets ${one.first_offset} to ${one.last_offset} of ${one.topic}-${one.partition}. `),
     isPaused ? 'Retention, compaction and expiry are paused: "katomic backup resume" starts them again. ' : '',
   ]);
 };

@@ -260,12 +260,13 @@ impl Answer {
     }
 
     fn topic(&self, topic: &Topic, view: &View) -> MetadataResponseTopic {
-        let error = if view.leader.0 < 0 { told(E::LeaderNotAvailable, ApiKey::Metadata) } else { 0 };
+        let leader = if topic.is_being_restored() { BrokerId(-1) } else { view.leader };
+        let error = if leader.0 < 0 { told(E::LeaderNotAvailable, ApiKey::Metadata) } else { 0 };
         let partition = |index: usize| {
             let out = MetadataResponsePartition::default()
                 .with_error_code(error)
                 .with_partition_index(i32::try_from(index).expect("partition numbers are i32"))
-                .with_leader_id(view.leader)
+                .with_leader_id(leader)
                 .with_leader_epoch(if self.version >= 7 { view.leader_epoch } else { -1 })
                 .with_replica_nodes(view.replicas.clone())
                 .with_isr_nodes(view.in_sync.clone());

@@ -12,6 +12,7 @@ use crate::config::log_throttle::LogThrottle;
 use crate::config::settings::Settings;
 use crate::leader::RetentionLimits;
 use crate::state::Machine;
+use crate::state::command::FeatureLevel;
 use crate::state::topics::Topic;
 
 type Values = BTreeMap<String, String>;
@@ -41,8 +42,14 @@ pub(in crate::api) fn check(name: &str, wanted: &Values, machine: &Machine, of_n
     if (is_node_on || is_by_kafka(&new)) && is_new(&|topic| asks(topic) && topic.settings.compact) {
         return Err("A compacted topic cannot be tiered: cleanup.policy must be delete or empty.".to_owned());
     }
-    if is_new(&|topic| topic.settings.compact) && old.is_some_and(|old| machine.archive().is_evictable(old.id)) {
+    if is_new(&|topic| topic.settings.compact) && old.is_some_and(|old| machine.archive().was_tiered(old.id)) {
         return Err("A topic that has been tiered cannot be compacted.".to_owned());
+    }
+    if machine.feature_level() < FeatureLevel::TIERED_OFFSETS
+        && is_new(&|topic| topic.tiering().deletes_on_disable)
+        && old.is_some_and(|old| machine.archive().was_tiered(old.id))
+    {
+        return Err("remote.log.delete.on.disable needs feature level 2: finish the upgrade first.".to_owned());
     }
     if is_node_on && is_new(&|topic| topic.tiering().is_on && topic.own_flag("redpanda.remote.delete") == Some(false)) {
         return Err(

@@ -238,7 +238,7 @@ fn validate_batches(
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
                 })
                 .and_then(|(to, topic)| {
-                    let batch = params.validate(&topic.settings, partition.records.clone())?;
+                    let batch = params.validate(&topic.settings, topic.is_being_restored, partition.records.clone())?;
                     batch_id = BatchId::of(&batch);
                     topic.check_replicas(call.api, request.acks)?;
                     let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;

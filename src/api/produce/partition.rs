@@ -33,6 +33,7 @@ pub(super) struct TopicInfo {
     /// The codec that `compression.type` requires, if any.
     compression: Option<CodecChoice>,
     validates_compressed: bool,
+    pub is_being_restored: bool,
 }
 
 impl TopicInfo {
@@ -48,6 +49,7 @@ impl TopicInfo {
             compacted: topic.settings.compact.then(|| topic.name.clone()),
             compression: topic.packing(),
             validates_compressed: api.validates_compressed,
+            is_being_restored: topic.is_being_restored(),
         }
     }
 
@@ -111,7 +113,8 @@ impl TopicInfo {
         if let Some(name) = &self.compacted {
             compacted::check_keys(name, to.partition, &batch, &mut budget.record_errors)?;
         }
-        if max_timestamp != batch.max_timestamp() && !is_stored_as_sent(api, to, &batch) {
+        if max_timestamp != batch.max_timestamp() && !batch.is_log_append_time() && !is_stored_as_sent(api, to, &batch)
+        {
             batch = batch.with_max_timestamp(max_timestamp);
         }
         Ok(batch)

@@ -89,7 +89,7 @@ fn is_search(part: &ListOffsetsPartition) -> bool {
 
 /// Returns whether some of a topic's segments may be only in the store.
 fn may_be_evicted(api: &Api, topic: &str) -> bool {
-    api.log.read(|machine| machine.topics().named(topic).is_some_and(|topic| machine.archive().is_evictable(topic.id)))
+    api.log.read(|machine| machine.topics().named(topic).is_some_and(|topic| machine.archive().was_tiered(topic.id)))
 }
 
 fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffsetsResponse {

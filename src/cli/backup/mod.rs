@@ -2,6 +2,7 @@
 
 mod restore;
 mod source;
+pub(super) mod topic;
 
 use std::process::ExitCode;
 
@@ -13,9 +14,11 @@ use tokio::runtime::Runtime;
 
 use super::Broker;
 use super::client::{Client, check, text};
-use super::output::{Output, end};
+use super::output::{Output, end, warn};
 use super::records::position::date;
-use crate::log::archive::backup::catalog::{Catalog, Restorable};
+use crate::log::archive::backup::catalog::Restorable;
+use crate::log::archive::backup::outline::Outline;
+use crate::log::offline::restore::RestoreError;
 use source::Source;
 
 /// The cluster-wide setting that a restore turns on.
@@ -81,9 +84,15 @@ fn list(source: &Source) -> Result<Output, String> {
     let (runtime, mut rows) = (runtime()?, Vec::new());
     for backup in source.find_all(&runtime, None)? {
         let note = format!("listing {}", backup.store.url());
-        let listing = restore::with_notes(&note, Catalog::read(&backup.store));
-        let catalog = runtime.block_on(listing).map_err(|error| error.to_string())?;
-        rows.extend(catalog.ranges().iter().map(|range| row(&backup.cluster, range)));
+        let listing = async {
+            let outline = Outline::read(&backup.store).await?;
+            if let spans @ [_, ..] = outline.histories() {
+                warn(&format!("{}: {}", backup.cluster, restore::explain(&RestoreError::Histories(spans.to_vec()))));
+            }
+            outline.ranges(&backup.store).await
+        };
+        let ranges = runtime.block_on(restore::with_notes(&note, listing)).map_err(|error| error.to_string())?;
+        rows.extend(ranges.iter().map(|range| row(&backup.cluster, range)));
     }
     Ok(Output::Rows(RANGE_COLUMNS, rows))
 }

@@ -16,6 +16,7 @@ use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn, write_stderr};
 use crate::cli::records::position::date;
 use crate::disk::{Disk, RealDisk, create_synced, lock_dir};
+use crate::log::archive::backup::outline::Span;
 use crate::log::offline::DataDir;
 use crate::log::offline::restore::{self, Phase, Progress, RestoreError, RestoreOptions, RestoreReport, Tiered, Until};
 use crate::segments::{self, Verified};
@@ -78,7 +79,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<Output, String> {
     let data_dir = create_synced(&path).map_err(in_directory)?;
     let _lock = lock_dir(&data_dir).map_err(in_directory)?;
     let tiered = target.clone().map_or(Tiered::Download, Tiered::CopyTo);
-    let options = options(&backup, args.moment.until(), data_dir, args.node_id, tiered);
+    let options = options(&backup, &args.moment, data_dir, args.node_id, tiered);
     let report = run(&disk, &runtime, &backup, &options)?;
     let target = target.filter(|_| report.copied_bytes > 0);
     let mut facts = facts(&backup, &report);
@@ -101,13 +102,27 @@ fn target(args: &RestoreArgs, backup: &Backup, given: Option<Store>) -> Result<S
     }
 }
 
-fn options(backup: &Backup, until: Until, data_dir: PathBuf, node_id: u64, tiered: Tiered) -> RestoreOptions {
+pub(super) fn options(
+    backup: &Backup,
+    moment: &Moment,
+    data_dir: PathBuf,
+    node_id: u64,
+    tiered: Tiered,
+) -> RestoreOptions {
     let segments_dir = data_dir.join(SEGMENTS_DIR);
-    RestoreOptions { source: backup.store.clone(), until, data_dir, segments_dir, node_id, tiered }
+    RestoreOptions {
+        source: backup.store.clone(),
+        until: moment.until(),
+        history: moment.history,
+        data_dir,
+        segments_dir,
+        node_id,
+        tiered,
+    }
 }
 
 /// Restores, with progress on standard error.
-fn run(
+pub(super) fn run(
     disk: &Arc<dyn Disk>,
     runtime: &Runtime,
     backup: &Backup,
@@ -139,8 +154,20 @@ fn run(
                  --to-index to restore up to its end"
             )
         }
-        _ => error.to_string(),
+        _ => explain(&error),
     })
+}
+
+/// Returns the message of an error. For two histories, it first prints what there is to choose from.
+pub(super) fn explain(error: &RestoreError) -> String {
+    let RestoreError::Histories(spans) = error else { return error.to_string() };
+    let row = |span: &Span| {
+        let (tenure, to) = (span.tenure.to_string(), date(span.last_ms));
+        json!({ "tenure": tenure, "first_index": span.tenure.index.0, "last_index": span.last_index, "to": to })
+    };
+    let rows = Output::Rows(&["tenure", "first_index", "last_index", "to"], spans.iter().map(row).collect());
+    write_stderr(&rows.render(false));
+    format!("{error}. Choose the last tenure above of the one that you want, with --history TENURE")
 }
 
 /// Runs `work`, and repeats `note` on standard error for as long as it takes.
@@ -205,7 +232,7 @@ pub(super) fn verify(args: &VerifyArgs) -> Result<Output, String> {
     let backup = args.source.find(&runtime, None)?;
     let scratch = Scratch::create(&args.scratch_dir.clone().unwrap_or_else(std::env::temp_dir), &runtime)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk { bypass_fsync: true, ..RealDisk::default() });
-    let options = options(&backup, args.moment.until(), scratch.0.clone(), 0, Tiered::ReadOnly);
+    let options = options(&backup, &args.moment, scratch.0.clone(), 0, Tiered::ReadOnly);
     let report = run(&disk, &runtime, &backup, &options)?;
     let verified = check(&*disk, &options).map_err(|error| format!("the restored directory is not intact: {error}"))?;
     let Verified { partitions, batches, bytes, .. } = verified;
@@ -234,10 +261,10 @@ fn check(disk: &dyn Disk, options: &RestoreOptions) -> Result<Verified, String> 
 }
 
 /// A directory that is removed at the end, also after SIGINT or SIGTERM.
-struct Scratch(PathBuf);
+pub(super) struct Scratch(pub PathBuf);
 
 impl Scratch {
-    fn create(parent: &Path, runtime: &Runtime) -> Result<Self, String> {
+    pub fn create(parent: &Path, runtime: &Runtime) -> Result<Self, String> {
         let failed = |error| format!("cannot create a scratch directory in {}: {error}", parent.display());
         let name = format!("katomic-verify-{}", uuid::Uuid::new_v4().simple());
         let path = std::path::absolute(parent).map_err(failed)?.join(name);

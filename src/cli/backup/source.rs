@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use tokio::runtime::Runtime;
 
+use crate::cli::output::warn;
 use crate::cli::records::position;
+use crate::config::log_throttle::LogThrottle;
 use crate::log::archive::backup::catalog::has_backup;
 use crate::log::offline::restore::Until;
+use crate::state::archive::Tenure;
 use crate::store::{Credentials, Store, StoreOptions, UrlStyle};
 
 /// The characters of a cluster id.
@@ -25,7 +28,7 @@ pub(super) struct Source {
     /// The S3 server, if it is not AWS: http(s)://host:port
     #[arg(long, value_name = "URL", help_heading = "S3")]
     endpoint: Option<String>,
-    /// The bucket's region [default: us-east-1]
+    /// The bucket's region [default: AWS_REGION, or us-east-1]
     #[arg(long, help_heading = "S3")]
     region: Option<String>,
     /// Where requests name the bucket [default: auto, which is path with an endpoint]
@@ -38,6 +41,12 @@ pub(super) struct Source {
     /// AWS_SESSION_TOKEN]
     #[arg(long, value_name = "SOURCE", ignore_case = true, help_heading = "S3")]
     credentials_source: Option<CredentialsSource>,
+    /// The server of the credentials source sts [default: AWS_ENDPOINT_URL_STS, or that of the region]
+    #[arg(long, value_name = "URL", help_heading = "S3")]
+    sts_endpoint: Option<String>,
+    /// Sends no checksum header with writes, for a server that refuses it.
+    #[arg(long, help_heading = "S3")]
+    no_checksum: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -56,6 +65,7 @@ enum CredentialsSource {
     #[value(alias = "aws-instance-metadata")]
     AwsInstanceMetadata,
     Sts,
+    Container,
 }
 
 #[derive(Debug, Args)]
@@ -67,12 +77,19 @@ pub(super) struct Moment {
     /// Stops after the log entry with this index.
     #[arg(long, value_name = "INDEX", conflicts_with = "to_time")]
     to_index: Option<u64>,
+    /// A tenure of the history to restore, if the backup holds two. Without it, the error lists them.
+    #[arg(long, value_name = "TENURE", value_parser = parse_tenure)]
+    pub history: Option<Tenure>,
 }
 
 impl Moment {
     pub fn until(&self) -> Until {
         self.to_time.map(Until::Time).or(self.to_index.map(Until::Index)).unwrap_or(Until::Latest)
     }
+}
+
+fn parse_tenure(typed: &str) -> Result<Tenure, &'static str> {
+    Tenure::parse(typed.trim()).ok_or("expected a tenure as `katomic backup list` prints it")
 }
 
 fn parse_time(typed: &str) -> Result<i64, String> {
@@ -114,13 +131,20 @@ impl Source {
                 Style::VirtualHost => Some(UrlStyle::VirtualHost),
             }),
             trust_file: self.trust_file.clone(),
+            sts_endpoint: self.sts_endpoint.clone(),
+            omits_checksum: self.no_checksum,
             credentials: match self.credentials_source {
                 None | Some(CredentialsSource::Environment) => Credentials::Environment,
                 Some(CredentialsSource::AwsInstanceMetadata) => Credentials::InstanceMetadata,
                 Some(CredentialsSource::Sts) => Credentials::WebIdentity,
+                Some(CredentialsSource::Container) => Credentials::Container,
             },
         };
-        Store::open(&options).map_err(|error| error.to_string())
+        if options.sts_endpoint.is_some() && options.credentials != Credentials::WebIdentity {
+            return Err("--sts-endpoint needs --credentials-source sts".to_owned());
+        }
+        let store = Store::open(&options).map_err(|error| error.to_string())?;
+        Ok(if is_s3(&store) { store.retrying(warn_of_retry) } else { store })
     }
 
     /// Returns the backups that the flags name, at least one. `target` is another store that the command uses.
@@ -156,6 +180,12 @@ impl Source {
         })
     }
 
+    /// Does the same, but takes the backup of `cluster` if the flags name several.
+    pub fn find_preferring(&self, runtime: &Runtime, cluster: &str) -> Result<Backup, String> {
+        let own = self.find_all(runtime, None)?.into_iter().find(|backup| backup.cluster == cluster);
+        own.map_or_else(|| self.find(runtime, None), Ok)
+    }
+
     fn refuse_s3_flags(&self) -> Result<(), String> {
         let flags = [
             ("--endpoint", self.endpoint.is_some()),
@@ -163,9 +193,17 @@ impl Source {
             ("--url-style", self.url_style.is_some()),
             ("--trust-file", self.trust_file.is_some()),
             ("--credentials-source", self.credentials_source.is_some()),
+            ("--no-checksum", self.no_checksum),
         ];
         let given = flags.iter().find(|(_, is_given)| *is_given);
         given.map_or(Ok(()), |(flag, _)| Err(format!("{flag} is for s3:// URLs, and the store is a folder")))
+    }
+}
+
+fn warn_of_retry(error: &std::io::Error) {
+    static WARNINGS: LogThrottle = LogThrottle::new();
+    if WARNINGS.allow().is_some() {
+        warn(&format!("the store fails; each request is repeated for up to five minutes: {error}"));
     }
 }
 

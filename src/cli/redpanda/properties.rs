@@ -19,8 +19,8 @@ const ABOUT_DATA: [&str; 6] = ["retention", "cleanup", "compact", "tombstone", "
 const NO_IDENTITY: &str = "RULE:.*/ANONYMOUS/";
 
 /// The properties by name, without `redpanda.`. A later source replaces an earlier one's value.
-#[derive(Debug, Default)]
-pub(in crate::cli) struct Properties(Map<String, Value>);
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Properties(pub Map<String, Value>);
 
 /// Parses YAML. Only `true` and `false` are booleans, so that a user or topic may be named `no` or `y`.
 fn parse(yaml: &str) -> Result<Value, serde_saphyr::Error> {
@@ -36,8 +36,14 @@ fn items(value: Value) -> Vec<Value> {
     }
 }
 
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| if value.is_null() { String::new() } else { value.to_string() }, str::to_owned)
+}
+
+/// Returns a property's value as a setting takes it.
+pub(super) fn as_setting(value: &Value) -> String {
+    let list = value.as_array().map(|items| items.iter().map(text).collect::<Vec<_>>().join(","));
+    list.unwrap_or_else(|| if value.is_null() { "null".into() } else { text(value) })
 }
 
 fn flag(name: &str, value: &Value) -> Result<Option<bool>, ConfigError> {
@@ -146,8 +152,7 @@ impl Properties {
             let name = names::normalized(&name);
             let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
             if is_known || ABOUT_DATA.iter().any(|word| name.contains(word)) {
-                let list = value.as_array().map(|items| items.iter().map(text).collect::<Vec<_>>().join(","));
-                to.set.insert(name, list.unwrap_or_else(|| if value.is_null() { "null".into() } else { text(&value) }));
+                to.set.insert(name, as_setting(&value));
             } else {
                 unknown.push(name);
             }

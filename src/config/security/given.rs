@@ -59,6 +59,11 @@ impl Given {
         OF_LISTENERS.iter().chain(OF_NODE).copied()
     }
 
+    /// Returns whether a setting was given, even as empty.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
     /// Stores a setting. Returns false if the key is not that of a security setting.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> bool {
         let key = key.to_ascii_lowercase();

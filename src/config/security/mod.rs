@@ -67,7 +67,7 @@ pub(crate) struct ListenerSettings {
 
 impl ListenerSettings {
     /// Returns whether every client must prove who it is.
-    fn authenticates(&self) -> bool {
+    pub fn authenticates(&self) -> bool {
         self.sasl.is_some() || self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
     }
 }

@@ -18,6 +18,8 @@ pub struct Others {
     unfollowed: BTreeMap<String, Accepted>,
     /// Redpanda's `empty_seed_starts_cluster` is false.
     pub(in crate::config) needs_seeds: bool,
+    /// Which of the settings for retention were given.
+    pub(in crate::config) given_retention: std::collections::BTreeSet<&'static str>,
 }
 
 /// Returns the broker settings that are kept in [`Others::topic_defaults`].

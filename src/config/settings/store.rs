@@ -9,8 +9,8 @@ use super::text::Place::{Flag, Long, OneOf, Secret, Text, Unset};
 use super::{LIMIT, POSITIVE, Row};
 use crate::config::ConfigError;
 
-/// Values of `katomic.store.credentials.source`. All but `environment` are Redpanda's.
-const SOURCES: &[&str] = &["config_file", "environment", "aws_instance_metadata", "sts"];
+/// Values of `katomic.store.credentials.source`. All but `environment` and `container` are Redpanda's.
+const SOURCES: &[&str] = &["config_file", "environment", "aws_instance_metadata", "sts", "container"];
 
 /// Values of `katomic.store.addressing`.
 const ADDRESSINGS: &[&str] = &["auto", "path", "virtual_host"];
@@ -35,6 +35,8 @@ pub(super) const TABLE: &[Row] = &[
     ("katomic.store.trust.file", |s| Text(&mut s.store.trust_file, 0..=4_096)),
     ("katomic.store.addressing", |s| OneOf(&mut s.store.addressing, ADDRESSINGS)),
     ("katomic.store.credentials.source", |s| OneOf(&mut s.store.credentials_source, SOURCES)),
+    ("katomic.store.sts.endpoint", |s| Text(&mut s.store.sts_endpoint, 0..=4_096)),
+    ("katomic.store.checksum.enable", |s| Flag(&mut s.store.sends_checksum)),
     ("katomic.store.access.key", |s| Secret(&mut s.store.keys.id)),
     ("katomic.store.secret.key", |s| Secret(&mut s.store.keys.secret)),
     ("katomic.store.cache.bytes", |s| Long(&mut s.store.cache_bytes, 0..=1 << 50)),
@@ -55,6 +57,8 @@ pub struct StoreSettings {
     pub(crate) trust_file: String,
     pub(crate) addressing: &'static str,
     pub(crate) credentials_source: &'static str,
+    pub(crate) sts_endpoint: String,
+    pub(crate) sends_checksum: bool,
     pub(crate) keys: Keys,
     /// 0 stands for the default, as in Redpanda.
     pub(crate) cache_bytes: i64,
@@ -88,6 +92,8 @@ impl Default for StoreSettings {
             trust_file: String::new(),
             addressing: ADDRESSINGS[0],
             credentials_source: SOURCES[0],
+            sts_endpoint: String::new(),
+            sends_checksum: true,
             keys: Keys::default(),
             cache_bytes: 10 << 30,
         }
@@ -183,6 +189,8 @@ impl StoreSettings {
             ("katomic.store.trust.file", !self.trust_file.trim().is_empty()),
             ("katomic.store.addressing", self.addressing != ADDRESSINGS[0]),
             ("katomic.store.credentials.source", self.credentials_source != SOURCES[0]),
+            ("katomic.store.sts.endpoint", !self.sts_endpoint.trim().is_empty()),
+            ("katomic.store.checksum.enable", !self.sends_checksum),
             ("katomic.store.access.key", !self.keys.id.is_empty()),
             ("katomic.store.secret.key", !self.keys.secret.is_empty()),
         ];
@@ -241,12 +249,15 @@ impl StoreSettings {
         }
         self.endpoint()?;
         let source = self.credentials_source;
+        if source != "sts" && !self.sts_endpoint.trim().is_empty() {
+            return Err(bad_and_hidden("katomic.store.sts.endpoint", "left out, unless the credentials source is sts"));
+        }
         let keys = [("katomic.store.access.key", &self.keys.id), ("katomic.store.secret.key", &self.keys.secret)];
         match keys.into_iter().find(|(_, key)| key.is_empty() == (source == SOURCES[0])) {
             None => Ok(()),
             Some((name, _)) if source == SOURCES[0] => {
                 let expected = "given for S3, unless katomic.store.credentials.source is environment, \
-                                aws_instance_metadata or sts";
+                                aws_instance_metadata, sts or container";
                 Err(ConfigError::bad(name, "", expected))
             }
             Some((name, _)) => {

@@ -18,6 +18,7 @@ impl Settings {
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let key = key.trim().strip_prefix("redpanda.").unwrap_or(key);
         let (key, value) = &names::renamed(BROKER_NAMES, key, value);
+        self.others.given_retention.extend(crate::config::retention::name_of(key));
         if (Self::is_reset(key, value) && Self::is_known(key)) || self.security.set(key, value) {
             return Ok(());
         }

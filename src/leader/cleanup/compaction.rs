@@ -49,7 +49,7 @@ impl Leader {
             // The clock has jumped, and tombstones expire by the entry's timestamp.
             return Vec::new();
         }
-        if machine.configs().is_retention_paused() {
+        if self.is_retention_paused(machine) {
             return Vec::new();
         }
         let mut found: Vec<(f64, Compact)> =
@@ -70,7 +70,7 @@ impl Leader {
 /// Returns the dirty ratio and the command, if the partition is due for compaction.
 fn due_compaction(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<(f64, Compact)> {
     let topic = machine.topics().get(facts.of.topic).filter(|topic| topic.settings.compact && !facts.compacting)?;
-    if machine.archive().is_evictable(topic.id) {
+    if machine.archive().was_tiered(topic.id) {
         // A new default has made it compacted, but compaction needs all segments on the disk.
         return None;
     }

@@ -96,7 +96,7 @@ impl Leader {
         }
         let now_ms = self.deletion_time.at(cx.now);
         let due = self.expiry.due.take();
-        let is_paused = cx.machine.configs().is_retention_paused();
+        let is_paused = self.is_retention_paused(cx.machine);
         let due = |kind| (kind == Kind::Excess || !is_paused) && due.as_ref().is_none_or(|due| due.contains(&kind));
         self.expiry.more.clear();
         if due(Kind::Producers) {

@@ -3,5 +3,6 @@
 pub(super) mod clock_guard;
 mod compaction;
 pub(super) mod expiry;
+pub(super) mod kept_retention;
 pub(super) mod retention;
 pub mod retention_window;

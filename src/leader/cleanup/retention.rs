@@ -69,7 +69,7 @@ impl Leader {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
         let now_ms = self.deletion_time.at(now);
-        if machine.configs().is_retention_paused() {
+        if self.is_retention_paused(machine) {
             return Vec::new();
         }
         let trims: Vec<Trim> = facts.iter().filter_map(|of| self.due_trim(machine, now_ms, of)).collect();

@@ -107,7 +107,16 @@ impl Leader {
     ) {
         let Some(request) = self.outbox_commit(cx, caller, token, request) else { return };
         let partitions = request.offsets.iter().map(|write| write.of);
-        if let Err(refusal) = self.groups.check_offset_commit(cx.now, &request.member, partitions) {
+        // No member can read a topic that is being restored, so its offsets are set while the group reads others.
+        let is_restore = |request: &OffsetCommit| {
+            let mut topics = request.offsets.iter().map(|write| cx.machine.topics().get(write.of.topic));
+            request.member.member_id.is_empty()
+                && topics.len() > 0
+                && topics.all(|it| it.is_some_and(|topic| topic.is_being_restored()))
+        };
+        if let Err(refusal) = self.groups.check_offset_commit(cx.now, &request.member, partitions)
+            && !is_restore(&request)
+        {
             return cx.reply(token, Response::Refused(refusal));
         }
         if !self.groups.note_commit_connection(&request.member, caller.connection) {

@@ -35,6 +35,7 @@ impl Request {
             | Self::CreatePartitions(_)
             | Self::AlterConfigs(_)
             | Self::Archive(_)
+            | Self::RaiseTieredOffsets(_)
             | Self::Security(_) => true,
         }
     }
@@ -68,6 +69,7 @@ impl Request {
             | Self::AlterConfigs(_)
             | Self::ListTransactions
             | Self::Archive(_)
+            | Self::RaiseTieredOffsets(_)
             | Self::Security(_)
             | Self::AbortDenied(..)
             | Self::DescribeTransactions(_) => false,
@@ -103,6 +105,7 @@ impl Request {
             | Self::AlterConfigs(_)
             | Self::ListTransactions
             | Self::Archive(_)
+            | Self::RaiseTieredOffsets(_)
             | Self::Security(_)
             | Self::DescribeTransactions(_) => None,
         }

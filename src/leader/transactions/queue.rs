@@ -89,6 +89,7 @@ impl Leader {
             Request::AbortDenied(_, producer) => self.abort_denied(cx, id, caller, token, producer),
             Request::Security(_)
             | Request::Archive(_)
+            | Request::RaiseTieredOffsets(_)
             | Request::JoinGroup(_)
             | Request::SyncGroup(_)
             | Request::Heartbeat(_)

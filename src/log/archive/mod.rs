@@ -4,8 +4,12 @@
 //! own files. All of it runs on a runtime of its own, and no request waits for it. See
 //! `docs/decisions/0010-the-leader-archives.md`.
 
+mod audit;
 pub(crate) mod backup;
 mod evict;
+mod fetch;
+mod history;
+mod members;
 mod options;
 mod plan;
 mod status;
@@ -17,8 +21,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::async_runtime::WatchReceiver;
+
 use super::checkpoint::Checkpoints;
 use super::cluster::identity::Identity;
+use super::cluster::users::{self, Change};
+use super::peers::Peers;
 use super::raft::log_store::LogStore;
 use super::raft::replica::Replica;
 use super::sequencer::{Handling, Raft, Sequencer};
@@ -28,6 +36,7 @@ use crate::leader::request::{Caller, Request, Response};
 use crate::os::{self, Instant, Runtime};
 use crate::segments::{SegmentError, Segments};
 use crate::state::archive::{Archive, ArchiveChange};
+use crate::state::command::FeatureLevel;
 use crate::store::{Cache, Store, StoreError};
 pub(crate) use options::ArchiveOptions;
 #[cfg(any(test, feature = "simulation"))]
@@ -68,20 +77,33 @@ pub(crate) struct Archiver {
     raft: Raft,
     cache: Cache,
     blocks: Blocks,
+    audits: audit::Audits,
+    peers: Arc<Peers>,
 }
 
 impl Archiver {
     /// Proposes a change, and waits until it is applied here. After an error it may still be applied.
     pub async fn propose(&self, change: ArchiveChange) -> Result<(), ArchiveError> {
-        self.submit(Request::Archive(change)).await
-    }
-
-    async fn submit(&self, request: Request) -> Result<(), ArchiveError> {
+        let request = Request::Archive(change);
         match self.sequencer.submit(&Caller::this_node(), request, Handling::default()).await {
             Ok(Response::Refused(refusal)) => Err(ArchiveError::Other(format!("the entry was refused: {refusal}"))),
             Ok(_) => Ok(()),
             Err(_) => Err(ArchiveError::Other("the leader has changed".to_owned())),
         }
+    }
+
+    /// Has the leader apply a change, whichever node that is.
+    async fn ask_leader(&self, change: Change) -> Result<(), ArchiveError> {
+        let leader = self.raft.metrics().borrow_watched().current_leader;
+        users::change_at(leader, &self.sequencer, &self.peers, change).await.map_err(ArchiveError::Other)
+    }
+
+    fn has_tiered_offsets(&self) -> bool {
+        self.sequencer.feature_level() >= FeatureLevel::TIERED_OFFSETS
+    }
+
+    fn is_writing(&self) -> bool {
+        self.options.is_tiering || self.options.backup_retention.is_some()
     }
 
     /// Returns the cluster's time.
@@ -135,6 +157,7 @@ pub(super) struct ArchiveRuntime {
     options: ArchiveOptions,
     store: Store,
     cache: Cache,
+    folder: members::KnownFolder,
 }
 
 impl ArchiveRuntime {
@@ -156,17 +179,18 @@ impl ArchiveRuntime {
                 )))),
             };
         };
+        let store = options.store.below(&identity.kafka_cluster_id());
+        let (store, folder) = members::KnownFolder::guard(store, disk, &of_log.data_dir)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = os::runtime(builder.worker_threads(2).thread_name("archive").enable_all())?;
         let handle = {
             let _inside = runtime.enter();
             tokio::runtime::Handle::current()
         };
-        let store = options.store.below(&identity.kafka_cluster_id());
         match Cache::new(store.clone(), disk.clone(), of_log.data_dir.join(CACHE_DIR), options.cache_bytes, handle) {
             Ok(cache) => {
                 segments.read_archive_through(cache.clone());
-                Ok(Some(Self { runtime: Some(runtime), options, store, cache }))
+                Ok(Some(Self { runtime: Some(runtime), options, store, cache, folder }))
             }
             Err(error) => {
                 runtime.shutdown_background();
@@ -192,8 +216,12 @@ impl ArchiveRuntime {
             raft: node.raft.clone(),
             cache: self.cache.clone(),
             blocks: Blocks::default(),
+            audits: audit::Audits::default(),
+            peers: node.peers.clone(),
         });
-        runtime.spawn(tenure::announce(archiver.clone()));
+        runtime.spawn(members::announce(archiver.clone(), self.folder.clone()));
+        runtime.spawn(fetch::run(archiver.clone()));
+        runtime.spawn(evict::protect_during_upgrade(archiver.clone(), node.membership.caught_up.subscribe()));
         runtime.spawn(tenure::run(archiver.clone()));
         if is_tiering {
             runtime.spawn(evict::run(archiver.clone()));

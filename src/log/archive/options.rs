@@ -54,9 +54,15 @@ pub(crate) struct ArchiveTimes {
     pub base_every: Duration,
     /// A base is due earlier after this much log, if that is also larger than the newest base.
     pub base_log_bytes_min: u64,
+    /// The interval of looks at the markers, which show an emptied store or a copy of the cluster.
+    pub watch_every: Duration,
+    /// The pause after an audit, for each of its requests.
+    pub audit_pause_per_request: Duration,
+    /// How long a tenure deletes nothing. If it belongs to a copy of the cluster, the original objects meanwhile.
+    pub first_sweep_after: Duration,
     /// The interval of deletions.
     pub sweep_every: Duration,
-    /// How long a retired bundle stays for its readers. A copy of the cluster must be noticed within this time.
+    /// How long a retired bundle stays for its readers.
     pub retired_for: Duration,
     /// How long an ended tenure's marker and orphans stay.
     pub orphans_for: Duration,
@@ -72,6 +78,9 @@ impl Default for ArchiveTimes {
             report_every: Duration::from_secs(10),
             base_every: 24 * HOUR,
             base_log_bytes_min: 1 << 30,
+            watch_every: Duration::from_secs(10),
+            audit_pause_per_request: Duration::from_secs(4),
+            first_sweep_after: Duration::from_secs(25),
             sweep_every: Duration::from_secs(60),
             retired_for: Duration::from_secs(600),
             orphans_for: 48 * HOUR,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::Archiver;
 use crate::segments::{Active, Sealed};
-use crate::state::command::Trim;
 use crate::state::topics::{Topic, Topics};
 use crate::types::{Offset, TopicId, TopicPartition};
 
@@ -34,8 +33,7 @@ pub(super) fn partitions_of(topic: &Topic) -> impl Iterator<Item = TopicPartitio
 impl Archiver {
     /// Returns whether this node uploads and evicts the topic's segments for tiered storage.
     pub(super) fn tiers(&self, topic: &Topic) -> bool {
-        let tiering = topic.tiering();
-        self.options.is_tiering && tiering.is_on && !tiering.is_copy_disabled
+        self.options.is_tiering && topic.tiering().evicts()
     }
 
     /// Returns a copy of the topics, so that a walk over them does not block apply.
@@ -64,7 +62,7 @@ impl Archiver {
                 }
             }
             let has_rows = || partitions_of(topic).any(|of| archive.archived_until(of).is_some());
-            if is_tiered && !archive.is_evictable(topic.id) && (plan.waiting.contains_key(&topic.id) || has_rows()) {
+            if is_tiered && !archive.was_tiered(topic.id) && (plan.waiting.contains_key(&topic.id) || has_rows()) {
                 plan.to_tier.push(topic.id);
             }
         }
@@ -76,21 +74,19 @@ impl Archiver {
         plan
     }
 
-    /// Returns the trims that `remote.log.delete.on.disable` asks for: of everything that this node has evicted.
-    pub(super) fn trims_on_disable(&self) -> Vec<Trim> {
-        let (topics, archive, segments) = (self.topics(), self.archive(), self.replica.segments());
-        let is_paused = self.replica.read().configs().is_retention_paused();
-        let Some(visible) = segments.visible().filter(|_| !is_paused) else { return Vec::new() };
-        let is_disabled = |topic: &Topic| {
-            let tiering = topic.tiering();
-            tiering.deletes_on_disable && !tiering.is_on && topic.settings.delete
+    /// Returns the missing segments that this node has and the store should have, and whether any is not on this node.
+    pub(super) fn to_upload_again(&self) -> (BTreeMap<TopicId, Vec<Sealed>>, bool) {
+        let (topics, archive, missing) = (self.topics(), self.archive(), self.missing_segments());
+        let is_wanted = |sealed: &&Sealed| {
+            self.options.backup_retention.is_some()
+                || topics.get(sealed.of.topic).is_some_and(|topic| self.tiers(topic))
+                || sealed.offsets().end <= archive.tiered_offset(sealed.of).0
         };
-        let disabled = topics.iter().filter(|topic| archive.is_evictable(topic.id) && is_disabled(topic));
-        let trim = |of| {
-            let (to, _) = segments.tiered_offsets(of, visible).ok()?;
-            (to > topics.partition(of)?.log_start_offset).then_some(Trim { of, to })
-        };
-        disabled.flat_map(|topic| partitions_of(topic)).filter_map(trim).take(SEGMENTS_PER_ENTRY_MAX).collect()
+        let mut by_topic: BTreeMap<TopicId, Vec<Sealed>> = BTreeMap::new();
+        for sealed in missing.iter().filter(|sealed| sealed.is_local).filter(is_wanted) {
+            by_topic.entry(sealed.of.topic).or_default().push(*sealed);
+        }
+        (by_topic, missing.iter().any(|sealed| !sealed.is_local))
     }
 }
 

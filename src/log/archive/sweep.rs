@@ -4,43 +4,49 @@
 //! nothing can name it any more, whatever the clocks say. The waiting times only protect readers and copies.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::plan::SEGMENTS_PER_ENTRY_MAX;
-use super::tenure::MARKERS;
-use super::{ArchiveError, Archiver, Blocked, Rounds, backup};
+use super::{ArchiveError, Archiver, Rounds, backup, history};
+use crate::os::Instant;
 use crate::state::archive::{ArchiveChange, BundleId, Tenure};
 
-/// Deletes until the tenure is dropped. Returns when it first finds a copy of the cluster on its prefix: the copy may
-/// know every marker so far, and stops deleting when it sees that of a new tenure.
-pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
-    let mut rounds = Rounds::new("deleting objects", archiver.options.times.sweep_every);
-    loop {
-        let result = match unknown_marker(archiver).await {
-            Ok(Some(key)) => {
-                let url = archiver.store.url();
-                let why = format!("a copy of this cluster wrote {url}/{key}: stop it, and then delete that object");
-                if archiver.blocks.set(Blocked::Copy, Some(why)) {
-                    return;
-                }
-                Ok(())
-            }
-            Ok(None) => {
-                archiver.blocks.set(Blocked::Copy, None);
-                sweep(archiver, tenure).await
-            }
-            Err(error) => Err(error),
-        };
-        rounds.end(result).await;
-    }
+/// Why a tenure must end.
+pub(super) enum Reason {
+    /// Its marker is gone, so the store was emptied or replaced.
+    OtherStore,
+    SecondHistory,
 }
 
-async fn unknown_marker(archiver: &Archiver) -> Result<Option<String>, ArchiveError> {
-    let markers = archiver.store.list(MARKERS).await?;
-    let archive = archiver.archive();
-    let is_unknown = |key: &String| key.rsplit('/').next().and_then(Tenure::parse).is_some_and(|it| !archive.knows(it));
-    Ok(markers.into_iter().map(|object| object.key).find(is_unknown))
+/// Watches the markers, and deletes for as long as the store is the tenure's own. `marked` is set once that has written
+/// its marker.
+pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, marked: &OnceLock<()>) -> Reason {
+    let times = archiver.options.times;
+    let (mut rounds, mut due) =
+        (Rounds::new("deleting objects", times.watch_every), Instant::now() + times.first_sweep_after);
+    loop {
+        let round = async {
+            let is_marked = marked.get().is_some();
+            let markers = history::markers(archiver).await?;
+            if history::foreign_marker(archiver, &markers).is_some() {
+                return Ok(Some(Reason::SecondHistory));
+            } else if is_marked && !markers.contains(&tenure) {
+                return Ok(Some(Reason::OtherStore));
+            } else if Instant::now() < due {
+                return Ok(None);
+            }
+            due = Instant::now() + times.sweep_every;
+            match history::foreign_backup(archiver).await? {
+                Some(_) => Ok(Some(Reason::SecondHistory)),
+                None => sweep(archiver, tenure).await.map(|()| None),
+            }
+        };
+        match round.await {
+            Ok(Some(reason)) => return reason,
+            result => rounds.end(result.map(drop)).await,
+        }
+    }
 }
 
 async fn sweep(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
@@ -102,7 +108,7 @@ async fn delete_orphans(archiver: &Archiver, tenure: Tenure) -> Result<(), Archi
         }
     }
     for ended in &tenures {
-        archiver.store.delete(&format!("{MARKERS}/{ended}")).await?;
+        archiver.store.delete(&format!("{}/{ended}", Tenure::MARKERS)).await?;
     }
     archiver.propose(ArchiveChange::Purged { tenure, bundles: Vec::new(), tenures }).await
 }

@@ -1,53 +1,35 @@
 //! Begins a tenure when this node leads, and runs the uploads, the backup and the deletions until it ends.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{ArchiveError, Archiver, Blocked, Rounds, backup, sweep, upload};
-use crate::state::archive::{ArchiveChange, BundleId, Tenure};
+use super::members::Members;
+use super::sweep::Reason;
+use super::{ArchiveError, Archiver, Blocked, Rounds, audit, backup, history, sweep, upload};
+use crate::state::archive::{ArchiveChange, Tenure};
 use crate::state::command::FeatureLevel;
-use crate::store::StoreError;
 use crate::types::Term;
 
 /// How soon a new leader notices that it leads. The backup stands still meanwhile.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
-/// The folder of the tenures' markers.
-pub(super) const MARKERS: &str = "tenures";
-/// The folder in which each node leaves its id.
-pub(super) const MEMBERS: &str = "members";
-
-/// Leaves this node's id in the store. A leader that finds it there knows that both use the same store.
-pub(super) async fn announce(archiver: Arc<Archiver>) {
-    let key = format!("{MEMBERS}/{}", archiver.node_id);
-    let mut rounds = Rounds::new("announcing this node", archiver.options.times.round);
-    loop {
-        let result = match archiver.store.get(&key).await {
-            Err(StoreError::NotFound(_) | StoreError::Damaged(_)) => archiver.store.put(&key, Bytes::new()).await,
-            found => found.map(drop),
-        };
-        match result {
-            Ok(()) => return,
-            Err(error) => rounds.end(Err(error.into())).await,
-        }
-    }
-}
-
 /// Runs one tenure after another, whenever this node is the leader.
 pub(super) async fn run(archiver: Arc<Archiver>) {
     let options = &archiver.options;
-    let is_used = options.is_tiering || options.backup_retention.is_some();
+    let mut is_contested = false;
     let mut rounds = Rounds::new("beginning a tenure", options.times.round.min(options.times.log_every));
     loop {
         tokio::time::sleep(LEADER_POLL).await;
         let Some(term) = archiver.sequencer.serving() else {
             archiver.blocks.clear();
+            archiver.audits.clear();
+            archiver.backup.clear();
             continue;
         };
         // With both turned off, a tenure only deletes what retention releases.
-        if !is_used && archiver.archive().is_unused() {
+        if !archiver.is_writing() && archiver.archive().is_unused() {
             continue;
         }
         let is_too_old = archiver.replica.read().feature_level() < FeatureLevel::RESTARTS;
@@ -59,7 +41,10 @@ pub(super) async fn run(archiver: Arc<Archiver>) {
             biased;
             () = end_of(&archiver, term) => {}
             () = tokio::time::sleep(options.times.tenure_max) => {}
-            result = hold(&archiver, &mut rounds) => rounds.end(result).await,
+            result = hold(&archiver, &mut rounds, std::mem::take(&mut is_contested)) => {
+                is_contested = matches!(result, Ok(Some(Reason::SecondHistory)));
+                rounds.end(result.map(drop)).await;
+            }
         }
     }
 }
@@ -70,20 +55,18 @@ async fn end_of(archiver: &Archiver, term: Term) {
     }
 }
 
-/// Begins a tenure and does its work. Returns if a new one is needed.
-async fn hold(archiver: &Arc<Archiver>, rounds: &mut Rounds) -> Result<(), ArchiveError> {
+/// Begins a tenure and does its work. Returns if a new one is needed. `is_contested` says that a second history
+/// appeared during the previous one.
+async fn hold(
+    archiver: &Arc<Archiver>,
+    rounds: &mut Rounds,
+    is_contested: bool,
+) -> Result<Option<Reason>, ArchiveError> {
     let nonce = uuid::Uuid::new_v4().as_u64_pair().1;
     archiver.propose(ArchiveChange::Begin { nonce }).await?;
     let tenure = archiver.archive().tenure().filter(|tenure| tenure.nonce == nonce);
     let tenure = tenure.ok_or_else(|| ArchiveError::Other("another tenure has begun".to_owned()))?;
-    // Retry within the tenure, so that an absent store adds no entries to the log.
-    while let Err(error) = archiver.store.put(&format!("{MARKERS}/{tenure}"), Bytes::new()).await {
-        rounds.end(Err(error.into())).await;
-    }
-    while let Err(error) = check_store(archiver, tenure).await {
-        rounds.end(Err(error)).await;
-    }
-    tracing::debug!(%tenure, "began a tenure in the object store");
+    let _leading = backup::begin(archiver).await?;
     let superseded = async {
         while archiver.archive().tenure() == Some(tenure) {
             tokio::time::sleep(archiver.options.times.round).await;
@@ -91,44 +74,58 @@ async fn hold(archiver: &Arc<Archiver>, rounds: &mut Rounds) -> Result<(), Archi
     };
     tokio::select! {
         biased;
-        () = superseded => {}
-        () = backup::run(archiver, tenure) => {}
-        () = upload::run(archiver, tenure) => {}
-        () = sweep::run(archiver, tenure) => {}
+        () = superseded => Ok(None),
+        reason = work(archiver, tenure, rounds, is_contested) => Ok(reason),
     }
-    Ok(())
 }
 
-/// Checks that the store has the bundles that the state names. It does not after a change of the URL or of the cluster
-/// id. A backup would then refer to objects that are missing.
-async fn check_store(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
-    let archive = archiver.archive();
-    // The oldest and the newest bundle in use, of evictable topics or of the others.
-    let ends = |is_evictable: bool| -> Vec<(BundleId, u64)> {
-        let mut live =
-            archive.bundles().filter(|(_, it)| it.retired.is_none() && archive.is_evictable(it.topic) == is_evictable);
-        [live.next_back(), live.next()].into_iter().flatten().map(|(id, bundle)| (id, bundle.len)).collect()
+/// Retries within the tenure, so that an absent store adds no entries to the log.
+async fn work(archiver: &Arc<Archiver>, tenure: Tenure, rounds: &mut Rounds, is_contested: bool) -> Option<Reason> {
+    let marked = OnceLock::new();
+    if is_contested {
+        // The other history may know every marker so far. It stops when it sees this one.
+        mark(archiver, tenure, rounds, &marked).await;
+    }
+    while let Err(error) = check_store(archiver).await {
+        rounds.end(Err(error)).await;
+    }
+    let write = async {
+        mark(archiver, tenure, rounds, &marked).await;
+        tracing::debug!(%tenure, "began a tenure in the object store");
+        futures_util::future::join(backup::run(archiver, tenure), upload::run(archiver, tenure)).await
     };
-    let (evictable, local) = (ends(true), ends(false));
-    let missing = all_missing(archiver, &evictable).await?;
-    let why = missing.map(|key| format!("{} lacks the tiered segments, for example {key}", archiver.store.url()));
-    archiver.blocks.set(Blocked::Store, why.clone());
-    if let Some(why) = why {
-        return Err(ArchiveError::Other(why));
+    // Deletions do not wait for the marker, which a full store refuses.
+    tokio::select! {
+        biased;
+        _ = write => None,
+        () = audit::run(archiver, tenure) => None,
+        reason = sweep::run(archiver, tenure, &marked) => Some(reason),
     }
-    if let Some(key) = all_missing(archiver, &local).await? {
-        tracing::warn!(url = archiver.store.url(), key, "the store lacks archived segments; uploading them again");
-        archiver.propose(ArchiveChange::StoreChanged { tenure }).await?;
-    }
-    Ok(())
 }
 
-/// Returns the key of one of these bundles if the store has none of them.
-async fn all_missing(archiver: &Archiver, bundles: &[(BundleId, u64)]) -> Result<Option<String>, StoreError> {
-    for (id, len) in bundles {
-        if archiver.store.has_bundle(&id.key(), *len).await? {
-            return Ok(None);
+async fn mark(archiver: &Archiver, tenure: Tenure, rounds: &mut Rounds, marked: &OnceLock<()>) {
+    while marked.get().is_none() {
+        match archiver.store.put(&format!("{}/{tenure}", Tenure::MARKERS), Bytes::new()).await {
+            Ok(()) => *marked.get_or_init(|| ()),
+            Err(error) => rounds.end(Err(error.into())).await,
         }
     }
-    Ok(bundles.first().map(|(id, _)| id.key()))
+}
+
+/// Waits until the store is that of most voters, and holds no second history.
+async fn check_store(archiver: &Arc<Archiver>) -> Result<(), ArchiveError> {
+    let (times, mut members) = (archiver.options.times, Members::default());
+    while members.count(archiver).await.map(|(present, absent)| present <= absent)? {
+        tokio::time::sleep(times.round).await;
+    }
+    loop {
+        let (markers, backup) =
+            futures_util::future::join(history::markers(archiver), history::foreign_backup(archiver)).await;
+        let key = history::foreign_marker(archiver, &markers?).or(backup?);
+        archiver.blocks.set(Blocked::Copy, key.as_ref().map(|key| history::explain(archiver, key)));
+        if key.is_none() {
+            return Ok(());
+        }
+        tokio::time::sleep(times.watch_every).await;
+    }
 }

@@ -1,15 +1,13 @@
 //! Uploads sealed segments in bundles, and proposes their rows once a bundle is durable.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
-
+use super::members::Members;
 use super::plan::{SEGMENTS_PER_ENTRY_MAX, next_bundle};
-use super::tenure::MEMBERS;
 use super::{ArchiveError, Archiver, Blocked, Rounds};
-use crate::leader::request::Request;
+use crate::config::log_throttle::LogThrottle;
 use crate::os::{Instant, spawn_blocking};
 use crate::segments::{Sealed, SegmentError, Upload};
 use crate::state::archive::{ArchiveChange, BundleId, Row, Tenure};
@@ -19,9 +17,11 @@ use crate::types::TopicId;
 /// The archived segments that a cluster may have. Each takes memory on every node, and space in every checkpoint.
 const ROWS_MAX: usize = 1_000_000;
 
+static MISSING: LogThrottle = LogThrottle::new();
+
 /// Uploads until the tenure is dropped.
 pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
-    let mut uploader = Uploader { archiver, tenure, uploads: 0, members: BTreeSet::new(), due: Instant::now() };
+    let mut uploader = Uploader { archiver, tenure, uploads: 0, members: Members::default(), due: Instant::now() };
     let mut rounds = Rounds::new("uploading segments", archiver.options.times.round);
     loop {
         match uploader.round().await {
@@ -41,8 +41,7 @@ struct Uploader<'a> {
     archiver: &'a Arc<Archiver>,
     tenure: Tenure,
     uploads: u32,
-    /// The nodes that are known to use this store.
-    members: BTreeSet<u64>,
+    members: Members,
     /// When the bytes so far have been sent at the limited rate.
     due: Instant,
 }
@@ -51,9 +50,17 @@ impl Uploader<'_> {
     /// Seals what is due, and uploads one bundle of each topic that has segments waiting.
     async fn round(&mut self) -> Result<Left, ArchiveError> {
         let archiver = self.archiver;
-        let (plan, trims) = archiver.blocking(|archiver| (archiver.plan(), archiver.trims_on_disable())).await?;
-        if !trims.is_empty() {
-            archiver.submit(Request::DeleteRecords(trims)).await?;
+        if archiver.audits.of(self.tenure).is_none() {
+            return Ok(Left::Nothing);
+        }
+        let (plan, (mut again, has_lost)) = archiver.blocking(|it| (it.plan(), it.to_upload_again())).await?;
+        // At feature level 1 a segment cannot move to another bundle, but a topic that was never tiered can start over.
+        if !archiver.has_tiered_offsets() {
+            let archive = archiver.archive();
+            if std::mem::take(&mut again).into_keys().any(|topic| !archive.was_tiered(topic)) {
+                archiver.propose(ArchiveChange::StoreChanged { tenure: self.tenure }).await?;
+                return Ok(Left::Nothing);
+            }
         }
         for segments in plan.to_seal.chunks(SEGMENTS_PER_ENTRY_MAX) {
             archiver.propose(ArchiveChange::Seal(segments.to_vec())).await?;
@@ -64,11 +71,22 @@ impl Uploader<'_> {
         let is_full = archiver.archive().rows() >= ROWS_MAX;
         let why = || format!("the cluster has {ROWS_MAX} archived segments: raise segment.bytes, or lower retention");
         archiver.blocks.set(Blocked::Limit, is_full.then(why));
-        if plan.waiting.is_empty() || is_full || !self.all_share_the_store().await? {
-            return Ok(Left::Nothing);
+        // A voter with another store could not read what is evicted. A store that has lost records gets no more.
+        let is_shared = self.members.count(archiver).await?.1 == 0;
+        let mut waiting = if is_shared && !is_full && !has_lost { plan.waiting } else { BTreeMap::new() };
+        for (topic, segments) in again {
+            let (partition, offset) = (segments[0].of.partition, segments[0].offsets().start);
+            if let Some(left_out) = MISSING.allow() {
+                tracing::warn!(%topic, partition, offset, left_out, "the store lacks archived segments; uploading them again");
+            }
+            waiting.insert(topic, segments);
         }
+        self.upload_each(waiting).await
+    }
+
+    async fn upload_each(&mut self, waiting: BTreeMap<TopicId, Vec<Sealed>>) -> Result<Left, ArchiveError> {
         let (mut left, mut unreadable) = (Left::Nothing, None);
-        for (topic, waiting) in plan.waiting {
+        for (topic, waiting) in waiting {
             let segments = next_bundle(&waiting);
             if segments.is_empty() {
                 continue;
@@ -87,20 +105,6 @@ impl Uploader<'_> {
             }
             (left, _) => Ok(left),
         }
-    }
-
-    /// Returns whether every voter has left its id in this store. One that uses another could not read what is evicted.
-    async fn all_share_the_store(&mut self) -> Result<bool, ArchiveError> {
-        let voters: Vec<u64> = self.archiver.raft.metrics().borrow_watched().membership_config.voter_ids().collect();
-        if voters.iter().any(|id| !self.members.contains(id)) {
-            let listed = self.archiver.store.list(MEMBERS).await?;
-            self.members = listed.iter().filter_map(|object| object.key.rsplit('/').next()?.parse().ok()).collect();
-        }
-        let missing = voters.iter().find(|id| !self.members.contains(id));
-        let why =
-            |id| format!("node {id} has not written to {}: all nodes must use that store", self.archiver.store.url());
-        self.archiver.blocks.set(Blocked::Member, missing.map(why));
-        Ok(missing.is_none())
     }
 
     /// Uploads a bundle and proposes it. A segment that cannot be read is left out, and its error goes to `unreadable`.

@@ -167,7 +167,9 @@ impl CatchUp {
             let metrics = metrics.borrow_watched();
             let deposed = metrics.vote.leader_id.term > vote.leader_id.term;
             let is_there = |id: Option<LogId>| id.is_some_and(|id| id.index() >= offer.index.0);
-            if deposed || is_there(metrics.last_applied) {
+            // A follower applies entries before it has synced them, and the leader counts this answer as a sync.
+            let is_durable = is_there(metrics.snapshot) || peers.cross_check().is_durable(offer.index.0);
+            if deposed || (is_there(metrics.last_applied) && is_durable) {
                 return installed(&metrics.vote);
             }
             // openraft marks a checkpoint as committed before its files are in place. The leader must not rely on it

@@ -188,6 +188,9 @@ impl Checkpoints {
         // A checkpoint that is being written would otherwise replace this one.
         let _one = self.one_at_a_time.lock().await;
         let Cut { machine, staged } = cut;
+        if machine.applied() < self.replica.read().applied() {
+            return Err(io::Error::other("a checkpoint is behind the state that it would replace"));
+        }
         let hash = LogHash::of(staged.as_ref().map(|staged| staged.checkpoint()));
         let installed = match staged {
             Some(staged) => {

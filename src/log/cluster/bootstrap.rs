@@ -225,7 +225,6 @@ impl Seeker<'_> {
         }
     }
 
-    /// Sends one request over a new connection. Returns the response, its attachment and the connection's version.
     async fn call(
         &self,
         transport: &PeerTransport,
@@ -235,15 +234,7 @@ impl Seeker<'_> {
         within: Duration,
     ) -> io::Result<(Answer, Bytes, u16)> {
         let from = if self.node_id == UNNUMBERED { 0 } else { self.node_id };
-        let hello =
-            Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
-        let (mut reader, mut writer, agreed) =
-            link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
-        frame::write(&mut writer, message::ASK, 1, &message::encode(request, None)).await?;
-        let answer = tokio::time::timeout(within, reader.next()).await??;
-        let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let (answer, attached) = message::decode::<Answer>(answer.body).map_err(io::Error::other)?;
-        Ok((answer, attached, agreed.version))
+        call(transport, address, (from, cluster_id), request, within).await
     }
 
     fn decide(&self, process: [u8; 16], answers: Vec<(String, io::Result<Discovered>)>) -> Verdict {
@@ -359,6 +350,24 @@ impl Seeker<'_> {
             silent.join(", ")
         )))
     }
+}
+
+/// Sends one request over a new connection. Returns the response, its attachment and the connection's version.
+pub(super) async fn call(
+    transport: &PeerTransport,
+    address: &str,
+    (from, cluster_id): (u64, Option<[u8; 16]>),
+    request: &PeerRequest,
+    within: Duration,
+) -> io::Result<(Answer, Bytes, u16)> {
+    let hello =
+        Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
+    let (mut reader, mut writer, agreed) = link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
+    frame::write(&mut writer, message::ASK, 1, &message::encode(request, None)).await?;
+    let answer = tokio::time::timeout(within, reader.next()).await??;
+    let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let (answer, attached) = message::decode::<Answer>(answer.body).map_err(io::Error::other)?;
+    Ok((answer, attached, agreed.version))
 }
 
 /// Returns the address, node id, cluster id and membership of each responder that has a cluster's log.

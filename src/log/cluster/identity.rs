@@ -222,12 +222,21 @@ pub(in crate::log) fn stored_node_id(disk: &Arc<dyn Disk>, data_dir: &Path) -> R
 }
 
 /// Reads a small file beside `node.json`, if it exists.
-pub(super) fn read_beside(disk: &Arc<dyn Disk>, dir: &Path, name: &str) -> Result<Option<Vec<u8>>, IdentityError> {
+pub(in crate::log) fn read_beside(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    name: &str,
+) -> Result<Option<Vec<u8>>, IdentityError> {
     has(disk, dir, name)?.then(|| read_bytes(disk, &dir.join(name))).transpose()
 }
 
 /// Writes a small file beside `node.json`, atomically and durably.
-pub(super) fn write_beside(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), IdentityError> {
+pub(in crate::log) fn write_beside(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> Result<(), IdentityError> {
     replace(disk, dir, name, bytes).map_err(|source| IdentityError::Io { path: dir.join(name), source })
 }
 

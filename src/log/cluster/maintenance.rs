@@ -125,7 +125,8 @@ pub async fn stand(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
         if sequencer.serving().is_some() || peers.heard_within(TEND_EVERY) {
             led = Instant::now();
         }
-        raft.runtime_config().elect(sequencer.maintenance() != Some(me) || led.elapsed() >= STANDS_AFTER);
+        let is_willing = sequencer.maintenance() != Some(me) || led.elapsed() >= STANDS_AFTER;
+        raft.runtime_config().elect(is_willing && crate::log::raft::elections::has_own_membership(&raft, &peers));
         tokio::time::sleep(TEND_EVERY).await;
     }
 }

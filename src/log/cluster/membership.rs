@@ -131,7 +131,14 @@ impl Membership {
 
     /// Waits for any running change to finish, often the promotion of a learner, and takes the lock.
     pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
-        tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)
+        // Raft allows a change only after the leader's first commit, and openraft does not check that.
+        self.level_of_started_term().await?;
+        let one = tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)?;
+        self.has_started_term().then_some(one).ok_or(MembershipError::NoLeader)
+    }
+
+    fn has_started_term(&self) -> bool {
+        self.transfer.sequencer.feature_level_for_joining().is_some()
     }
 
     pub(super) async fn transfer_to(&self, to: Option<u64>) -> Result<u64, MembershipError> {
@@ -299,7 +306,7 @@ impl Membership {
     /// one change. The next call retries after an error.
     pub async fn tend(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
-        let Some(change) = self.metrics(due) else { return };
+        let Some(change) = self.metrics(due).filter(|_| self.has_started_term()) else { return };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
             && !voters.contains(&self.me())
         {

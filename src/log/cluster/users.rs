@@ -1,6 +1,7 @@
 //! Changes of users and cluster-wide settings that a node makes itself, for the admin API and for the first user. Any
 //! node can make them: a follower passes the change to the leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::entry::Node;
+use crate::log::peers::Peers;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::sequencer::Sequencer;
 use crate::log::{Handling, Log};
 use crate::state::command::ConfigChange;
 use crate::state::security::SecurityChange;
-use crate::types::Refusal;
+use crate::types::{Offset, Refusal, TopicPartition};
 
 /// Why the leader refuses users, ACLs and quotas at feature level 0.
 pub(crate) const SECURITY_NEEDS_UPGRADE: &str =
@@ -24,15 +26,18 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(10);
 
 /// A validated change, as a follower sends it to the leader.
 #[derive(Serialize, Deserialize)]
-enum Change {
+pub(in crate::log) enum Change {
     Security(SecurityChange),
     Configs(Vec<ConfigChange>),
+    /// From feature level 2 on.
+    TieredOffsets(Vec<(TopicPartition, Offset)>),
 }
 
-async fn change_here(sequencer: &std::sync::Arc<Sequencer>, change: Change) -> Result<(), String> {
+async fn change_here(sequencer: &Arc<Sequencer>, change: Change) -> Result<(), String> {
     let request = match change {
         Change::Security(change) => Request::Security(change),
         Change::Configs(changes) => Request::AlterConfigs(changes),
+        Change::TieredOffsets(offsets) => Request::RaiseTieredOffsets(offsets),
     };
     let handling = Handling { within: Some(CHANGE_WITHIN), ..Handling::default() };
     match sequencer.submit(&Caller::this_node(), request, handling).await {
@@ -44,7 +49,7 @@ async fn change_here(sequencer: &std::sync::Arc<Sequencer>, change: Change) -> R
 }
 
 /// Handles [`PeerRequest::Security`].
-pub(in crate::log) async fn answer(sequencer: &std::sync::Arc<Sequencer>, attached: &Bytes) -> Answer {
+pub(in crate::log) async fn answer(sequencer: &Arc<Sequencer>, attached: &Bytes) -> Answer {
     match postcard::from_bytes(attached) {
         Ok(change) => change_here(sequencer, change).await.map_or_else(Answer::No, |()| Answer::Noted),
         Err(error) => Answer::No(error.to_string()),
@@ -63,21 +68,30 @@ impl Log {
     }
 
     async fn change(&self, change: Change) -> Result<(), String> {
-        let status = self.status();
-        let leader = status.leader.ok_or("the cluster has no leader")?;
-        if leader == status.node_id {
-            return change_here(&self.node.sequencer, change).await;
-        }
-        let attached = postcard::to_stdvec(&change).map_err(|error| error.to_string())?;
-        let asking = async {
-            let mut link = Link::to(self.node.peers.clone(), leader, &Node::default(), Class::Control).await?;
-            link.ask(&PeerRequest::Security, Some(attached.into()), 2 * CHANGE_WITHIN).await
-        };
-        match asking.await {
-            Ok((Answer::Noted, _)) => Ok(()),
-            Ok((Answer::No(why), _)) => Err(why),
-            Ok(_) => Err(format!("the leader, node {leader}, sent an unexpected response")),
-            Err(error) => Err(format!("the leader, node {leader}: {error}")),
-        }
+        change_at(self.status().leader, &self.node.sequencer, &self.node.peers, change).await
+    }
+}
+
+/// Has `leader` apply a change.
+pub(in crate::log) async fn change_at(
+    leader: Option<u64>,
+    sequencer: &Arc<Sequencer>,
+    peers: &Arc<Peers>,
+    change: Change,
+) -> Result<(), String> {
+    let leader = leader.ok_or("the cluster has no leader")?;
+    if leader == peers.identity().node_id {
+        return change_here(sequencer, change).await;
+    }
+    let attached = postcard::to_stdvec(&change).map_err(|error| error.to_string())?;
+    let asking = async {
+        let mut link = Link::to(peers.clone(), leader, &Node::default(), Class::Control).await?;
+        link.ask(&PeerRequest::Security, Some(attached.into()), 2 * CHANGE_WITHIN).await
+    };
+    match asking.await {
+        Ok((Answer::Noted, _)) => Ok(()),
+        Ok((Answer::No(why), _)) => Err(why),
+        Ok(_) => Err(format!("the leader, node {leader}, sent an unexpected response")),
+        Err(error) => Err(format!("the leader, node {leader}: {error}")),
     }
 }

@@ -95,6 +95,11 @@ pub(crate) struct CrossCheck {
 }
 
 impl CrossCheck {
+    /// Returns whether this node has synced its log up to an entry.
+    pub(in crate::log) fn is_durable(&self, index: u64) -> bool {
+        self.local.get().is_some_and(|local| *local.store.durable().borrow() > index)
+    }
+
     /// Starts the rounds on the current runtime. Called once, before the node accepts connections.
     pub fn start(peers: &Arc<Peers>, local: Local) {
         let (peers, mut links) = (peers.clone(), BTreeMap::new());

@@ -24,6 +24,7 @@ pub mod message;
 pub mod payloads;
 pub(crate) mod relay;
 pub mod server;
+pub(crate) mod store_report;
 
 // The paths of earlier releases.
 #[doc(hidden)]
@@ -92,6 +93,8 @@ pub struct Peers {
     book: AddressOverrides,
     features: Features,
     cross_check: CrossCheck,
+    /// What the archiver last published.
+    pub(in crate::log) store_report: Mutex<store_report::StoreReport>,
     elections: Elections,
     heartbeats: heartbeat::Heartbeats,
     /// When a refused peer was last logged.
@@ -198,6 +201,7 @@ impl Peers {
             catch_up,
             membership: OnceLock::new(),
             pulling: Mutex::default(),
+            store_report: Mutex::default(),
             purge_index: AtomicU64::new(0),
             removed: AtomicBool::new(false),
             last_heard: Mutex::default(),
@@ -221,7 +225,7 @@ impl Peers {
         assert!(first, "the transport is set before its first use");
     }
 
-    fn transport(&self) -> &PeerTransport {
+    pub(in crate::log) fn transport(&self) -> &PeerTransport {
         self.transport.get_or_init(PeerTransport::default)
     }
 

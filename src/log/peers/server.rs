@@ -348,8 +348,8 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
         PeerRequest::Change(_) | PeerRequest::Join(_) | PeerRequest::Overview => {
             match peers.membership.get().and_then(std::sync::Weak::upgrade) {
                 Some(membership) => {
-                    let disk =
-                        (ask == PeerRequest::Overview).then(|| membership.transfer.sequencer.disk_status().encode());
+                    let disk = (ask == PeerRequest::Overview)
+                        .then(|| membership.transfer.sequencer.disk_status().encode_with(&peers.store_report.lock()));
                     return (operate(&membership, ask).await, disk);
                 }
                 None => Answer::No("this node is still starting, or stops".to_owned()),

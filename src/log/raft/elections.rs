@@ -8,6 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::lease::PROMISE_MS;
 use super::log_store::LogStore;
+use crate::log::cluster::identity::Role;
 use crate::log::cluster::membership::TEND_EVERY;
 use crate::log::peers::Peers;
 use crate::log::sequencer::{Raft, Sequencer};
@@ -77,6 +78,18 @@ impl Elections {
         let is_recent = |(at, took): (Instant, Duration)| at.elapsed() < (took * SYNCS_AFTER_VOTE).min(SYNC_WITHIN);
         self.ballots.load(Ordering::Relaxed) > 0 || store.last_vote_sync().is_some_and(is_recent)
     }
+}
+
+/// Returns whether this node's log has reached a membership that means this node.
+///
+/// A node that has taken the id of a removed one first receives the memberships of its predecessor. If that was the only
+/// voter, Raft would elect this node at once, and committed entries would be lost.
+pub(in crate::log) fn has_own_membership(raft: &Raft, peers: &Peers) -> bool {
+    let (identity, metrics) = (peers.identity(), raft.metrics());
+    let metrics = metrics.borrow_watched();
+    let both = [&metrics.membership_config, &metrics.committed_membership_config];
+    let mut listed = both.into_iter().filter_map(|config| config.membership().get_node(&identity.node_id));
+    identity.role != Role::Invited || listed.any(|node| node.may_be(peers.me()))
 }
 
 /// Pauses the heartbeats of a leader without a quorum, and warns while there is no leader. Ends with the runtime.

@@ -33,6 +33,8 @@ pub struct Replica {
     membership: Mutex<StoredMembership>,
     /// Extended inside the machine's write lock, like the membership.
     log_hash: Mutex<LogHash>,
+    /// Only openraft's test suite applies entries that are not consecutive.
+    pub(in crate::log) allows_gaps: bool,
 }
 
 impl Replica {
@@ -42,7 +44,8 @@ impl Replica {
         if let Some((index, _)) = machine.applied() {
             segments.publish(index);
         }
-        Self { machine: RwLock::new(machine), segments, membership: Mutex::new(membership), log_hash: Mutex::default() }
+        let (machine, membership) = (RwLock::new(machine), Mutex::new(membership));
+        Self { machine, segments, membership, log_hash: Mutex::default(), allows_gaps: false }
     }
 
     /// Locks the state for reading, which blocks apply. Never take this lock twice in one thread.
@@ -119,6 +122,8 @@ impl Replica {
         for (entry, responder) in items.take(APPLY_ENTRIES_MAX) {
             let (index, term) = index_and_term(&entry.log_id);
             let level = machine.feature_level();
+            let is_next = machine.applied().is_none_or(|(last, _)| last.0 + 1 == index.0);
+            assert!(is_next || self.allows_gaps, "apply skips no entry");
             let (effects, outcome) = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     let (effects, outcome) = machine.apply(index, term, proposal.entry());

@@ -6,7 +6,7 @@ use super::{Sequencer, State};
 use crate::leader::Action;
 use crate::state::Machine;
 use crate::state::command::{Command, ConfigChange, Entry, FeatureLevel};
-use crate::state::configs::Configs;
+use crate::state::configs::{Configs, LEADER_DEFAULT};
 use crate::types::{Now, Term};
 
 /// What the leader's settings were last derived from.
@@ -37,7 +37,20 @@ impl Sequencer {
 fn log_defaults(action: &Action, configs: &Configs) {
     let Action::Propose(_, Entry { command: Command::AlterConfigs(changes), .. }) = action else { return };
     for ConfigChange { name, value, .. } in changes {
-        if let Some(previous) = configs.get(name) {
+        let (previous, is_hidden) = (configs.get(name), name.starts_with(LEADER_DEFAULT));
+        let name = name.trim_start_matches(LEADER_DEFAULT).trim_start_matches("given.");
+        let previous = previous
+            .or_else(|| configs.get(&format!("{LEADER_DEFAULT}kept.{name}")))
+            .filter(|it| Some(*it) != value.as_deref());
+        if !is_hidden && value.is_some() {
+            tracing::warn!(
+                name,
+                value,
+                "this node was not given a setting of the previous leader; it stays for the whole cluster"
+            );
+        } else if name.starts_with("kept.") || changes.iter().any(|it| it.name == name && it.value.is_some()) {
+            continue;
+        } else if let Some(previous) = previous.filter(|_| is_hidden) {
             let value = value.as_deref().unwrap_or("the built-in default");
             tracing::warn!(name, previous, value, "this leader replaces a default for topics with its own");
         }

@@ -55,6 +55,9 @@ impl Setup {
             round: ROUND,
             log_every: ROUND,
             report_every: 5 * ROUND,
+            watch_every: ROUND,
+            audit_pause_per_request: ROUND,
+            first_sweep_after: Duration::ZERO,
             sweep_every: ROUND,
             retired_for: Duration::ZERO,
             orphans_for: Duration::ZERO,
@@ -184,7 +187,7 @@ impl Rig {
     /// Waits until the leader has done two whole sweeps. The other tasks have had about as many rounds by then.
     async fn sweep(&self) {
         let listings = count(&self.store, Operation::List, "/tenures");
-        self.until_hit(&listings, 3).await;
+        self.until_hit(&listings, 4).await;
         listings.release();
     }
 

@@ -81,7 +81,7 @@ async fn a_probe_finds_the_full_disk_of_one_member_and_that_another_is_down() {
     leave_free(&cluster.disks[1], FREE_BYTES_MIN);
     cluster.kill(2);
     let full = async || {
-        let reached = cluster.node(0).log.probe(|_| true, LONG).await;
+        let (reached, _) = cluster.node(0).log.probe(|_| true, LONG).await;
         reached.into_iter().map(|(id, disk)| (id, disk.map(|disk| disk.is_full))).collect::<Vec<_>>()
     };
     until("node 1 knows both", async || full().await == [(1, Some(false)), (2, Some(true))]).await;

@@ -49,7 +49,9 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             free_bytes_min: 0,
         };
         let (segments, _) = Segments::open(disk, segment_options).unwrap();
-        let replica = Arc::new(Replica::new(Machine::default(), segments.clone(), Default::default()));
+        let mut replica = Replica::new(Machine::default(), segments.clone(), Default::default());
+        replica.allows_gaps = true;
+        let replica = Arc::new(replica);
         // The suite applies entries that no log holds.
         let (sender, durable) = watch::channel(u64::MAX);
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), durable, None, Written::before(None)));
@@ -76,4 +78,14 @@ async fn a_replication_read_never_starts_later_than_it_asked() {
     store.purge(id(2)).await.unwrap();
     assert!(store.limited_get_log_entries(1, 6).await.unwrap().is_empty());
     assert_eq!(store.limited_get_log_entries(3, 6).await.unwrap()[0].log_id, id(3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[should_panic(expected = "apply skips no entry")]
+async fn a_gap_in_the_applied_entries_is_fatal() {
+    let (guard, ..) = Builder.build().await.unwrap();
+    let replica = Replica::new(Machine::default(), guard.segments.clone(), Default::default());
+    let entry =
+        |index| RaftEntry { log_id: raft_types::log_id(LogIndex(index), Term(1)), payload: EntryPayload::Blank };
+    replica.apply(vec![(entry(0), None), (entry(2), None)], |_| ());
 }

@@ -1,14 +1,13 @@
-//! Decides which archived segments a node fetches with a checkpoint. It leaves those of tiered topics in the store.
-//!
-//! The backup goes on archiving a topic after its tiering was turned off. Those segments belong on every disk.
+//! Decides which archived segments a node fetches with a checkpoint: all that the other node has on its disk, except
+//! those that it has evicted itself. So a join never leaves a segment to the store that another disk still had.
 
 use std::collections::BTreeMap;
 use std::io;
 
+use crate::segments::Segments;
 use crate::segments::format::segment::Segment;
 use crate::segments::manifest::Manifest;
-use crate::segments::{Checkpoint, Segments};
-use crate::state::Machine;
+use crate::state::archive::Tenure;
 use crate::types::TopicPartition;
 
 impl Segments {
@@ -24,43 +23,38 @@ impl Segments {
     ///
     /// # Errors
     /// If the other node has evicted a segment, and this node cannot read the store.
-    pub(in crate::segments) fn choose_local(&self, manifest: &mut Manifest, checkpoint: &Checkpoint) -> io::Result<()> {
-        let rows = manifest.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|entry| entry.archived.values());
-        let Some(newest) = rows.max_by_key(|archived| archived.bundle).copied() else { return Ok(()) };
-        let machine = Machine::from_bytes(&checkpoint.state).map_err(io::Error::other)?;
-        let is_new = self.shared.table.read().is_empty();
-        let key = newest.bundle.key();
-        let access = match self.shared.cache.get() {
-            None => Err("it has no object store: set katomic.store.url as on the other nodes".to_owned()),
-            // A member may be needed for a majority, so its catch-up must not depend on the store.
-            Some(_) if !is_new => Ok(()),
-            Some(cache) => match cache.has_bundle(&key, newest.bundle_len) {
-                Ok(true) => Ok(()),
-                Ok(false) => Err(format!("its object store lacks {key}: all nodes must use the same store")),
-                Err(error) => Err(format!("its object store fails: {error}")),
-            },
-        };
+    pub(in crate::segments) fn choose_local(&self, manifest: &mut Manifest) -> io::Result<()> {
+        let mut in_store = None;
         for topic in &mut manifest.topics {
-            let may_skip = access.is_ok() && machine.archive().is_evictable(topic.id);
-            let tiering = machine.topics().get(topic.id).map(|found| found.tiering());
-            let is_tiered = tiering.is_some_and(|tiering| tiering.is_on && !tiering.is_copy_disabled);
-            for entry in &mut topic.partitions {
+            for entry in topic.partitions.iter_mut().filter(|entry| !entry.archived.is_empty()) {
                 let of = TopicPartition { topic: topic.id, partition: entry.partition };
                 let (own, partition) = (self.local_segments(of), self.shared.table.read().get(&of).cloned());
-                let is_evicted = |base| partition.as_ref().is_some_and(|partition| partition.evicted(base).is_some());
                 for segment in &entry.segments {
                     let Some(archived) = entry.archived.get_mut(&segment.base) else { continue };
-                    if own.get(&segment.base) == Some(segment) {
-                        archived.is_local = true;
-                    } else if may_skip && (is_tiered || is_evicted(segment.base)) {
-                        archived.is_local = false;
-                    } else if let (false, Err(why)) = (archived.is_local, &access) {
-                        let topic = &topic.name;
-                        return Err(io::Error::other(format!("this node cannot read the tiered topic {topic}; {why}")));
+                    let is_evicted = partition.as_ref().is_some_and(|found| found.evicted(segment.base).is_some());
+                    archived.is_local = own.get(&segment.base) == Some(segment) || (archived.is_local && !is_evicted);
+                    if !archived.is_local {
+                        in_store = Some(&topic.name);
                     }
                 }
             }
         }
-        Ok(())
+        let Some(topic) = in_store else { return Ok(()) };
+        self.check_store()
+            .map_err(|why| io::Error::other(format!("this node cannot read the tiered topic {topic}; {why}")))
+    }
+
+    fn check_store(&self) -> Result<(), String> {
+        let cache =
+            self.shared.cache.get().ok_or("it has no object store: set katomic.store.url as on the other nodes")?;
+        // A member may be needed for a majority, so its catch-up must not depend on the store.
+        if !self.shared.table.read().is_empty() {
+            return Ok(());
+        }
+        match cache.has_objects(Tenure::MARKERS) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err("no leader has written to its object store: all nodes must use the same store".to_owned()),
+            Err(error) => Err(format!("its object store fails: {error}")),
+        }
     }
 }

@@ -3,6 +3,7 @@
 //! An archived segment stays in its partition's list when its files are evicted. Retention and lookups by time
 //! therefore work on it as on any other, and a read opens it through the cache of downloaded blocks.
 
+mod fetch;
 mod joining;
 mod local;
 mod upload;
@@ -22,6 +23,7 @@ use crate::state::archive::BundleId;
 use crate::store::{BLOCK_BYTES, Cache};
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Offset, TopicPartition};
+pub(super) use fetch::Fetched;
 pub(crate) use local::{Evictable, LocalLimits};
 pub(crate) use upload::{Active, Sealed, Upload};
 

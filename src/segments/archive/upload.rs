@@ -19,19 +19,26 @@ use crate::types::{Offset, TopicPartition};
 /// How much of a log file is read at a time, unless one batch is larger.
 const CHUNK_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 1 << 20 };
 
-/// A sealed segment that is not archived yet.
+/// A sealed segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sealed {
     pub of: TopicPartition,
     /// Whether it can be uploaded now. It cannot while its partition waits for a compaction or a repair.
     pub is_ready: bool,
-    segment: Segment,
+    /// Whether this node has its files.
+    pub is_local: bool,
+    pub(super) segment: Segment,
 }
 
 impl Sealed {
     /// Returns the size of its files.
     pub fn bytes(&self) -> u64 {
         self.segment.index_len() + self.segment.time_index_len() + self.segment.len
+    }
+
+    /// Returns its offsets.
+    pub fn offsets(&self) -> std::ops::Range<i64> {
+        self.segment.base..self.segment.next
     }
 
     /// Returns the time of its last entry.
@@ -51,6 +58,20 @@ pub(crate) struct Active {
 }
 
 impl Segments {
+    /// Returns the sealed segment that ends before `next`, evicted or not.
+    pub(crate) fn sealed(&self, of: TopicPartition, next: Offset) -> Option<Sealed> {
+        let partition = self.shared.table.read().get(&of).cloned()?;
+        let segment = partition.segment_from(next.0 - 1).filter(|segment| segment.next == next.0)?;
+        let is_intact = !self.shared.damage.concerns(of);
+        let list = partition.files.lock();
+        Some(Sealed {
+            of,
+            is_ready: is_intact && list.pending.is_empty(),
+            is_local: list.is_local(segment.base),
+            segment,
+        })
+    }
+
     /// Returns a partition's sealed segments from offset `from` on, and its active segment. Reads no files.
     pub(crate) fn unarchived(&self, of: TopicPartition, from: Offset) -> (Vec<Sealed>, Option<Active>) {
         let Some(partition) = self.shared.table.read().get(&of).cloned() else { return (Vec::new(), None) };
@@ -61,7 +82,10 @@ impl Segments {
         let sealed = sealed[sealed.partition_point(|segment| segment.base < from.0)..].iter();
         let sealed = sealed.filter(|segment| list.is_local(segment.base));
         let active = Active { of, base: Offset(last.base), bytes: last.len, began_ms: last.entries_ms.0 };
-        (sealed.map(|segment| Sealed { of, is_ready, segment: *segment }).collect(), (last.len > 0).then_some(active))
+        (
+            sealed.map(|segment| Sealed { of, is_ready, is_local: true, segment: *segment }).collect(),
+            (last.len > 0).then_some(active),
+        )
     }
 }
 

@@ -32,3 +32,11 @@ pub(in crate::segments) enum Step {
     /// A file cannot be written, and the node must stop.
     Failed(String),
 }
+
+impl crate::segments::Segments {
+    /// Returns whether a compaction of the topic has not finished.
+    pub(crate) fn is_compacting(&self, topic: crate::types::TopicId) -> bool {
+        let table = self.shared.table.read();
+        table.values().any(|partition| partition.id.topic == topic && !partition.files.lock().pending.is_empty())
+    }
+}

@@ -26,7 +26,7 @@ use crate::disk::File;
 use crate::types::TopicPartition;
 use crate::types::record_batch::PATCHED_BYTES;
 use damage::{Finding, Key, index_matches};
-use remote::RemoteLog;
+pub(super) use remote::RemoteLog;
 pub(crate) use remote::{RepairRequest, Replicas};
 pub(super) use replace::ReplaceJob;
 

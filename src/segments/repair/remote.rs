@@ -68,7 +68,7 @@ impl Listing {
 }
 
 /// The log file of a segment on another replica.
-pub(super) struct RemoteLog<'a> {
+pub(in crate::segments) struct RemoteLog<'a> {
     replicas: &'a dyn Replicas,
     node: u64,
     of: TopicPartition,
@@ -79,7 +79,12 @@ pub(super) struct RemoteLog<'a> {
 }
 
 impl<'a> RemoteLog<'a> {
-    pub(super) fn new(replicas: &'a dyn Replicas, node: u64, of: TopicPartition, segment: &Segment) -> Self {
+    pub(in crate::segments) fn new(
+        replicas: &'a dyn Replicas,
+        node: u64,
+        of: TopicPartition,
+        segment: &Segment,
+    ) -> Self {
         Self { replicas, node, of, name: segment.name(), crc: segment.compacted.crc, failed: Default::default() }
     }
 }

@@ -11,9 +11,10 @@ use std::time::Duration;
 use super::Repair;
 use super::remote::{Listing, RemoteLog};
 use crate::os::{Instant, mpsc, thread};
+use crate::segments::Shared;
 use crate::segments::compaction::{Draft, Replaced, Rewriting};
 use crate::segments::format::segment::Segment;
-use crate::segments::format::walk::Walk;
+use crate::segments::format::walk::{Source, Walk};
 use crate::segments::partition::Partition;
 use crate::segments::writer::queue::Job;
 
@@ -75,22 +76,28 @@ impl Repair<'_> {
 
     /// Copies a compacted segment into a synced draft, and builds its indexes.
     fn download(&self, node: u64, segment: &Segment) -> io::Result<Draft> {
-        let (files, of) = (&self.shared.files, self.partition.id);
         // No compaction has the index 0, and only one repair runs at a time.
-        let draft = Draft::new(files.folder(&self.partition), 0, 0);
-        let write = || {
+        let draft = Draft::new(self.shared.files.folder(&self.partition), 0, 0);
+        self.shared.copy_into(&draft, RemoteLog::new(self.replicas, node, self.partition.id, segment), segment)?;
+        Ok(draft)
+    }
+}
+
+impl Shared {
+    /// Verifies the log file of a sealed segment, copies it into a synced draft, and builds its indexes.
+    pub(in crate::segments) fn copy_into(&self, draft: &Draft, log: impl Source, segment: &Segment) -> io::Result<()> {
+        let (files, mut walk) = (&self.files, Walk::whole(log, self.damage.rules(segment)));
+        walk.peek().map_err(|fault| fault.error)?;
+        let mut write = || {
             let mut out =
                 Rewriting::begin(files.disk().clone(), files.dir(), draft.clone(), segment.base, segment.len)?;
-            let remote = RemoteLog::new(self.replicas, node, of, segment);
-            let mut walk = Walk::whole(remote, self.shared.damage.rules(segment));
             while let Some(batch) = walk.next_batch().map_err(|fault| fault.error)? {
                 out.push(&batch)?;
             }
             let is_same = out.finish()?.segment.with_metadata_of(segment) == *segment;
-            if is_same { Ok(()) } else { Err(io::Error::other("its batches are not those that it listed")) }
+            if is_same { Ok(()) } else { Err(io::Error::other("its batches are not those of the segment")) }
         };
-        write().inspect_err(|_| draft.discard(&**files.disk()))?;
-        Ok(draft)
+        write().inspect_err(|_| draft.discard(&**files.disk()))
     }
 }
 

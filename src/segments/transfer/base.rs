@@ -4,7 +4,7 @@
 //! [`BaseReader`] reads those bytes from a held checkpoint, with the checks of a transfer. [`Base`] tells a restore
 //! where each file is.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use crate::segments::format::segment::{Kind, Segment, file_name, folder};
 use crate::segments::manifest::{self, Manifest};
 use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::state::archive::BundleId;
-use crate::types::{TopicId, TopicPartition};
+use crate::types::{Offset, TopicId, TopicPartition};
 
 /// Reads the newest durable checkpoint, and holds it until it is dropped.
 pub(crate) struct BaseReader {
@@ -123,17 +123,27 @@ impl Base {
         Ok(Self { manifest, manifest_bytes, checkpoint })
     }
 
-    /// Returns the files that belong into `dir`. The archived segments of the topics in `remote` stay in the store. All
-    /// others become local, and no longer count as archived.
-    pub fn localize(&mut self, dir: &Path, remote: &BTreeSet<TopicId>) -> Sources {
-        let (mut sources, mut position) = (Sources::new(), self.manifest_bytes);
+    /// Returns the files that belong into `dir`, and the topics of which segments stay in the store. `stays` decides
+    /// that, from an archived segment's partition, its end offset, and whether the leader had evicted it. The segments
+    /// of other topics no longer count as archived.
+    pub fn localize(
+        &mut self,
+        dir: &Path,
+        stays: impl Fn(TopicPartition, Offset, bool) -> bool,
+    ) -> (Sources, Vec<TopicId>) {
+        let (mut sources, mut position, mut remote) = (Sources::new(), self.manifest_bytes, Vec::new());
         for topic in &mut self.manifest.topics {
-            let is_remote = remote.contains(&topic.id);
+            let mut is_remote = false;
             for partition in &mut topic.partitions {
+                let of = TopicPartition { topic: topic.id, partition: partition.partition };
                 let folder = folder(dir, &topic.name, topic.id, partition.partition, false);
                 for segment in &partition.segments {
-                    let archived = partition.archived.get(&segment.base);
-                    for (kind, len) in files(segment).filter(|_| archived.is_none() || !is_remote) {
+                    let archived = partition.archived.get_mut(&segment.base).map(|archived| {
+                        archived.is_local = !stays(of, Offset(segment.next), !archived.is_local);
+                        is_remote |= !archived.is_local;
+                        *archived
+                    });
+                    for (kind, len) in files(segment).filter(|_| archived.is_none_or(|archived| archived.is_local)) {
                         let (bundle, range) = match archived {
                             Some(at) => (Some((at.bundle, at.bundle_len)), at.range(segment, kind)),
                             None => {
@@ -144,14 +154,14 @@ impl Base {
                         sources.entry(bundle).or_default().push((folder.join(file_name(segment.name(), kind)), range));
                     }
                 }
-                partition.archived.retain(|_, archived| {
-                    archived.is_local = false;
-                    is_remote
-                });
+            }
+            match is_remote {
+                true => remote.push(topic.id),
+                false => topic.partitions.iter_mut().for_each(|partition| partition.archived.clear()),
             }
         }
         sources.values_mut().for_each(|files| files.sort_by_key(|(_, range)| (range.start, range.end)));
-        sources
+        (sources, remote)
     }
 
     /// Writes the manifest into `dir` durably. The files must be durable first.

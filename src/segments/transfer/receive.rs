@@ -311,7 +311,7 @@ impl Incoming {
             let what = "it is not the checkpoint that was offered".to_owned();
             return Err(SegmentError::Damaged { path: dir.join(manifest::NAME), position: 0, what });
         }
-        self.segments.choose_local(&mut manifest, &checkpoint).map_err(io_error(&dir))?;
+        self.segments.choose_local(&mut manifest).map_err(io_error(&dir))?;
         let disk = self.segments.shared.files.disk().clone();
         disk.create_dir_all(&dir).map_err(io_error(&dir))?;
         // The marker comes first, because a local checkpoint removes an `incoming/` that has none.

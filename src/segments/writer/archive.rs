@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::queue::ArchiveJob;
 use super::{Stop, Writer};
-use crate::segments::archive::{Archived, Evictable, digest};
+use crate::segments::archive::{Archived, Evictable, Fetched, digest};
 use crate::segments::format::segment::IndexBytes;
 use crate::segments::partition::Partition;
 use crate::state::archive::{ArchiveEffect, BundleId, Row};
@@ -15,6 +15,7 @@ impl Writer {
     pub(super) fn run_archive_job(&mut self, job: ArchiveJob) -> Result<(), Stop> {
         match job {
             ArchiveJob::Follow(effects) => effects.into_iter().try_for_each(|effect| self.follow(effect)),
+            ArchiveJob::PutBack(fetched) => self.put_back(*fetched),
             ArchiveJob::Evict(segments) => {
                 self.evict_files(&segments);
                 Ok(())
@@ -53,6 +54,27 @@ impl Writer {
         Ok(())
     }
 
+    /// Makes an evicted segment local, unless it has changed, or its old files are still to be removed.
+    fn put_back(&mut self, Fetched { partition, segment, draft, done }: Fetched) -> Result<(), Stop> {
+        let shared = self.shared.clone();
+        let held = shared.compactor.held.lock();
+        let is_live = partition.files.lock().live().contains(&segment);
+        let is_accepted = *held == 0
+            && is_live
+            && self.partitions.get(&partition.id).is_some_and(|now| Arc::ptr_eq(now, &partition))
+            && partition.evicted(segment.base).is_some()
+            && !self.removals.has_leftovers(partition.id, segment.name());
+        if is_accepted {
+            self.move_draft(&partition, &draft, &segment)?;
+            partition.files.lock().archived.entry(segment.base).and_modify(|archived| archived.is_local = true);
+            shared.has_new_evictions.store(true, Ordering::Relaxed);
+        } else {
+            draft.discard(&**self.files().disk());
+        }
+        let _ = done.send(is_accepted);
+        Ok(())
+    }
+
     /// Marks segments as evicted, unless they have changed since they were selected. Readers then use the store. The
     /// files stay until a manifest without them is durable.
     fn evict_files(&mut self, segments: &[Evictable]) {
@@ -85,11 +107,15 @@ impl Writer {
 fn note_row(partition: &Partition, bundle: BundleId, bundle_len: u64, row: Row) {
     let own = partition.segment_at(row.base.0).filter(|segment| digest(segment) == row.digest);
     let mut list = partition.files.lock();
+    let is_local = list.is_local(row.base.0);
     // A compaction that is still running here may replace the files.
-    if own.is_none() || !list.pending.is_empty() || !list.is_local(row.base.0) {
+    if own.is_none() || !list.pending.is_empty() {
+        if is_local {
+            list.archived.remove(&row.base.0);
+        }
         let (topic, partition, offset) = (&*partition.topic, partition.id.partition, row.base.0);
         return tracing::warn!(topic, partition, offset, "an archived segment differs from this node's, which is kept");
     }
     let Row { position, unstamped_max, .. } = row;
-    list.archived.insert(row.base.0, Archived { bundle, bundle_len, position, unstamped_max, is_local: true });
+    list.archived.insert(row.base.0, Archived { bundle, bundle_len, position, unstamped_max, is_local });
 }

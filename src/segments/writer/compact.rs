@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
-use crate::segments::compaction::Replaced;
 use crate::segments::compaction::jobs::{Pending, Step};
+use crate::segments::compaction::{Draft, Replaced};
 use crate::segments::format::segment::{Kind, Segment};
 use crate::segments::partition::{Partition, SegmentList};
 use crate::segments::repair::ReplaceJob;
@@ -213,18 +213,7 @@ impl Writer {
             let name = new.name();
             // Files of this name may be awaiting removal, if a received checkpoint was less compacted than this node.
             self.removals.keep(|of, leftover| (of, leftover) == (partition.id, name));
-            let kinds = [
-                (Kind::Log, true),
-                (Kind::Index, new.index.entries > 0),
-                (Kind::TimeIndex, new.time_index.entries > 0),
-            ];
-            for (kind, _) in kinds.into_iter().filter(|(_, is_there)| *is_there) {
-                let from = draft.path(kind);
-                let to = self.files().path(partition, name, kind);
-                self.retry_no_space(&to, || self.files().disk().rename(&from, &to))?;
-            }
-            self.files().forget_segment(partition.id, name);
-            self.dirty_folders.insert(partition.id);
+            self.move_draft(partition, draft, new)?;
         }
         let is_other = new.is_none_or(|new| new.name() != *old);
         {
@@ -240,6 +229,22 @@ impl Writer {
             self.removals.note_leftovers(&self.shared, partition, *old);
             self.compactions.evict_tail(partition.id, before.next);
         }
+        Ok(())
+    }
+
+    /// Gives the files of a draft the names of `segment`.
+    pub(super) fn move_draft(&mut self, partition: &Partition, draft: &Draft, segment: &Segment) -> Result<(), Stop> {
+        let kinds = [
+            (Kind::Log, true),
+            (Kind::Index, segment.index.entries > 0),
+            (Kind::TimeIndex, segment.time_index.entries > 0),
+        ];
+        for (kind, _) in kinds.into_iter().filter(|(_, is_there)| *is_there) {
+            let (from, to) = (draft.path(kind), self.files().path(partition, segment.name(), kind));
+            self.retry_no_space(&to, || self.files().disk().rename(&from, &to))?;
+        }
+        self.files().forget_segment(partition.id, segment.name());
+        self.dirty_folders.insert(partition.id);
         Ok(())
     }
 

@@ -52,6 +52,8 @@ pub(in crate::segments) enum ArchiveJob {
     Follow(Vec<crate::state::archive::ArchiveEffect>),
     /// Evict these segments. Each node decides that for itself.
     Evict(Vec<crate::segments::Evictable>),
+    /// Make an evicted segment local again.
+    PutBack(Box<crate::segments::archive::Fetched>),
 }
 
 /// A job for the writer. Jobs run in log order.

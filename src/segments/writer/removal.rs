@@ -65,6 +65,12 @@ impl Removals {
         self.unnamed_leftovers.retain(|(_, leftover)| !is_of_use(leftover.of, leftover.name));
     }
 
+    /// Returns whether the replaced files of a segment are still to be removed.
+    pub(super) fn has_leftovers(&self, of: TopicPartition, name: SegmentName) -> bool {
+        let mut all = self.leftovers.iter().chain(self.unnamed_leftovers.iter().map(|(_, leftover)| leftover));
+        all.any(|leftover| (leftover.of, leftover.name) == (of, name))
+    }
+
     /// Forgets the leftovers of a deleted topic. Its renamed folders are removed as a whole, and the old paths may soon
     /// belong to another topic.
     pub(super) fn forget_leftovers(&mut self, topic: TopicId) {

@@ -13,7 +13,7 @@ use katomic::simulated::net::Network;
 use katomic::simulated::{Process, spawn_blocking};
 use katomic::state::Machine;
 use katomic::store::Store;
-use katomic::types::{Offset, TopicPartition};
+use katomic::types::TopicPartition;
 
 use super::super::disk::DIR;
 use super::super::node::segment_options;
@@ -25,11 +25,11 @@ use super::super::world::World;
 const WITHIN_MS: u64 = 60_000;
 
 /// What a restored directory holds.
-struct Restored {
+pub struct Restored {
     /// The last entry of the old cluster.
     index: u64,
-    machine: Machine,
-    logs: BTreeMap<TopicPartition, Vec<Record>>,
+    pub machine: Machine,
+    pub logs: BTreeMap<TopicPartition, Vec<Record>>,
 }
 
 /// Restores the backup as it is now at both ends and in between, and as a disaster during the faults left it.
@@ -67,9 +67,7 @@ pub fn finish(world: &mut World) {
 
 /// Restores a backup, compares the result with the history, and returns the index of its last entry.
 fn restore(world: &mut World, source: &Store, until: Until) -> Result<u64, RestoreError> {
-    let (data_dir, segments_dir, tiered) = (DIR.into(), segment_options().dir, Tiered::Download);
-    let options = RestoreOptions { source: source.clone(), until, data_dir, segments_dir, node_id: 1, tiered };
-    let restored = on_own_machine(move || restore_and_read(&options));
+    let restored = read(source, until);
     let applied = simulation::take_applied();
     let Restored { index, machine, logs } = restored?;
     let oracle = &mut world.oracle;
@@ -102,6 +100,14 @@ fn partitions(machine: &Machine) -> impl Iterator<Item = TopicPartition> {
     all.collect::<std::collections::BTreeSet<_>>().into_iter()
 }
 
+/// Restores a backup on a machine of its own.
+pub fn read(source: &Store, until: Until) -> Result<Restored, RestoreError> {
+    let (data_dir, segments_dir, tiered) = (DIR.into(), segment_options().dir, Tiered::Download);
+    let options =
+        RestoreOptions { source: source.clone(), until, history: None, data_dir, segments_dir, node_id: 1, tiered };
+    on_own_machine(move || restore_and_read(&options))
+}
+
 /// Restores to an empty disk, cuts its power, and reads what is there.
 fn restore_and_read(options: &RestoreOptions) -> Result<Restored, RestoreError> {
     let faulty = FaultyDisk::new(0);
@@ -111,7 +117,8 @@ fn restore_and_read(options: &RestoreOptions) -> Result<Restored, RestoreError> 
     let machine = Machine::from_bytes(&checkpoint.expect("a restore writes one").state).expect("the state is intact");
     let (visible, mut logs) = (segments.visible().expect("it has a checkpoint"), BTreeMap::new());
     for at in partitions(&machine) {
-        let read = segments.read(at, visible, Offset(0), usize::MAX, true)?;
+        let start = machine.topics().partition(at).expect("it was listed").log_start_offset;
+        let read = segments.read(at, visible, start, usize::MAX, true)?;
         logs.insert(at, records_in(&read.concat().expect("the disk works")));
     }
     segments.close();

@@ -16,6 +16,9 @@ pub struct Tenure {
 }
 
 impl Tenure {
+    /// The folder in which each tenure leaves a marker.
+    pub(crate) const MARKERS: &str = "tenures";
+
     /// Parses the displayed form.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (index, nonce) = text.split_once('-')?;
@@ -40,6 +43,12 @@ pub struct BundleId {
 }
 
 impl BundleId {
+    /// Parses what [`BundleId::key`] returns.
+    pub(crate) fn parse(key: &str) -> Option<Self> {
+        let (tenure, number) = key.strip_prefix("data/")?.split_once('/')?;
+        Some(Self { tenure: Tenure::parse(tenure)?, number: number.parse().ok().filter(|_| number.len() == 10)? })
+    }
+
     /// Returns the folder of its blocks, below the cluster's prefix.
     pub(crate) fn key(&self) -> String {
         format!("data/{}/{:010}", self.tenure, self.number)
@@ -111,7 +120,8 @@ pub enum ArchiveChange {
         /// None if the backup was turned off.
         progress: Option<BackupProgress>,
     },
-    /// The store lacks the bundles. Topics that every node has whole lose their rows, and are uploaded again.
+    /// The store lacks the bundles. Topics that every node has whole lose their rows, and are uploaded again. Only
+    /// written at feature level 1.
     StoreChanged {
         /// The tenure that found it.
         tenure: Tenure,

@@ -90,7 +90,7 @@ fn a_topic_that_turns_compacted_loses_its_rows_unless_it_was_tiered() {
         let tenure = machine.archive.tenure().unwrap();
         apply(&mut machine, archived(tenure, 0, &[(0, 10)]));
         apply(&mut machine, set("remote.storage.enable", &was_tiered.to_string()));
-        assert!(!machine.archive.is_evictable(TOPIC), "the cluster may have tiered storage turned off");
+        assert!(!machine.archive.was_tiered(TOPIC), "the cluster may have tiered storage turned off");
         apply(&mut machine, Command::Archive(ArchiveChange::Tiered(vec![TOPIC])));
         apply(&mut machine, set("remote.storage.enable", "false"));
         let lost = apply(&mut machine, set("cleanup.policy", "compact")).archive;
@@ -125,6 +125,6 @@ fn a_restore_keeps_only_the_copied_bundles_and_pauses_retention() {
     let effects = apply(&mut machine, Command::Archive(ArchiveChange::Restored { base, topics: vec![TOPIC] }));
     assert_eq!(effects.archive, [ArchiveEffect::Unarchived(PARTITION, Offset(20))]);
     let archive = &machine.archive;
-    assert_eq!((archive.bundles().count(), archive.tenure(), archive.is_evictable(TOPIC)), (1, None, true));
+    assert_eq!((archive.bundles().count(), archive.tenure(), archive.was_tiered(TOPIC)), (1, None, true));
     assert!(machine.configs().is_retention_paused());
 }

@@ -108,6 +108,7 @@ impl Command {
             | Command::StampedOffsetCommit(..)
             | Command::Security(_)
             | Command::Archive(_)
+            | Command::RaiseTieredOffsets(_)
             | Command::Group(_) => &[],
         }
     }
@@ -144,6 +145,7 @@ impl Command {
             | Command::StampedOffsetCommit(..)
             | Command::Security(_)
             | Command::Archive(_)
+            | Command::RaiseTieredOffsets(_)
             | Command::Group(_) => &mut [],
         }
     }

@@ -19,8 +19,10 @@ impl FeatureLevel {
     /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs,
     /// quotas, cluster-wide defaults for topic settings, batches above 16 MiB, and the object store.
     pub const RESTARTS: Self = Self(1);
+    /// A replicated offset below which nodes may evict, and segments that are archived again.
+    pub const TIERED_OFFSETS: Self = Self(2);
     /// The highest level that this build reads.
-    pub const LATEST: Self = Self::RESTARTS;
+    pub const LATEST: Self = Self::TIERED_OFFSETS;
 }
 
 impl From<u16> for FeatureLevel {
@@ -74,6 +76,7 @@ impl Command {
             | Command::Security(_)
             | Command::Archive(_)
             | Command::Group(_) => FeatureLevel::RESTARTS,
+            Command::RaiseTieredOffsets(_) => FeatureLevel::TIERED_OFFSETS,
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
-use crate::store::{Answer, Backend, Object};
+use crate::store::mount::Mounted;
+use crate::store::{Answer, Backend, Each};
 
 /// Requests that use the file system at once. A system call cannot be cancelled, so on a mount that hangs this bounds
 /// the threads and the memory.
@@ -105,13 +107,13 @@ impl Backend for Folder {
         })
     }
 
-    fn list(&self, folder: &str) -> Answer<Vec<Object>> {
+    fn list(&self, folder: &str, each: Each) -> Answer<()> {
         self.run(WALK_TIMEOUT, folder, |files, folder| async move {
-            let (mut listing, mut objects) = (files.store.list(Some(&path_below(&files.root, &folder)?)), Vec::new());
+            let mut listing = files.store.list(Some(&path_below(&files.root, &folder)?));
             while let Some(object) = within(TIMEOUT, listing.next()).await? {
-                objects.extend(relative(&files.root, &object.map_err(explain)?));
+                relative(&files.root, &object.map_err(explain)?).into_iter().for_each(&*each);
             }
-            Ok(objects)
+            Ok(())
         })
     }
 
@@ -133,9 +135,24 @@ impl Backend for Folder {
             spawn_blocking(move || files.remove(&files.dir.join(folder), |path| fs::remove_dir_all(path))).await?
         })
     }
+
+    fn mounted(&self, marker: &str) -> Option<Answer<Mounted>> {
+        Some(
+            self.run(READ_TIMEOUT, marker, |files, marker| async {
+                spawn_blocking(move || files.mounted(&marker)).await?
+            }),
+        )
+    }
 }
 
 impl Files {
+    fn mounted(&self, marker: &str) -> io::Result<Mounted> {
+        let id = || fs::metadata(&self.dir).ok().map(|found| (found.dev(), found.ino()));
+        // A mount in between must not give the store's marker to the mount point.
+        let (before, has_marker, after) = (id(), fs::exists(self.dir.join(marker))?, id());
+        Ok(Mounted { id: after, has_marker: has_marker && before == after })
+    }
+
     /// Removes a file or directory, and the directories that this leaves empty.
     fn remove(&self, path: &FilePath, remove: fn(&FilePath) -> io::Result<()>) -> io::Result<()> {
         // As in S3, a folder is not an object and an object is not a folder.

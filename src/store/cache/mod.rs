@@ -10,7 +10,7 @@ mod file;
 mod promise;
 mod stored;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::Store;
 use super::bundle::{Block, block_numbers};
+use super::{Store, StoreError};
 use crate::disk::{Disk, File};
 use crate::os;
 use promise::{Promise, Resolver};
@@ -40,6 +40,8 @@ const WAITERS_MAX: usize = 64;
 const WAIT_MAX: Duration = Duration::from_secs(15);
 /// The blocks that are downloaded ahead of a sequential reader.
 const AHEAD_BLOCKS: usize = 4;
+/// The bundles with an unreadable block that are remembered.
+const UNREADABLE_MAX: usize = 64;
 
 /// A bounded cache of blocks on a local disk. Clones share it.
 #[derive(Clone, Debug)]
@@ -52,6 +54,8 @@ struct Shared {
     /// A block is added to `stored` before it leaves this map, so whoever holds this lock finds it in one of them.
     downloads: Mutex<HashMap<Block, Download>>,
     stored: StoredBlocks,
+    /// A block that the store lacked or had damaged, by the key of its bundle.
+    unreadable: Mutex<BTreeMap<String, Block>>,
     running: Semaphore,
     waiters: Semaphore,
     /// Held while a block is written: [`StoredBlocks::add`] allows one caller at a time.
@@ -100,6 +104,7 @@ impl Cache {
             store,
             runtime,
             downloads: Mutex::default(),
+            unreadable: Mutex::default(),
             stored: StoredBlocks::new(disk, dir, bytes_max)?,
             running: Semaphore::new(RUNNING_MAX),
             waiters: Semaphore::new(WAITERS_MAX),
@@ -140,16 +145,33 @@ impl Cache {
         }
     }
 
-    /// Asks the store, not the cache, whether it has all blocks of a bundle. Blocks.
+    /// Asks the store whether it has an object below `folder`. Blocks.
     ///
     /// # Errors
     /// If the store fails or does not answer in time.
-    pub fn has_bundle(&self, key: &str, len: u64) -> io::Result<bool> {
-        let (answer, resolver) = Promise::new();
-        let (store, bundle) = (self.0.store.clone(), key.to_owned());
-        let ask = async move { resolver.resolve(store.has_bundle(&bundle, len).await) };
+    pub fn has_objects(&self, folder: &'static str) -> io::Result<bool> {
+        let ((answer, resolver), store) = (Promise::new(), self.0.store.clone());
+        let ask = async move { resolver.resolve(store.list(folder).await.map(|objects| !objects.is_empty())) };
         let _task = super::Task(self.0.runtime.spawn(ask));
-        self.wait(key, &answer)
+        self.wait(folder, &answer)
+    }
+
+    /// Returns the keys of the bundles of which a download found a block missing or damaged.
+    pub(crate) fn unreadable(&self) -> Vec<String> {
+        self.0.unreadable.lock().keys().cloned().collect()
+    }
+
+    /// Reads those blocks again. Returns the bundles with damage, which no listing shows, and forgets the others.
+    pub(crate) async fn damaged(&self) -> Result<Vec<String>, StoreError> {
+        let (blocks, mut damaged) = (self.0.unreadable.lock().clone(), Vec::new());
+        for (bundle, block) in blocks {
+            match block.get(&self.0.store).await {
+                Ok(_) | Err(StoreError::NotFound(_)) => drop(self.0.unreadable.lock().remove(&bundle)),
+                Err(StoreError::Damaged(_)) => damaged.push(bundle),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(damaged)
     }
 
     /// Returns the bytes that the cache has on the disk.
@@ -214,6 +236,12 @@ impl Cache {
             Ok(bytes) => bytes,
             Err(error) => {
                 self.0.downloads.lock().remove(&block);
+                if let Some((bundle, _)) = block.key.rsplit_once('/')
+                    && !matches!(error, StoreError::Failed(_))
+                    && self.0.unreadable.lock().len() < UNREADABLE_MAX
+                {
+                    self.0.unreadable.lock().insert(bundle.to_owned(), block.clone());
+                }
                 return resolver.resolve(Err(error));
             }
         };

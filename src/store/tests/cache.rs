@@ -187,12 +187,12 @@ fn a_failed_download_is_remembered_for_a_moment_and_then_tried_again() {
 #[test]
 fn a_missing_block_is_not_reported_as_a_missing_file() {
     let rig = Rig::new(10);
-    assert!(rig.cache.has_bundle("b", LEN).unwrap());
+    assert!(rig.cache.has_objects("b").unwrap());
     rig.faulty.remove("b/000003");
     assert_eq!(rig.read_block(3).unwrap_err().kind(), ErrorKind::Other);
-    assert!(!rig.cache.has_bundle("b", LEN).unwrap());
+    assert!(!rig.cache.has_objects("c").unwrap());
     rig.faulty.add(Operation::List, "", Fault::Fail);
-    assert_eq!(rig.cache.has_bundle("b", LEN).unwrap_err().kind(), ErrorKind::Other);
+    assert_eq!(rig.cache.has_objects("b").unwrap_err().kind(), ErrorKind::Other);
 }
 
 #[test]

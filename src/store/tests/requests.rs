@@ -13,6 +13,8 @@ type Script = fn(&str, usize) -> Option<(u16, &'static str)>;
 #[derive(Clone, Debug)]
 struct Server {
     script: Script,
+    /// The time until each answer.
+    delay: std::time::Duration,
     requests: Arc<Mutex<Vec<HttpRequest>>>,
 }
 
@@ -28,6 +30,7 @@ impl HttpService for Server {
         let answer = (self.script)(&request.uri().to_string(), self.requests.lock().len());
         self.requests.lock().push(request);
         let Some((status, body)) = answer else { return std::future::pending().await };
+        tokio::time::sleep(self.delay).await;
         let mut response = HttpResponse::new(body.to_owned().into());
         *response.status_mut() = status.try_into().unwrap();
         response.headers_mut().insert("etag", "\"1\"".try_into().unwrap());
@@ -37,7 +40,7 @@ impl HttpService for Server {
 
 impl Server {
     fn new(script: Script) -> Self {
-        Self { script, requests: Arc::default() }
+        Self { script, delay: Default::default(), requests: Arc::default() }
     }
 
     fn open(&self, bucket: &str, options: &StoreOptions, variables: &[(&str, &str)]) -> Result<Store, String> {
@@ -211,4 +214,73 @@ async fn a_listing_continues_after_its_last_key_and_never_ends_early_or_loops() 
     let expected = ["a/1/0", "a/2/0"].map(|key| Object { key: key.into(), len: 1 });
     assert_eq!([with_wrong_token.await.unwrap(), without_start_after.await.unwrap()], [expected.clone(), expected]);
     assert!(failure(list(|_, _| Some((200, page!("a/1/0", "same")))).await).contains("repeats a page"));
+}
+
+#[tokio::test]
+async fn a_write_carries_a_checksum_unless_that_is_turned_off() {
+    for (omits_checksum, expected) in [(false, 44), (true, 0)] {
+        let (server, options) = (Server::new(accept), StoreOptions { omits_checksum, ..s3_options("", "s3.test") });
+        server.open("bucket", &options, &[]).unwrap().put("key", content(1)).await.unwrap();
+        assert_eq!(server.last_header("x-amz-checksum-sha256").len(), expected);
+    }
+}
+
+#[tokio::test]
+async fn writes_that_share_a_slow_link_are_sent_once() {
+    let server = Server { delay: std::time::Duration::from_secs(2), ..Server::new(accept) };
+    let store = server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap();
+    futures_util::future::try_join_all((0..16).map(|_| store.put("key", content(64 << 10)))).await.unwrap();
+    assert_eq!(server.urls().len(), 16);
+}
+
+#[tokio::test]
+async fn the_error_of_one_copy_does_not_cancel_the_other() {
+    let script: Script = |_, earlier| Some((if earlier == 0 { 400 } else { 200 }, ""));
+    let server = Server { delay: std::time::Duration::from_secs(3), ..Server::new(script) };
+    server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap().put("key", content(1)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_command_outlasts_a_burst_of_server_errors_but_not_a_refusal() {
+    let open = |server: &Server| server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap().retrying(|_| ());
+    let busy = Server::new(|_, earlier| Some((if earlier < 9 { 503 } else { 200 }, "")));
+    open(&busy).put("key", content(1)).await.unwrap();
+    let denying = Server::new(|_, earlier| Some((if earlier == 1 { 403 } else { 200 }, "")));
+    let store = open(&denying);
+    store.put("key", content(1)).await.unwrap();
+    assert!(failure(store.put("key", content(1)).await).contains("403"));
+}
+
+#[tokio::test]
+async fn the_token_goes_to_the_sts_server_of_the_setting_the_variable_or_the_region() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (setting, variable, expected) in [
+        (None, ("AWS_REGION", "cn-north-1"), "https://sts.cn-north-1.amazonaws.com.cn/"),
+        (None, ("AWS_DEFAULT_REGION", "eu-west-1"), "https://sts.eu-west-1.amazonaws.com/"),
+        (None, ("AWS_ENDPOINT_URL_STS", "https://sts.test"), "https://sts.test/"),
+        (Some("http://minio.test:9000"), ("AWS_ENDPOINT_URL_STS", "https://sts.test"), "http://minio.test:9000/"),
+    ] {
+        let variables =
+            [("AWS_WEB_IDENTITY_TOKEN_FILE", file.path().to_str().unwrap()), ("AWS_ROLE_ARN", "r"), variable];
+        let server = Server::new(|_, _| Some((403, "")));
+        let options = StoreOptions { sts_endpoint: setting.map(str::to_owned), ..with(Credentials::WebIdentity) };
+        failure(server.open("bucket", &options, &variables).unwrap().get("key").await);
+        assert_eq!(server.urls(), [expected]);
+    }
+}
+
+#[tokio::test]
+async fn container_credentials_come_from_the_agent_that_the_variables_name() {
+    const GRANT: &str =
+        r#"{"AccessKeyId":"of-pod","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
+    let (file, options) = (tempfile::NamedTempFile::new().unwrap(), with(Credentials::Container));
+    let agent = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://agent.test/v1/credentials");
+    let token = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file.path().to_str().unwrap());
+    let server = Server::new(|_, earlier| Some((200, [GRANT, ""][earlier])));
+    for incomplete in [&[][..], &[agent], &[token], &[("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "@agent.test")]] {
+        assert!(server.open("bucket", &options, incomplete).unwrap_err().contains("AWS_CONTAINER_"));
+    }
+    server.open("bucket", &options, &[agent, token]).unwrap().put("key", content(1)).await.unwrap();
+    assert_eq!(server.urls(), [agent.1, OBJECT]);
+    assert!(server.last_header("authorization").contains("Credential=of-pod/"));
 }

@@ -122,6 +122,14 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         "For how long a record's duplicates are known, from the time at which it was written.",
     ),
     setting(
+        "katomic.restore.state",
+        String,
+        None,
+        Any,
+        None,
+        "Set by `katomic topic restore` while it copies the topic. Other clients wait meanwhile.",
+    ),
+    setting(
         "leader.replication.throttled.replicas",
         List,
         Some(""),

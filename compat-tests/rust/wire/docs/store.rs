@@ -18,14 +18,13 @@ pub(super) fn covers(section: &str, line: &Line) -> bool {
         || (line.page.ends_with("scaling.md") && section == TIERED)
 }
 
-/// Runs the commands of a section, with the replacements `typed`. A node without addresses gets the terminal's.
-fn follow(terminal: &mut Terminal, section: &str, typed: &[(&str, &str)]) {
+/// Runs the commands of a section. A node without addresses gets the terminal's.
+fn follow(terminal: &mut Terminal, section: &str) {
     let lines: Vec<_> = all_commands().into_iter().filter(|(of, line)| of == section && covers(of, line)).collect();
     assert!(!lines.is_empty(), "`{section}` has no commands");
     let folder = format!("{}/", terminal.dir.path().display());
     for (_, Line { page, text }) in lines {
-        let text = text.replace("/mnt/", &folder);
-        let mut command = typed.iter().fold(text, |text, (written, typed)| text.replace(written, typed));
+        let mut command = text.replace("/mnt/", &folder);
         if command.starts_with("katomic serve") {
             if !command.contains("--admin-addr") {
                 command += &format!(" --kafka-addr {} --admin-addr {}", terminal.kafka, terminal.admin);
@@ -53,15 +52,14 @@ fn wait_for_metric(terminal: &Terminal, name: &str, is_right: fn(f64) -> bool) {
     });
 }
 
-/// Returns the present moment in milliseconds, once the backup has it.
-fn backed_up_moment(terminal: &Terminal) -> String {
+/// Waits until the backup has the present moment.
+fn await_backup(terminal: &Terminal) {
     // A moment can be restored only after the first base, and only if a later entry follows it.
     until("the backup has a base", || terminal.works("katomic backup verify --from backup"));
     let moment = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis() + 1;
     let later =
         format!("echo later | katomic topic produce other && katomic backup verify --from backup --to-time {moment}");
     until("the backup has the moment", || terminal.works(&later));
-    moment.to_string()
 }
 
 #[test]
@@ -71,23 +69,22 @@ fn a_deleted_topic_and_a_lost_node_come_back_as_the_page_says() {
     }
     let mut terminal = Terminal::new(&port(), &port());
     let read = "katomic topic consume orders --format '%k=%v\\n'";
-    follow(&mut terminal, "Turn it on", &[]);
+    follow(&mut terminal, "Turn it on");
     output(&terminal, "katomic topic create orders other && echo paid | katomic topic produce orders --key order-7");
-    let moment = backed_up_moment(&terminal);
-    follow(&mut terminal, "List and verify", &[]);
+    await_backup(&terminal);
+    follow(&mut terminal, "List and verify");
 
     output(&terminal, "katomic topic delete orders");
-    let typed = [("127.0.0.1:9093", &*port()), ("127.0.0.1:9645", &*port()), ("-10m", &moment)];
-    follow(&mut terminal, "Bring back a deleted topic", &typed);
+    follow(&mut terminal, "Bring back a deleted topic");
     assert_eq!(output(&terminal, read), "order-7=paid\n");
 
-    backed_up_moment(&terminal);
+    await_backup(&terminal);
     terminal.running.drain(..).for_each(end);
     std::fs::remove_dir_all(terminal.dir.path().join("data")).expect("the node has stopped");
-    follow(&mut terminal, "Restore", &[]);
+    follow(&mut terminal, "Restore");
     assert_eq!(output(&terminal, read), "order-7=paid\n");
     wait_for_metric(&terminal, "katomic_retention_paused", |paused| paused > 0.5);
-    follow(&mut terminal, "After a restore", &[]);
+    follow(&mut terminal, "After a restore");
     wait_for_metric(&terminal, "katomic_retention_paused", |paused| paused < 0.5);
 }
 
@@ -97,7 +94,7 @@ fn a_topic_is_tiered_as_the_page_says() {
         return;
     }
     let mut terminal = Terminal::new(&port(), &port());
-    follow(&mut terminal, TIERED, &[]);
+    follow(&mut terminal, TIERED);
     // The page's sizes would need a gigabyte.
     output(&terminal, "katomic topic configs events --set segment.ms=1 --set local.retention.ms=1");
     output(&terminal, "echo old | katomic topic produce events");

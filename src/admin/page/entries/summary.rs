@@ -143,6 +143,7 @@ impl Summary {
             Command::Security(SecurityChange::Users(_) | SecurityChange::FirstUser(_)) => "users",
             Command::Security(SecurityChange::CreateAcls(_) | SecurityChange::DeleteAcls(_)) => "acls",
             Command::Security(SecurityChange::Quotas(_)) => "quotas",
+            Command::RaiseTieredOffsets(_) => "tiered_offsets",
             Command::Archive(ArchiveChange::Begin { .. }) => "archive_begin",
             Command::Archive(ArchiveChange::Seal { .. }) => "close_segments",
             Command::Archive(ArchiveChange::Archived { .. }) => "archive_segments",

@@ -250,6 +250,7 @@ impl Player {
             Command::RaiseFeatureLevel(level) => format!("RaiseFeatureLevel {level}"),
             Command::Security(change) => format!("{change:?}"),
             Command::Archive(change) => format!("{change:?}"),
+            Command::RaiseTieredOffsets(offsets) => format!("RaiseTieredOffsets {offsets:?}"),
             Command::Group(change) => super::groups::shown(change),
             Command::TxnStaging { replicated } => {
                 format!("TxnStaging {}", if *replicated { "replicated" } else { "memory" })

@@ -1,49 +1,41 @@
 //! Takes bases: a fresh checkpoint goes to the store as one bundle, and its descriptor follows last.
 //!
 //! A base is due if the store has none that the log continues, after `base_every` if anything was written, and when
-//! replaying the log would cost more than reading a base.
+//! replaying the log would cost more than reading a base. It waits while the store lacks a segment that it refers to.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
+use super::format;
 use super::keys::{BaseId, BaseKey};
-use super::{catalog, format, status};
 use crate::config::limits::TRANSFER_IDLE_MS_MAX;
 use crate::log::archive::{ArchiveError, Archiver};
 use crate::log::raft::log_hash::LogHash;
 use crate::os::{Instant, spawn_blocking};
 use crate::segments::base::BaseReader;
 use crate::state::archive::Tenure;
-use crate::store::{BLOCK_BYTES, BundleWriter, StoreError};
+use crate::store::{BLOCK_BYTES, BundleWriter};
 
 /// The longest pause after failures, in rounds. Each attempt costs a checkpoint.
 const PAUSE_ROUNDS_MAX: u32 = 64;
 /// How often the hold on the checkpoint is renewed.
 const KEEP_EVERY: Duration = Duration::from_millis(TRANSFER_IDLE_MS_MAX / 6);
 
-/// Takes each base that is due. `is_new` says that the state knew of no backup. Never returns.
-pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, is_new: bool) {
+/// Takes each base that is due. Never returns.
+pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
     let round = archiver.options.times.round;
-    let newest = loop {
-        match newest_base(archiver).await {
-            Ok(newest) => break newest,
-            Err(error) => tracing::debug!(%error, "the backup's bases cannot be listed"),
-        }
-        tokio::time::sleep(round).await;
-    };
-    note_found(archiver, newest, is_new);
     let (mut attempt, mut rounds) = (0, 1);
     loop {
         // A checkpoint lets nodes purge their logs, so they must first know that the backup needs them.
-        if archiver.replica.read().archive().backup().is_none() {
+        if archiver.replica.read().archive().backup().is_none() || archiver.audits.of(tenure).is_none() {
             tokio::time::sleep(round.min(archiver.options.times.log_every) / 10).await;
             continue;
         }
         if is_due(archiver) {
             attempt += 1;
-            let taken = take(archiver, tenure, attempt).await;
+            let taken = take_audited(archiver, tenure, attempt).await;
             archiver.backup.lock().base_in_progress = None;
             rounds = if taken.is_ok() { 1 } else { (rounds * 2).min(PAUSE_ROUNDS_MAX) };
             if let Err(error) = taken {
@@ -54,27 +46,25 @@ pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, is_new: bool) 
     }
 }
 
-/// Returns this cluster's newest base, if all its blocks are there.
-async fn newest_base(archiver: &Archiver) -> Result<Option<BaseKey>, StoreError> {
-    let bases = catalog::bases(&archiver.store).await?;
-    let own = bases.into_iter().rfind(|base| archiver.replica.read().archive().knows(base.id.tenure));
-    let Some(base) = own else { return Ok(None) };
-    Ok(archiver.store.has_bundle(&base.id.key(), base.bytes).await?.then_some(base))
-}
-
-fn note_found(archiver: &Archiver, newest: Option<BaseKey>, is_new: bool) {
-    let mut shared = archiver.backup.lock();
-    shared.base = newest;
-    if let Some(progress) = shared.progress.filter(|_| is_new && newest.is_some() && shared.continued_base().is_none())
-    {
-        status::note_gap(progress.from, "the backup was turned off");
+async fn take_audited(archiver: &Archiver, tenure: Tenure, attempt: u64) -> Result<(), ArchiveError> {
+    archiver.audit(tenure).await?;
+    if is_due(archiver) {
+        take(archiver, tenure, attempt).await?;
+        archiver.audit(tenure).await?;
     }
+    Ok(())
 }
 
 fn is_due(archiver: &Archiver) -> bool {
+    let Some(findings) = archiver.audits.last() else { return false };
+    let archive = archiver.archive();
+    if findings.missing.iter().any(|id| archive.in_use(*id).end == u64::MAX) {
+        return false;
+    }
     let (times, now_ms) = (&archiver.options.times, archiver.now_ms());
     let shared = archiver.backup.lock();
-    let (Some(base), Some(progress)) = (shared.continued_base(), shared.progress) else { return true };
+    let base = shared.continued_base().filter(|base| Some(*base) == findings.backup.newest);
+    let (Some(base), Some(progress)) = (base, shared.progress) else { return true };
     // A base from the future was taken by a wrong clock, and must not stop all later ones.
     let is_old = u128::from(now_ms.abs_diff(base.taken_ms)) >= times.base_every.as_millis();
     (is_old && progress.bytes > 0) || progress.bytes > base.bytes.max(times.base_log_bytes_min)
@@ -116,7 +106,6 @@ async fn take(archiver: &Archiver, tenure: Tenure, attempt: u64) -> Result<(), A
     format::put_descriptor(&archiver.store, &base, offer.manifest_bytes).await?;
     tracing::info!(index = id.index, bytes = base.bytes, "a base of the backup is stored");
     let mut shared = archiver.backup.lock();
-    shared.base = Some(base);
     if let Some((progress, before)) = shared.progress.as_mut().zip(before) {
         progress.bytes = progress.bytes.saturating_sub(before.bytes);
     }

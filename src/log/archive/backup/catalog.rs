@@ -1,13 +1,16 @@
 //! Lists a backup, and works out from its keys which entries can be restored. It reads no object.
 
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::format::HEADER_BYTES;
 use super::keys::{BASES, BaseKey, LOG, LogFolder, LogKey};
 use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
 
 /// Folders that are listed at the same time.
-const LISTINGS_IN_FLIGHT: usize = 8;
+pub(super) const LISTINGS_IN_FLIGHT: usize = 8;
 
 /// A log object and its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +18,8 @@ pub(crate) struct LogObject {
     pub key: LogKey,
     /// Its bytes, with those of its bundle.
     pub bytes: u64,
+    /// Whether its entries are in a bundle.
+    pub is_bundled: bool,
 }
 
 /// The objects of one cluster's backup, each kind in index order.
@@ -42,14 +47,10 @@ pub struct Restorable {
 }
 
 impl Catalog {
-    /// Lists the backup in `store`, a handle below the cluster id.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub async fn read(store: &Store) -> Result<Self, StoreError> {
-        // The log is listed second, so that on a running cluster it has reached the newest base.
-        let bases = bases(store).await?;
-        Ok(Self { bases, log: log_objects(store, log_folders(store).await?).await? })
+    /// Lists the whole backup in `store`, a handle below the cluster id.
+    #[cfg(test)]
+    pub(crate) async fn read(store: &Store) -> Result<Self, StoreError> {
+        Ok(Self { bases: bases(store).await?, log: log_objects(store, log_folders(store).await?).await? })
     }
 
     /// Returns the ranges that can be restored, oldest first.
@@ -100,12 +101,6 @@ impl Catalog {
         }
         (last, objects)
     }
-
-    /// Returns the greatest term in the backup.
-    pub(crate) fn last_term(&self) -> u64 {
-        let terms = self.log.iter().map(|object| object.key.term).chain(self.bases.iter().map(|base| base.term));
-        terms.max().unwrap_or(0)
-    }
 }
 
 /// Returns whether the objects of `tenure` can continue a state that has applied `applied` and whose tenure is
@@ -121,34 +116,55 @@ pub(crate) async fn has_backup(store: &Store) -> Result<bool, StoreError> {
 }
 
 /// Lists the complete bases in index order.
-pub(super) async fn bases(store: &Store) -> Result<Vec<BaseKey>, StoreError> {
+pub(in crate::log::archive) async fn bases(store: &Store) -> Result<Vec<BaseKey>, StoreError> {
     let mut bases: Vec<_> = store.list(BASES).await?.iter().filter_map(|object| BaseKey::parse(&object.key)).collect();
     bases.sort_unstable();
     Ok(bases)
 }
 
 /// Lists the folders of the log in index order.
-pub(super) async fn log_folders(store: &Store) -> Result<Vec<LogFolder>, StoreError> {
+pub(in crate::log::archive) async fn log_folders(store: &Store) -> Result<Vec<LogFolder>, StoreError> {
     let mut folders: Vec<_> = store.folders(LOG).await?.iter().filter_map(|name| LogFolder::parse(name)).collect();
     folders.sort_unstable();
     Ok(folders)
 }
 
 /// Lists the log objects of these folders in index order.
-pub(super) async fn log_objects(store: &Store, folders: Vec<LogFolder>) -> Result<Vec<LogObject>, StoreError> {
-    let list = |folder: LogFolder| async move { store.list(&folder.key()).await };
-    let mut listings = stream::iter(folders).map(list).buffered(LISTINGS_IN_FLIGHT);
-    let mut objects: Vec<LogObject> = Vec::new();
-    while let Some(listing) = listings.try_next().await? {
-        for found in listing {
-            if let Some(key) = LogKey::parse(&found.key) {
-                objects.push(LogObject { key, bytes: found.len });
-            } else if let Some(object) = objects.last_mut().filter(|it| Some(it.key) == LogKey::owning(&found.key)) {
-                // The blocks of an object's bundle sort directly after it.
-                object.bytes += found.len;
-            }
-        }
-    }
+pub(in crate::log::archive) async fn log_objects(
+    store: &Store,
+    folders: Vec<LogFolder>,
+) -> Result<Vec<LogObject>, StoreError> {
+    let listings = stream::iter(folders).map(|folder| objects_in(store, folder)).buffered(LISTINGS_IN_FLIGHT);
+    let mut objects = listings.try_concat().await?;
     objects.sort_unstable();
     Ok(objects)
+}
+
+/// Lists the log objects of one folder in index order.
+pub(in crate::log::archive) async fn objects_in(
+    store: &Store,
+    folder: LogFolder,
+) -> Result<Vec<LogObject>, StoreError> {
+    let mut objects: Vec<LogObject> = Vec::new();
+    for found in store.list(&folder.key()).await? {
+        if let Some(key) = LogKey::parse(&found.key) {
+            objects.push(LogObject { key, bytes: found.len, is_bundled: found.len <= HEADER_BYTES as u64 });
+        } else if let Some(object) = objects.last_mut().filter(|it| Some(it.key) == LogKey::owning(&found.key)) {
+            // The blocks of an object's bundle sort directly after it.
+            object.bytes += found.len;
+        }
+    }
+    Ok(objects)
+}
+
+/// Returns those of the sorted `folders` that may hold entries after `base`.
+pub(super) fn folders_after(folders: &[LogFolder], base: &BaseKey) -> Vec<LogFolder> {
+    let (index, mut begun) = (base.id.index, BTreeSet::new());
+    // Of a tenure's folders that begin before the base, only the last can reach beyond it.
+    let is_needed = |folder: &&LogFolder| {
+        may_follow(folder.tenure, base.id.tenure, index) && (folder.first > index + 1 || begun.insert(folder.tenure))
+    };
+    let mut needed: Vec<LogFolder> = folders.iter().rev().filter(is_needed).copied().collect();
+    needed.reverse();
+    needed
 }

@@ -20,7 +20,7 @@ use crate::wal::StoredFrame;
 const LOG_MAGIC: &[u8; 8] = b"KATOBLOG";
 const BASE_MAGIC: &[u8; 8] = b"KATOBASE";
 const FORMAT: u32 = 1;
-const HEADER_BYTES: usize = 20;
+pub(super) const HEADER_BYTES: usize = 20;
 const ENTRY_HEADER_BYTES: usize = 12;
 const INLINE_BYTES_MAX: u64 = 3 * BLOCK_BYTES;
 /// More than the entries of any log object have.
@@ -67,6 +67,15 @@ pub(crate) async fn get_log(store: &Store, key: &LogKey) -> Result<Vec<StoredFra
         frames.last().is_some_and(|last| (last.index.0, last.term.0) == (key.last, key.term))
     };
     frames.filter(is_as_named).ok_or_else(|| damaged("it does not hold the entries that its key names"))
+}
+
+/// Returns whether the bundle of a log object that is only a header has all its blocks.
+pub(super) async fn has_bundle(store: &Store, key: &LogKey) -> Result<bool, StoreError> {
+    match store.get(&key.key()).await.map(|mut header| take_header(&mut header, LOG_MAGIC)) {
+        Ok(Ok(len)) => store.has_bundle(&key.bundle_key(), len).await,
+        Ok(Err(_)) | Err(StoreError::NotFound(_) | StoreError::Damaged(_)) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 fn decode_entries(mut body: Bytes, first: u64) -> Option<Vec<StoredFrame>> {

@@ -9,22 +9,31 @@
 //!
 //! `offline::restore` reads a backup. No acknowledgement waits for anything here.
 
+mod audited;
 mod bases;
 pub(crate) mod catalog;
 pub(crate) mod format;
 pub(crate) mod keys;
+pub(crate) mod outline;
 mod prune;
 mod ship;
 mod status;
 
 use std::sync::Arc;
 
+pub(super) use audited::{Audited, bases_to_audit};
 pub(crate) use prune::{base_indexes, prune};
 pub(crate) use status::{Status, describe_metrics};
 
-use super::Archiver;
+use super::{ArchiveError, Archiver};
 use crate::os::Instant;
 use crate::state::archive::{ArchiveChange, BackupProgress, Tenure};
+
+/// Notes the start of a tenure. A new leader continues the backup's age from its log, because the store may be down.
+pub(super) async fn begin(archiver: &Arc<Archiver>) -> Result<status::Leading<'_>, ArchiveError> {
+    let since_ms = archiver.blocking(ship::unreported_since_ms).await?;
+    Ok(archiver.backup.lead(since_ms))
+}
 
 /// Keeps the backup current for one tenure. Never returns.
 pub(crate) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
@@ -33,13 +42,15 @@ pub(crate) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
         (machine.archive().backup(), machine.applied().map_or(0, |(index, _)| index.0 + 1))
     };
     if archiver.options.backup_retention.is_none() {
+        if reported.is_some() {
+            tracing::warn!("the backup ends here, because this leader has no katomic.backup.retention.ms");
+        }
         // The nodes need not keep their logs for a backup that was turned off.
         while !report(archiver, tenure, None).await {
             tokio::time::sleep(archiver.options.times.round).await;
         }
         return std::future::pending().await;
     }
-    let _leading = status::Leading(&archiver.backup);
     let (progress, first) = match reported {
         Some(reported) => ship::resume(archiver, reported).await,
         None => (BackupProgress { from: next, next, bytes: 0 }, next),
@@ -48,7 +59,7 @@ pub(crate) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
     futures_util::future::join3(
         ship::run(archiver, tenure, first, progress.next),
         keep_reporting(archiver, tenure),
-        bases::run(archiver, tenure, reported.is_none()),
+        bases::run(archiver, tenure),
     )
     .await;
 }

@@ -6,7 +6,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::keys::{BASE_DATA, BaseId, BaseKey, LogKey};
-use super::{catalog, status};
+use super::{Audited, catalog};
 use crate::log::archive::{ArchiveError, Archiver};
 use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
@@ -37,14 +37,11 @@ pub(crate) async fn prune(archiver: &Archiver, tenure: Tenure) -> Result<(), Arc
     let Some(retention) = archiver.options.backup_retention else { return Ok(()) };
     let window_ms = archiver.now_ms().saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX));
     let store = &archiver.store;
-    let known = archiver.backup.lock().base;
     let mut bases = catalog::bases(store).await?;
-    if let Some(lost) = known.filter(|known| !bases.contains(known)) {
-        // Someone has emptied the store. Forgetting the base makes a new one due.
-        archiver.backup.lock().base.take_if(|base| *base == lost);
-        status::note_gap(lost.id.index, "the newest base is missing from the store");
+    let mut count = archiver.audits.of(tenure).map_or(0, |findings| expired(&bases, &findings.backup, window_ms));
+    if count > 0 {
+        count = expired(&bases, &archiver.audit(tenure).await?.backup, window_ms);
     }
-    let count = expired(store, &bases, window_ms).await?;
     for base in bases.drain(..count) {
         store.delete(&base.key()).await?;
         tracing::info!(index = base.id.index, "a base of the backup has expired");
@@ -64,16 +61,11 @@ pub(crate) async fn prune(archiver: &Archiver, tenure: Tenure) -> Result<(), Arc
     Ok(())
 }
 
-/// Returns how many bases precede the newest complete one before the window.
-async fn expired(store: &Store, bases: &[BaseKey], window_ms: i64) -> Result<usize, StoreError> {
+/// Returns how many bases precede the newest intact one before the window.
+fn expired(bases: &[BaseKey], audited: &Audited, window_ms: i64) -> usize {
     // Only a prefix counts, so that one base with a wrong, early time does not expire those before it.
     let before_window = bases.iter().take_while(|base| base.entry_ms <= window_ms).count();
-    for kept in (1..before_window).rev() {
-        if store.has_bundle(&bases[kept].id.key(), bases[kept].bytes).await? {
-            return Ok(kept);
-        }
-    }
-    Ok(0)
+    bases[..before_window].iter().rposition(|base| audited.intact.contains(base)).unwrap_or(0)
 }
 
 /// Deletes the log objects that end at or before `index`. It names each key, because a folder may get new objects.

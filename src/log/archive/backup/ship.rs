@@ -13,7 +13,7 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 
 use super::keys::{LogFolder, LogKey};
-use super::{catalog, format, status};
+use super::{catalog, format};
 use crate::log::archive::Archiver;
 use crate::log::raft::entry_cache::next as index_after;
 use crate::log::raft::log_store::LogStore;
@@ -61,6 +61,14 @@ pub(super) async fn resume(archiver: &Archiver, reported: BackupProgress) -> (Ba
         }
     }
     (progress, first.max(index_after(archiver.log.stored().purged.as_ref())).min(progress.next))
+}
+
+/// Returns the time of the first entry that the state does not know to be backed up. Reads the log.
+pub(super) fn unreported_since_ms(archiver: &Archiver) -> Option<i64> {
+    let end = archiver.replica.read().applied()?.0.0 + 1;
+    let next = archiver.archive().backup()?.next.max(index_after(archiver.log.stored().purged.as_ref()));
+    let entries = archiver.log.read_blocking(next.min(end), end, 4 << 10).ok()?;
+    entries.iter().filter(|entry| !is_report(entry)).find_map(command).map(|entry| entry.now_ms)
 }
 
 /// Lists this cluster's log objects from shortly before `next` on.
@@ -145,7 +153,7 @@ fn confirm(archiver: &Archiver, step: &Step) {
         }
         Step::Gap(next) => {
             *progress = BackupProgress { from: *next, next: *next, bytes: 0 };
-            shared.baseless_since_ms = shared.baseless_since_ms.or(shared.unsent_since_ms);
+            shared.behind_since_ms = shared.behind_since_ms.or(shared.unsent_since_ms);
         }
     }
 }
@@ -190,7 +198,7 @@ impl Cutter {
                     return Step::Object(object);
                 }
                 Err(reason) => {
-                    status::note_gap(end, &reason);
+                    self.archiver.backup.lock().note_gap(end, &reason);
                     self.next = end;
                     return Step::Gap(end);
                 }
@@ -233,9 +241,6 @@ fn cut(log: &LogStore, folder: LogFolder, range: std::ops::Range<u64>, counted: 
         bytes += more.iter().map(size_of_command).sum::<usize>();
         entries.extend(more);
     }
-    let is_report = |entry: &RaftEntry| {
-        command(entry).is_some_and(|it| matches!(it.command, Command::Archive(ArchiveChange::BackedUp { .. })))
-    };
     if bytes < OBJECT_BYTES && entries.iter().all(is_report) {
         return Ok(None);
     }
@@ -244,7 +249,9 @@ fn cut(log: &LogStore, folder: LogFolder, range: std::ops::Range<u64>, counted: 
     let (earliest_ms, latest_ms) = (times().min().unwrap_or(0), times().max().unwrap_or(0));
     let (first, last, term) = (range.start, last.0, term.0);
     let is_counted = |entry: &&RaftEntry| {
-        entry.log_id.index() >= counted && command(entry).is_some_and(|it| !matches!(it.command, Command::Archive(_)))
+        entry.log_id.index() >= counted
+            && command(entry)
+                .is_some_and(|it| !matches!(it.command, Command::Archive(_) | Command::RaiseTieredOffsets(_)))
     };
     Ok(Some(Object {
         key: LogKey { first, last, term, earliest_ms, latest_ms, confirmed: 0, attempt: 0, folder },
@@ -252,6 +259,10 @@ fn cut(log: &LogStore, folder: LogFolder, range: std::ops::Range<u64>, counted: 
         since_ms: entries.iter().filter(|entry| !is_report(entry)).find_map(command).map(|entry| entry.now_ms),
         counted_bytes: entries.iter().filter(is_counted).map(size_of_command).sum::<usize>() as u64,
     }))
+}
+
+fn is_report(entry: &RaftEntry) -> bool {
+    command(entry).is_some_and(|it| matches!(it.command, Command::Archive(ArchiveChange::BackedUp { .. })))
 }
 
 fn command(entry: &RaftEntry) -> Option<&Entry> {

@@ -3,9 +3,14 @@
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::audited::{Audited, Reach};
 use super::keys::BaseKey;
 use crate::log::archive::Archiver;
+use crate::log::peers::store_report::BackupReport;
 use crate::state::archive::BackupProgress;
+
+/// The age from which health reports the backup.
+const BEHIND_AFTER_MS: i64 = 30_000;
 
 /// The state of this node's backup tasks. It is empty unless the node is the leader.
 #[derive(Debug, Default)]
@@ -17,10 +22,12 @@ pub(super) struct Shared {
     pub progress: Option<BackupProgress>,
     /// The time of the oldest entry that is being uploaded.
     pub unsent_since_ms: Option<i64>,
-    /// Since when this leader has known of no base that the log continues.
-    pub baseless_since_ms: Option<i64>,
-    /// The newest base of this cluster.
-    pub base: Option<BaseKey>,
+    /// Since when this leader has not known that a restore would reach the uploaded log.
+    pub behind_since_ms: Option<i64>,
+    /// What the last audit found.
+    reach: Option<Reach>,
+    /// Whether a gap was counted that no base has closed yet.
+    has_gap: bool,
     /// The applied index when the base that is being written was begun.
     pub base_in_progress: Option<u64>,
     /// The log is known to be deleted up to this index.
@@ -28,18 +35,28 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns the newest base, if the uploaded log continues it.
+    /// Returns the newest intact base, if the uploaded log continues it.
     pub fn continued_base(&self) -> Option<BaseKey> {
-        self.base.filter(|base| self.progress.is_some_and(|progress| base.id.index + 1 >= progress.from))
+        let (reach, progress) = self.reach.zip(self.progress)?;
+        (reach.is_complete && reach.index + 1 >= progress.from).then_some(reach.base)
+    }
+
+    /// Counts and logs a gap: entries before `from` that the backup will never have.
+    pub fn note_gap(&mut self, from: u64, reason: &str) {
+        self.has_gap = true;
+        counter!("katomic_backup_gaps_total").increment(1);
+        tracing::warn!(from, reason, "the backup has a gap; later entries can be restored once a new base is stored");
     }
 }
 
-/// Empties the status when the tenure's task is dropped.
-pub(super) struct Leading<'a>(pub &'a Status);
+/// Forgets the uploads when the tenure's task is dropped.
+pub(in crate::log::archive) struct Leading<'a>(&'a Status);
 
 impl Drop for Leading<'_> {
     fn drop(&mut self) {
-        *self.0.lock() = Shared::default();
+        let shared = &mut *self.0.lock();
+        let Shared { behind_since_ms, reach, has_gap, .. } = *shared;
+        *shared = Shared { behind_since_ms, reach, has_gap, ..Shared::default() };
     }
 }
 
@@ -54,28 +71,51 @@ impl Status {
         self.lock().base_in_progress
     }
 
-    /// Sets the backup's gauges.
-    pub fn publish_metrics(&self, archiver: &Archiver) {
+    /// Forgets everything, because this node does not lead.
+    pub fn clear(&self) {
+        *self.lock() = Shared::default();
+    }
+
+    pub(super) fn lead(&self, behind_since_ms: Option<i64>) -> Leading<'_> {
+        let mut shared = self.lock();
+        shared.behind_since_ms = shared.behind_since_ms.into_iter().chain(behind_since_ms).min();
+        Leading(self)
+    }
+
+    pub(in crate::log::archive) fn note_audit(&self, audited: &Audited) {
+        let mut shared = self.lock();
+        let has_had_base = std::mem::replace(&mut shared.reach, audited.reach).is_some() || audited.newest.is_some();
+        match audited.reach {
+            Some(reach) if reach.is_complete => shared.has_gap = false,
+            _ if shared.has_gap || !has_had_base => {}
+            Some(reach) => shared.note_gap(reach.index + 1, "the store lacks a part of the log"),
+            None => shared.note_gap(0, "the store has no intact base"),
+        }
+    }
+
+    /// Sets the backup's gauges. Returns its state if this node is responsible for it.
+    pub fn publish(&self, archiver: &Archiver) -> Option<BackupReport> {
         let (is_enabled, now_ms) = (archiver.options.backup_retention.is_some(), archiver.now_ms());
         let is_responsible = is_enabled && archiver.sequencer.serving().is_some();
         let mut shared = self.lock();
         // This also counts the time in which a leader cannot begin its tenure, for example because the store is down.
-        let since_ms = shared.baseless_since_ms.unwrap_or(now_ms);
-        shared.baseless_since_ms = (is_responsible && shared.continued_base().is_none()).then_some(since_ms);
-        let age = |since: Option<i64>| since.map_or(0.0, |since| now_ms.saturating_sub(since).max(0) as f64 / 1000.0);
-        let oldest = shared.unsent_since_ms.into_iter().chain(shared.baseless_since_ms).min();
+        let is_broken = is_responsible && shared.continued_base().is_none();
+        let reached_ms = shared.reach.filter(|reach| !reach.is_complete).map(|reach| reach.time_ms);
+        shared.behind_since_ms = is_broken.then(|| reached_ms.or(shared.behind_since_ms).unwrap_or(now_ms));
+        let age = |since: Option<i64>| since.map_or(0, |since| now_ms.saturating_sub(since).max(1));
+        let age_ms = age(shared.unsent_since_ms.into_iter().chain(shared.behind_since_ms).min());
+        let base_age_ms = age(shared.reach.map(|reach| reach.base.taken_ms));
         gauge!("katomic_backup_enabled").set(u8::from(is_enabled));
-        gauge!("katomic_backup_age_seconds").set(age(oldest));
-        gauge!("katomic_backup_base_age_seconds").set(age(shared.base.map(|base| base.taken_ms)));
+        gauge!("katomic_backup_age_seconds").set(age_ms as f64 / 1e3);
+        gauge!("katomic_backup_base_age_seconds").set(base_age_ms as f64 / 1e3);
         // An alert on an increase needs the series to exist before the first gap.
         counter!("katomic_backup_gaps_total").increment(0);
+        is_responsible.then(|| BackupReport {
+            age_seconds: age_ms as f64 / 1e3,
+            has_base: shared.reach.is_some(),
+            is_behind: age_ms > BEHIND_AFTER_MS || (is_broken && shared.has_gap),
+        })
     }
-}
-
-/// Counts and logs a gap: entries before `from` that the backup will never have.
-pub(super) fn note_gap(from: u64, reason: &str) {
-    counter!("katomic_backup_gaps_total").increment(1);
-    tracing::warn!(from, reason, "the backup has a gap; later entries can be restored once a new base is stored");
 }
 
 /// Registers the help texts of the backup's metrics.
@@ -84,7 +124,7 @@ pub(crate) fn describe_metrics() {
     describe_gauge!(
         "katomic_backup_age_seconds",
         Unit::Seconds,
-        "On the leader, the age of the oldest committed entry that no restore could reach; otherwise 0"
+        "On the leader, the age of the newest moment that would restore, or 0 if nothing was written since"
     );
     describe_gauge!(
         "katomic_backup_base_age_seconds",

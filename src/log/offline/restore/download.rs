@@ -13,6 +13,7 @@ use crate::log::archive::backup::keys::BaseKey;
 use crate::log::checkpoint::recovery;
 use crate::segments::base::Base;
 use crate::state::archive::BundleId;
+use crate::state::command::FeatureLevel;
 use crate::store::{BundleReader, BundleWriter, StoreError};
 use crate::types::TopicId;
 
@@ -36,13 +37,14 @@ impl Job<'_> {
         if machine.applied().map(|(index, _)| index.0) != Some(key.id.index) {
             return Err(damaged(&"it holds another checkpoint than its key names").into());
         }
-        let is_tiered = |id: &TopicId| machine.archive().is_evictable(*id);
-        let mut remote: BTreeSet<TopicId> = machine.topics().iter().map(|topic| topic.id).filter(is_tiered).collect();
+        let (archive, has_offsets) = (machine.archive(), machine.feature_level() >= FeatureLevel::TIERED_OFFSETS);
+        let (sources, remote) = base.localize(dir, |of, next, is_evicted| match &self.options.tiered {
+            Tiered::Download => false,
+            Tiered::Only(name) => machine.topics().get(of.topic).is_some_and(|topic| topic.name != *name),
+            Tiered::CopyTo(_) | Tiered::ReadOnly if has_offsets => is_evicted || next <= archive.tiered_offset(of),
+            Tiered::CopyTo(_) | Tiered::ReadOnly => archive.was_tiered(of.topic),
+        });
         drop(machine);
-        if matches!(self.options.tiered, Tiered::Download) {
-            remote.clear();
-        }
-        let sources = base.localize(dir, &remote);
         let total: u64 = sources.values().flatten().map(|(_, range)| range.end - range.start).sum();
         self.disk.create_dir_all(dir).map_err(io_error(dir))?;
         if self.disk.free_bytes(dir).map_err(io_error(dir))? < total.saturating_add(FREE_BYTES_MIN) {
@@ -59,7 +61,7 @@ impl Job<'_> {
             self.disk.sync_dir(folder).map_err(io_error(folder))?;
         }
         base.write_manifest(&**self.disk, dir).map_err(io_error(dir))?;
-        Ok(remote.into_iter().collect())
+        Ok(remote)
     }
 
     /// Writes and syncs the files that one bundle holds.
@@ -105,7 +107,11 @@ impl Job<'_> {
 
     /// Reads these bundles, and copies them below `cluster_id` if there is a store to copy to. Returns their bytes.
     pub(super) fn copy_bundles(&mut self, bundles: &[(BundleId, u64)], cluster_id: &str) -> Result<u64, StoreError> {
-        let target = if let Tiered::CopyTo(root) = &self.options.tiered { Some(root.below(cluster_id)) } else { None };
+        let target = match &self.options.tiered {
+            Tiered::CopyTo(root) => Some(root.below(cluster_id)),
+            Tiered::Download | Tiered::ReadOnly => None,
+            Tiered::Only(_) => return Ok(0),
+        };
         let (mut done, total) = (0, bundles.iter().map(|(_, len)| len).sum());
         for (id, len) in bundles {
             let mut reader = BundleReader::new(self.options.source.clone(), id.key(), *len, 0..*len);

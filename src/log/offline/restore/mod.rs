@@ -8,6 +8,7 @@
 //!
 //! The result is always a prefix of the old log. Nothing under the old cluster's prefix is written or deleted.
 
+pub(crate) mod deletion;
 mod directory;
 mod download;
 mod entries;
@@ -25,12 +26,15 @@ use crate::disk::Disk;
 use crate::log::LogError;
 use crate::log::archive::backup::catalog::{Catalog, Restorable};
 use crate::log::archive::backup::keys::BaseKey;
+use crate::log::archive::backup::outline::{Outline, Span};
 use crate::os;
 use crate::segments::SegmentError;
+use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
-use crate::types::{LogIndex, Term, TopicId};
+use crate::types::{LogIndex, Term};
 pub(crate) use directory::check_empty;
 use replay::Replay;
+pub(crate) use replay::segment_options;
 
 /// How far the new cluster's terms begin above the backup's last. Terms are leader epochs, and the old cluster may have
 /// held elections that the backup does not have.
@@ -43,6 +47,8 @@ pub struct RestoreOptions {
     pub source: Store,
     /// Where to stop.
     pub until: Until,
+    /// A tenure of the history to restore, if the backup has two.
+    pub history: Option<Tenure>,
     /// The data directory. It must be empty or missing.
     pub data_dir: PathBuf,
     /// The directory of the segments, likewise.
@@ -73,6 +79,8 @@ pub enum Tiered {
     Download,
     /// Only reads them. The restored node could not serve them.
     ReadOnly,
+    /// Downloads those of the topic with this name, and no archived segment of any other. Only it can be read.
+    Only(String),
 }
 
 /// How far a restore is.
@@ -138,6 +146,12 @@ pub enum RestoreError {
         keys[0], keys[1], up_to(index - 1)
     )]
     Disagree { index: u64, keys: [String; 2] },
+    #[error(
+        "the backup holds two histories of the cluster, because a copy of its data directory has run or was put back"
+    )]
+    Histories(Vec<Span>),
+    #[error("the backup has nothing of tenure {0}")]
+    UnknownTenure(Tenure),
     #[error("the base at entry {index} cannot be restored, and no older base can replace it: {source}")]
     Base { index: u64, source: StoreError },
     #[error("the disk of {0} is too full for the restore")]
@@ -185,10 +199,9 @@ pub fn restore(
 ) -> Result<RestoreReport, RestoreError> {
     check_empty(&**disk, &options.data_dir, &options.segments_dir)?;
     let mut job = Job { disk, runtime, options, progress, notes: Vec::new() };
-    let catalog = job.wait(Catalog::read(&options.source))?;
-    let plan = job.wait(plan::plan(&options.source, &catalog, options.until))?;
+    let outline = job.wait(plan::outline(&options.source, options.history, options.until))?;
     let node = NodeFile::new(options.node_id);
-    let restored = directory::claim(&**disk, options).and_then(|()| job.run(&catalog, &plan, &node));
+    let restored = job.run_from_any(&outline, &node);
     // The first error is the one to report. If the files cannot be removed, the directory may be a complete node.
     if restored.is_err()
         && directory::give_up(&**disk, options).is_ok()
@@ -208,12 +221,43 @@ impl Job<'_> {
         (self.progress)(Progress { phase, done, total });
     }
 
-    fn run(&mut self, catalog: &Catalog, plan: &plan::Plan, node: &NodeFile) -> Result<RestoreReport, RestoreError> {
-        let (base, tiered_topics) = self.download_any(&plan.bases)?;
-        let replay = Replay::open(self)?;
-        replay.apply_backup(self, catalog, &base, plan.last)?;
+    /// Restores from the newest base that the store has whole, with the segments that it refers to.
+    fn run_from_any(&mut self, outline: &Outline, node: &NodeFile) -> Result<RestoreReport, RestoreError> {
+        let (store, until, mut first_error) = (&self.options.source, self.options.until, None);
+        let (bases, bound) = plan::candidates(outline, until);
+        for base in bases.iter().rev() {
+            let catalog = self.wait(outline.after(store, base, bound))?;
+            let result = self.wait(plan::last_entry(store, &catalog, bases, until)).and_then(|last| {
+                directory::claim(&**self.disk, self.options)?;
+                self.run((&catalog, base, last), outline.last_term(), node)
+            });
+            match result {
+                Err(RestoreError::Store(source @ (StoreError::NotFound(_) | StoreError::Damaged(_)))) => {
+                    let index = base.id.index;
+                    self.notes
+                        .push(format!("the base at entry {index} is unusable, so an older one was used: {source}"));
+                    first_error.get_or_insert(RestoreError::Base { index, source });
+                }
+                Err(RestoreError::OutOfRange { .. }) => break,
+                Err(RestoreError::Gap { .. }) if first_error.is_some() => break,
+                result => return result,
+            }
+        }
+        first_error
+            .map_or_else(|| Err(RestoreError::OutOfRange { until, ranges: self.wait(outline.ranges(store))? }), Err)
+    }
+
+    fn run(
+        &mut self,
+        (catalog, base, last): (&Catalog, &BaseKey, u64),
+        last_term: u64,
+        node: &NodeFile,
+    ) -> Result<RestoreReport, RestoreError> {
+        let tiered_topics = self.download(base)?;
+        let replay = Replay::open(self, &tiered_topics)?;
+        replay.apply_backup(self, catalog, base, last)?;
         let (last_index, last_time_ms, topics) = replay.summary();
-        let (base_index, term) = (LogIndex(base.id.index), Term(catalog.last_term() + TERM_STEP));
+        let (base_index, term) = (LogIndex(base.id.index), Term(last_term + TERM_STEP));
         let bundles = replay.kept_bundles(base_index, &tiered_topics);
         let last = replay.finish(self, node, term, (base_index, tiered_topics))?;
         let cluster_id = node.kafka_cluster_id();
@@ -223,24 +267,5 @@ impl Job<'_> {
         self.disk.sync_dir(data_dir).and_then(|()| node.write(&**self.disk, data_dir)).map_err(io_error(data_dir))?;
         let (base_index, term, notes) = (base_index.0, term.0, std::mem::take(&mut self.notes));
         Ok(RestoreReport { cluster_id, base_index, last_index, last_time_ms, term, topics, copied_bytes, notes })
-    }
-
-    /// Downloads the first of these bases that is intact. Returns it, and the topics whose segments stay in the store.
-    fn download_any(&mut self, bases: &[BaseKey]) -> Result<(BaseKey, Vec<TopicId>), RestoreError> {
-        let mut first_error = None;
-        for base in bases {
-            match self.download(base) {
-                Ok(topics) => return Ok((*base, topics)),
-                Err(RestoreError::Store(source @ (StoreError::NotFound(_) | StoreError::Damaged(_)))) => {
-                    let index = base.id.index;
-                    self.notes
-                        .push(format!("the base at entry {index} is unusable, so an older one was used: {source}"));
-                    first_error.get_or_insert(RestoreError::Base { index, source });
-                    directory::clear(&**self.disk, self.options)?;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Err(first_error.unwrap_or_else(|| RestoreError::NoBase(self.options.source.url())))
     }
 }

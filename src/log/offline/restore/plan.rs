@@ -7,26 +7,55 @@ use super::{RestoreError, Until};
 use crate::log::archive::backup::catalog::Catalog;
 use crate::log::archive::backup::format;
 use crate::log::archive::backup::keys::{BaseKey, LogKey};
+use crate::log::archive::backup::outline::Outline;
 use crate::log::entry::{self, Stored};
+use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
 use crate::wal::StoredFrame;
 
 /// The longest time that the objects after an unfinished PUT may span, if a restore of everything is to stop there.
 const UNFINISHED_SPAN_MS_MAX: i64 = 10_000;
 
-pub(super) struct Plan {
-    /// The bases from which the log reaches `last`, newest first. There is at least one.
-    pub bases: Vec<BaseKey>,
-    /// The last entry to restore, as far as the keys tell.
-    pub last: u64,
+/// Reads the outline of a backup. Fails if it has two histories at that moment, and none is chosen.
+pub(super) async fn outline(store: &Store, history: Option<Tenure>, until: Until) -> Result<Outline, RestoreError> {
+    let mut outline = Outline::read(store).await?;
+    if let Some(unknown) = history.filter(|tenure| !outline.choose(*tenure)) {
+        return Err(RestoreError::UnknownTenure(unknown));
+    }
+    match outline.histories() {
+        _ if outline.bases.is_empty() => Err(RestoreError::NoBase(store.url())),
+        spans @ [_, second, ..] if candidates(&outline, until).1 >= second.tenure.index.0 => {
+            Err(RestoreError::Histories(spans.to_vec()))
+        }
+        _ => Ok(outline),
+    }
 }
 
-pub(super) async fn plan(store: &Store, catalog: &Catalog, until: Until) -> Result<Plan, RestoreError> {
-    let newest = catalog.bases.last().ok_or_else(|| RestoreError::NoBase(store.url()))?;
-    let (end, reached) = catalog.reach(newest);
+/// Returns the bases that are not later than `until`, and an entry that is not earlier.
+pub(super) fn candidates(outline: &Outline, until: Until) -> (&[BaseKey], u64) {
+    let bases = &outline.bases[..];
+    match until {
+        Until::Latest => (bases, u64::MAX),
+        Until::Index(index) => (&bases[..bases.partition_point(|base| base.id.index <= index)], index),
+        Until::Time(time) => match bases.iter().position(|base| base.entry_ms > time) {
+            Some(later) => (&bases[..later], bases[later].id.index),
+            None => (bases, u64::MAX),
+        },
+    }
+}
+
+/// Returns the last entry to restore from the base of `catalog`, as far as the keys tell.
+pub(super) async fn last_entry(
+    store: &Store,
+    catalog: &Catalog,
+    candidates: &[BaseKey],
+    until: Until,
+) -> Result<u64, RestoreError> {
+    let base = &catalog.bases[0];
+    let (end, reached) = catalog.reach(base);
     let last = match until {
         Until::Latest => {
-            check_end(store, end, catalog.after(newest).skip(reached.len()).map(|object| object.key).collect())?;
+            check_end(store, end, catalog.after(base).skip(reached.len()).map(|object| object.key).collect())?;
             Some(end)
         }
         Until::Index(index) => Some(index),
@@ -37,22 +66,17 @@ pub(super) async fn plan(store: &Store, catalog: &Catalog, until: Until) -> Resu
     };
     let out_of_range = || RestoreError::OutOfRange { until, ranges: catalog.ranges() };
     let last = last.ok_or_else(out_of_range)?;
-    let is_early =
-        |base: &&BaseKey| base.id.index <= last && !matches!(until, Until::Time(time) if base.entry_ms > time);
-    let early = || catalog.bases.iter().rev().filter(is_early);
-    let bases: Vec<BaseKey> = early().filter(|base| catalog.reach(base).0 >= last).copied().collect();
-    if !bases.is_empty() {
-        return Ok(Plan { bases, last });
+    // An older base replaces an unusable one only if the log reaches that.
+    if last <= end && candidates.last().is_some_and(|newest| newest.id.index <= end) {
+        return Ok(last);
     }
-    let base = early().next().ok_or_else(out_of_range)?;
-    let (reachable, reached) = catalog.reach(base);
     match catalog.after(base).nth(reached.len()) {
-        Some(next) => Err(gap(store, reachable, &next.key)),
+        Some(next) => Err(gap(store, end, &next.key)),
         None => Err(out_of_range()),
     }
 }
 
-/// Returns the index before the first command that is later than `time`, if the log has one after the oldest base.
+/// Returns the index before the first command that is later than `time`, if the log has one after the base.
 async fn before_first_later(store: &Store, catalog: &Catalog, time: i64) -> Result<Option<u64>, RestoreError> {
     let oldest = catalog.bases.first().map_or(0, |base| base.id.index);
     let is_later = |frame: &&StoredFrame| {

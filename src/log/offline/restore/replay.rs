@@ -35,6 +35,17 @@ const OPEN_FILES_MAX: usize = 128;
 /// How often the segment writer is polled. It sends no notification when it catches up or runs out of space.
 const WRITER_POLL: Duration = Duration::from_millis(2);
 
+/// Returns the options with which a command opens restored segments.
+pub(crate) fn segment_options(dir: &std::path::Path) -> SegmentOptions {
+    SegmentOptions {
+        dir: dir.to_owned(),
+        unwritten_bytes_max: UNWRITTEN_BYTES_MAX,
+        tail_bytes_max: 0,
+        open_files_max: OPEN_FILES_MAX,
+        free_bytes_min: FREE_BYTES_MIN,
+    }
+}
+
 /// A replica without a Raft log. Dropping it stops the threads of its segments.
 pub(super) struct Replay {
     replica: Arc<Replica>,
@@ -48,18 +59,13 @@ impl Drop for Replay {
 }
 
 impl Replay {
-    /// Opens the base that is in the segments' directory.
-    pub fn open(job: &Job<'_>) -> Result<Self, RestoreError> {
-        let options = SegmentOptions {
-            dir: job.options.segments_dir.clone(),
-            unwritten_bytes_max: UNWRITTEN_BYTES_MAX,
-            tail_bytes_max: 0,
-            open_files_max: OPEN_FILES_MAX,
-            free_bytes_min: FREE_BYTES_MIN,
-        };
+    /// Opens the base that is in the segments' directory. It lacks segments of the topics in `remote`.
+    pub fn open(job: &Job<'_>, remote: &[TopicId]) -> Result<Self, RestoreError> {
+        let options = segment_options(&job.options.segments_dir);
         let (segments, checkpoint) = Segments::open(job.disk.clone(), options)?;
         let (hash, written) = (LogHash::of(checkpoint.as_ref()), Written::before(checkpoint.as_ref()));
-        let (machine, membership) = recovery::load(checkpoint)?.unwrap_or_default();
+        let (mut machine, membership) = recovery::load(checkpoint)?.unwrap_or_default();
+        machine.exclude_from_compaction(remote);
         let replica = Arc::new(Replica::new(machine, segments, membership));
         *replica.log_hash() = hash;
         // The entries are durable in the store, so a checkpoint waits for no log.

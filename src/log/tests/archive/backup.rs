@@ -5,6 +5,7 @@ use crate::log::archive::backup::catalog::Catalog;
 use crate::log::offline::restore::{RestoreError, RestoreOptions, RestoreReport, Tiered, Until, restore};
 use crate::store::Store;
 
+mod audit;
 mod damage;
 mod shipping;
 mod transactions;
@@ -94,7 +95,8 @@ impl Backup {
 
     async fn restore_as(&self, until: Until, tiered: Tiered) -> Result<Restored, RestoreError> {
         let (data_dir, segments_dir) = (DIR.into(), segment_options().dir);
-        let options = RestoreOptions { source: self.source(), until, data_dir, segments_dir, node_id: 1, tiered };
+        let options =
+            RestoreOptions { source: self.source(), until, history: None, data_dir, segments_dir, node_id: 1, tiered };
         let (faulty, runtime) = (FaultyDisk::new(900), tokio::runtime::Handle::current());
         let target = disk(&faulty);
         let report = tokio::task::spawn_blocking(move || restore(&target, &runtime, &options, &mut |_| ()));

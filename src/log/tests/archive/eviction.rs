@@ -19,8 +19,7 @@ async fn a_power_cut_at_any_step_of_an_eviction_leaves_every_offset_readable() {
         let store = rig.store.snapshot();
         let evictions = store.add(Operation::List, "/data/", Fault::Hold);
         let mut cut = Rig::on(vec![copied(&rig.cluster.disks[0])], &store, Setup::tiered(&store)).await;
-        // One request is the eviction's, and one the new tenure's.
-        cut.until_hit(&evictions, 2).await;
+        cut.until_hit(&evictions, 1).await;
         let faulty = cut.cluster.disks[0].clone();
         faulty.cut_power_in(step);
         evictions.release();
@@ -73,17 +72,21 @@ async fn a_power_cut_after_an_upload_to_a_folder_leaves_every_offset_readable() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_segment_stays_local_if_the_store_has_lost_a_block_of_it() {
+async fn a_segment_of_which_the_store_has_lost_a_block_stays_local_until_it_is_uploaded_again() {
     let rig = Rig::tiered(113, 1).await;
     rig.sweep().await;
     let evictions = rig.store.add(Operation::List, "/data/", Fault::Hold);
     rig.fill(PARTITION, 0..5).await;
     rig.until_hit(&evictions, 1).await;
+    let puts = rig.store.add(Operation::Put, "/data/", Fault::Hold);
     rig.store.remove(&rig.keys("/data/")[1]);
     evictions.release();
     rig.until_hit(&count(&rig.store, Operation::List, "/data/"), 3).await;
     rig.node(0).log.checkpoint().await.unwrap();
     assert_eq!(rig.files(0, "t-0"), [0, 4]);
+    rig.assert_holds(PARTITION, 0..5).await;
+    puts.release();
+    rig.evict(PARTITION, 4).await;
     rig.assert_holds(PARTITION, 0..5).await;
     rig.stop().await;
 }
@@ -133,7 +136,7 @@ async fn a_node_that_joins_while_the_leader_evicts_has_no_gap_and_copies_no_hist
     rig.cluster.purge().await;
 
     // The new node checks the store when it has the manifest, and before it pulls the files that this lists as local.
-    let joining = of_new.add(Operation::List, "/data/", Fault::Hold);
+    let joining = of_new.add(Operation::List, "/tenures", Fault::Hold);
     let new = rig.join().await;
     rig.until_hit(&joining, 1).await;
     puts.release();
@@ -190,7 +193,7 @@ async fn turning_tiering_off_and_on_leaves_no_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_that_no_replica_can_repair_is_read_from_the_store() {
+async fn a_damaged_segment_that_no_replica_can_repair_is_fetched_from_the_store() {
     let store = FaultyStore::new();
     let rig = Rig::new(117, 1, &store, Setup::tiered(&store)).await;
     rig.create(TOPIC, "t", 1, "remote.storage.enable=true").await;
@@ -198,10 +201,14 @@ async fn a_damaged_segment_that_no_replica_can_repair_is_read_from_the_store() {
     rig.until("all segments are archived", |rig| rig.archive().rows() == 3).await;
     rig.node(0).log.checkpoint().await.unwrap();
     rig.cluster.disks[0].damage(&segment_options().dir.join(format!("t-0/{:020}.log", 4)), 500, 0x08);
-    let segments = &rig.node(0).segments;
+    let (segments, downloads) = (&rig.node(0).segments, store.add(Operation::Get, "/data/", Fault::Hold));
     let read = segments.read(PARTITION, segments.visible().unwrap(), Offset(4), 1, true);
     assert!(matches!(read, Err(SegmentError::Damaged { .. })), "{read:?}");
     rig.until("it is evicted", |rig| rig.first_local(0, PARTITION) >= Some(8)).await;
+    downloads.release();
+    rig.assert_holds(PARTITION, 0..13).await;
+    rig.node(0).log.checkpoint().await.unwrap();
+    rig.until("it is back", |rig| rig.first_local(0, PARTITION) == Some(0)).await;
     rig.assert_holds(PARTITION, 0..13).await;
     rig.until("no damage is left", |rig| rig.node(0).log.damaged_segments() == 0).await;
     rig.stop().await;

@@ -49,3 +49,19 @@ async fn new_and_lagging_nodes_store_what_was_written_with_tiering_off() {
 async fn new_and_lagging_nodes_store_what_was_written_with_copying_disabled() {
     later_records_reach_every_disk(183, "remote.log.copy.disable=true", 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delete_on_disable_is_turned_off_while_an_older_build_may_lead() {
+    let store = FaultyStore::new();
+    let change = |options: &mut LogOptions| options.feature_level_max = crate::state::command::FeatureLevel::RESTARTS;
+    let rig = Rig::new(184, 1, &store, Setup { change, ..Setup::tiered(&store) }).await;
+    rig.create(TOPIC, "t", 1, TIERED).await;
+    rig.fill(PARTITION, 0..5).await;
+    rig.evict(PARTITION, 4).await;
+    rig.alter(ConfigResource::Topic(TOPIC), "remote.storage.enable=false remote.log.delete.on.disable=true").await;
+    rig.until("it is off", |rig| !rig.state().topics().get(TOPIC).unwrap().tiering().deletes_on_disable).await;
+    rig.until("the segment is back", |rig| rig.first_local(0, PARTITION) == Some(0)).await;
+    rig.assert_holds(PARTITION, 0..5).await;
+    assert_eq!(rig.state().to_bytes()[0], 8, "the older build reads the state");
+    rig.stop().await;
+}

@@ -39,7 +39,7 @@ async fn a_sweep_between_an_upload_and_its_entry_leaves_the_bundle() {
     let ended = format!("/tenures/{}", rig.tenure().await);
     rig.sweep().await;
     // After the restart there is an ended tenure, so the next sweep looks for orphans.
-    let sweeps = rig.store.add(Operation::List, "/tenures", Fault::Hold);
+    let sweeps = rig.store.add(Operation::List, "/data", Fault::Hold);
     let puts = rig.store.add(Operation::Put, "/data/", Fault::Hold);
     rig.restart().await;
     rig.fill(PARTITION, 0..5).await;
@@ -129,14 +129,14 @@ async fn a_topic_that_is_made_again_during_an_upload_gets_none_of_the_old_record
 /// Writes two sealed segments, and flips a bit in a file of the first before the leader reads it.
 async fn with_damaged_leader(seed: u64, nodes: u64, extension: &str) -> (Rig, usize) {
     let rig = Rig::tiered(seed, nodes).await;
-    let uploads = rig.store.add(Operation::List, "/members", Fault::Hold);
+    rig.alter(ConfigResource::Topic(TOPIC), "remote.log.copy.disable=true").await;
     rig.fill(PARTITION, 0..9).await;
     let leader = rig.cluster.leader().await;
     rig.node(leader).log.checkpoint().await.unwrap();
     let path = segment_options().dir.join(format!("t-0/{:020}.{extension}", 0));
     let len = rig.cluster.disks[leader].open(&path, false).unwrap().len().unwrap();
     rig.cluster.disks[leader].damage(&path, len - 1, 0x08);
-    uploads.release();
+    rig.alter(ConfigResource::Topic(TOPIC), "remote.log.copy.disable=false").await;
     (rig, leader)
 }
 

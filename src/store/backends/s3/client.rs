@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
 use reqwest::Url;
@@ -26,12 +26,17 @@ pub(in crate::store) fn configure(
     options: &StoreOptions,
     variables: Variables<'_>,
 ) -> Result<AmazonS3Builder, String> {
-    let region = options.region.as_deref().map_or("us-east-1", str::trim);
+    let variables = &|name: &str| variables(name).filter(|value| !value.trim().is_empty());
+    let region = options.region.clone().or_else(|| variables("AWS_REGION")).or_else(|| variables("AWS_DEFAULT_REGION"));
+    let region = region.as_deref().map_or("us-east-1", str::trim);
     if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
         return Err("the region must be a name such as us-east-1".to_owned());
     }
-    let aws = format!("https://s3.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
-    let mut endpoint = parse_endpoint(options.endpoint.as_deref().unwrap_or(&aws))?;
+    let domain = format!("{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
+    let sts = options.sts_endpoint.clone().or_else(|| variables("AWS_ENDPOINT_URL_STS"));
+    let sts = sts.filter(|_| options.credentials == Credentials::WebIdentity).unwrap_or(format!("sts.{domain}"));
+    let sts = parse_endpoint(&sts).map_err(|error| format!("STS: {error}"))?;
+    let mut endpoint = parse_endpoint(options.endpoint.as_deref().unwrap_or(&format!("s3.{domain}")))?;
     let host = endpoint.host_str().unwrap_or_default().to_owned();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
     // The certificates of AWS do not cover a bucket's name with a dot in it.
@@ -58,7 +63,10 @@ pub(in crate::store) fn configure(
         // Not every server has DeleteObjects.
         .with_config(AmazonS3ConfigKey::DisableBulkDelete, "true")
         .with_retry(RetryConfig { backoff, max_retries: 3, retry_timeout: Duration::from_secs(10) })
-        .with_http_connector(Connector { tls: (*tls).clone(), is_loopback });
+        .with_config(AmazonS3ConfigKey::StsEndpoint, sts.as_str())
+        .with_http_connector(Connector { tls: (*tls).clone(), is_loopback, is_sts_plain: sts.scheme() == "http" });
+    // A bucket with Object Lock refuses a write without one.
+    let builder = if options.omits_checksum { builder } else { builder.with_checksum_algorithm(Checksum::SHA256) };
     with_credentials(builder, &options.credentials, variables)
 }
 
@@ -81,8 +89,7 @@ fn with_credentials(
     credentials: &Credentials,
     variables: Variables<'_>,
 ) -> Result<AmazonS3Builder, String> {
-    let optional = |name: &str| variables(name).filter(|value| !value.trim().is_empty());
-    let required = |name: &str| optional(name).ok_or_else(|| format!("there are no credentials: {name} is not set"));
+    let required = |name: &str| variables(name).ok_or_else(|| format!("there are no credentials: {name} is not set"));
     let with_keys = |builder: AmazonS3Builder, id: &str, secret: &str| {
         if secret.trim().is_empty() {
             return Err("the secret key is empty".to_owned());
@@ -96,7 +103,7 @@ fn with_credentials(
         Credentials::Keys { id, secret } => with_keys(builder, id, secret),
         Credentials::Environment => {
             let builder = with_keys(builder, &required("AWS_ACCESS_KEY_ID")?, &required("AWS_SECRET_ACCESS_KEY")?)?;
-            let Some(token) = optional("AWS_SESSION_TOKEN") else { return Ok(builder) };
+            let Some(token) = variables("AWS_SESSION_TOKEN") else { return Ok(builder) };
             Ok(builder.with_token(header_text("AWS_SESSION_TOKEN", &token)?))
         }
         Credentials::WebIdentity => Ok(builder
@@ -104,8 +111,22 @@ fn with_credentials(
             .with_config(AmazonS3ConfigKey::RoleArn, required("AWS_ROLE_ARN")?)
             .with_config(
                 AmazonS3ConfigKey::RoleSessionName,
-                optional("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "katomic".to_owned()),
+                variables("AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "katomic".to_owned()),
             )),
+        Credentials::Container => match variables("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            // The crate appends it to the agent's address, so anything but a path could name another host.
+            Some(path) if !path.starts_with('/') => Err("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI is not a path".into()),
+            Some(path) => Ok(builder.with_config(AmazonS3ConfigKey::ContainerCredentialsRelativeUri, path)),
+            None => Ok(builder
+                .with_config(
+                    AmazonS3ConfigKey::ContainerCredentialsFullUri,
+                    required("AWS_CONTAINER_CREDENTIALS_FULL_URI")?,
+                )
+                .with_config(
+                    AmazonS3ConfigKey::ContainerAuthorizationTokenFile,
+                    required("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?,
+                )),
+        },
         Credentials::InstanceMetadata => Ok(builder),
     }
 }
@@ -125,12 +146,15 @@ fn header_text<'a>(what: &str, value: &'a str) -> Result<&'a str, String> {
 struct Connector {
     tls: rustls::ClientConfig,
     is_loopback: bool,
+    /// The operator has named an STS server without TLS.
+    is_sts_plain: bool,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        // True for a plain endpoint and for the instance metadata service.
-        let is_plain = options.get_config_value(&ClientConfigKey::AllowHttp).is_some_and(|value| value == "true");
+        // True for a plain endpoint, and for the credentials of an instance or a container.
+        let is_plain = self.is_sts_plain
+            || options.get_config_value(&ClientConfigKey::AllowHttp).is_some_and(|value| value == "true");
         let mut builder = reqwest::Client::builder()
             .user_agent(concat!("katomic/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(self.tls.clone())

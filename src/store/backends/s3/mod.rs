@@ -4,6 +4,7 @@
 //! other content. So a request that stalls is simply sent again, and the first answer counts.
 
 pub(in crate::store) mod client;
+mod uplink;
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -16,15 +17,16 @@ use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStoreExt, PutPayload};
+use object_store::{ListResult, ObjectStoreExt, PutPayload};
 
 use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
-use crate::store::{Answer, Backend, Object, StoreOptions};
+use crate::store::{Answer, Backend, Each, Object, StoreOptions};
+use uplink::Uplink;
 
-/// The time without an answer after which a request is sent again. A write gets as much again for each MiB.
+/// The time without an answer after which a request is sent again. A write gets more, for its bytes.
 const STALL: Duration = Duration::from_secs(1);
-/// How often a request is sent because of stalls. Each wait is three times the one before.
-const COPIES_MAX: usize = 3;
+/// When the copies of a request are sent, in multiples of that time.
+const COPIES_AFTER_STALLS: [u32; 3] = [0, 1, 4];
 /// Objects of a folder that are deleted at once.
 const DELETES_MAX: usize = 16;
 /// The characters of a server's text that an error keeps.
@@ -33,6 +35,7 @@ const MESSAGE_CHARS_MAX: usize = 500;
 #[derive(Debug)]
 pub(in crate::store) struct S3 {
     runtime: Arc<Runtime>,
+    uplink: Arc<Uplink>,
     bucket: Bucket,
 }
 
@@ -57,7 +60,7 @@ impl S3 {
 
     pub fn new(client: AmazonS3, prefix: &str) -> Result<Self, String> {
         let root = Path::parse(prefix).map_err(|error| error.to_string())?;
-        Ok(Self { runtime: Runtime::start()?, bucket: Bucket { client, root } })
+        Ok(Self { runtime: Runtime::start()?, uplink: Arc::default(), bucket: Bucket { client, root } })
     }
 
     fn run<T: Send + 'static, F: Future<Output = io::Result<T>> + Send + 'static>(
@@ -73,16 +76,19 @@ impl S3 {
 impl Backend for S3 {
     fn put(&self, key: &str, parts: [Bytes; 2]) -> Answer<()> {
         let payload = PutPayload::from_iter(parts);
-        let len = payload.content_length();
-        let stall = STALL.mul_f64(1.0 + len as f64 / f64::from(1 << 20));
+        let uplink = self.uplink.clone();
         self.run(key, |bucket, path| async move {
-            first_answer(stall, write_timeout(len), || bucket.client.put(&path, payload.clone())).await.map(drop)
+            let write = uplink.begin(payload.content_length());
+            let limits = || (STALL + write.expected(), write_timeout(write.shared_bytes()));
+            first_answer(limits, || bucket.client.put(&path, payload.clone())).await?;
+            write.finish();
+            Ok(())
         })
     }
 
     fn get(&self, key: &str, bytes_max: u64) -> Answer<Bytes> {
         self.run(key, |bucket, path| async move {
-            let object = first_answer(STALL, READ_TIMEOUT, || bucket.client.get(&path)).await?;
+            let object = first_answer(|| (STALL, READ_TIMEOUT), || bucket.client.get(&path)).await?;
             check_size(&object, bytes_max)?;
             let mut content = Vec::with_capacity(object.meta.size as usize);
             let mut body = object.into_stream();
@@ -97,12 +103,16 @@ impl Backend for S3 {
         })
     }
 
-    fn list(&self, folder: &str) -> Answer<Vec<Object>> {
-        self.run(folder, |bucket, path| async move { bucket.list(&path).await })
+    fn list(&self, folder: &str, each: Each) -> Answer<()> {
+        self.run(folder, |bucket, path| async move { bucket.list(&path, &*each).await })
     }
 
     fn folders(&self, folder: &str) -> Answer<Vec<String>> {
-        self.run(folder, |bucket, path| async move { Ok(last_names(&bucket.read_pages(&path, Some("/")).await?.1)) })
+        self.run(folder, |bucket, path| async move {
+            let mut names = Vec::new();
+            bucket.read_pages(&path, Some("/"), |page| names.extend(last_names(&page.common_prefixes))).await?;
+            Ok(names)
+        })
     }
 
     fn delete(&self, key: &str) -> Answer<()> {
@@ -111,7 +121,8 @@ impl Backend for S3 {
 
     fn delete_folder(&self, folder: &str) -> Answer<()> {
         self.run(folder, |bucket, path| async move {
-            let objects = bucket.list(&path).await?;
+            let mut objects = Vec::new();
+            bucket.list(&path, |object| objects.push(object)).await?;
             let paths = stream::iter(objects).map(|object| path_below(&bucket.root, &object.key));
             paths.try_for_each_concurrent(DELETES_MAX, |path| bucket.clone().delete(path)).await
         })
@@ -119,28 +130,30 @@ impl Backend for S3 {
 }
 
 impl Bucket {
-    async fn list(&self, folder: &Path) -> io::Result<Vec<Object>> {
-        // Consoles create an empty object for a folder, whose key the crate shows without its last slash.
-        let objects = self.read_pages(folder, None).await?.0.into_iter().filter(|object| object.location != *folder);
-        Ok(objects.filter_map(|object| relative(&self.root, &object)).collect())
+    async fn list(&self, folder: &Path, mut each: impl FnMut(Object)) -> io::Result<()> {
+        let take = |page: ListResult| {
+            // Consoles create an empty object for a folder, whose key the crate shows without its last slash.
+            let objects = page.objects.iter().filter(|object| object.location != *folder);
+            objects.filter_map(|object| relative(&self.root, object)).for_each(&mut each);
+        };
+        self.read_pages(folder, None, take).await
     }
 
-    /// Returns the objects and the folders of all pages of a listing.
+    /// Passes on each page of a listing.
     async fn read_pages(
         &self,
         folder: &Path,
         delimiter: Option<&'static str>,
-    ) -> io::Result<(Vec<ObjectMeta>, Vec<Path>)> {
+        mut take: impl FnMut(ListResult),
+    ) -> io::Result<()> {
         let prefix = (!folder.as_ref().is_empty()).then(|| format!("{folder}/"));
         let mut options = PaginatedListOptions { delimiter: delimiter.map(Into::into), ..Default::default() };
-        let (mut objects, mut folders) = (Vec::new(), Vec::new());
         loop {
             let send = || self.client.list_paginated(prefix.as_deref(), options.clone());
-            let page = first_answer(STALL * 3, TIMEOUT, send).await?;
+            let page = first_answer(|| (STALL * 3, TIMEOUT), send).await?;
             let last = page.result.objects.last().map(|object| object.location.to_string());
-            objects.extend(page.result.objects);
-            folders.extend(page.result.common_prefixes);
-            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok((objects, folders)) };
+            take(page.result);
+            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok(()) };
             // SeaweedFS 4.09 gives a wrong token for a page that ends in a subfolder, and the listing would end there
             // without an error. So the next page starts after the last key where there is one.
             if delimiter.is_none() && last.is_some() && last != options.offset {
@@ -152,7 +165,7 @@ impl Bucket {
     }
 
     async fn delete(self, path: Path) -> io::Result<()> {
-        match first_answer(STALL, TIMEOUT, || self.client.delete(&path)).await {
+        match first_answer(|| (STALL, TIMEOUT), || self.client.delete(&path)).await {
             // AWS answers 204 for a missing object, and some other servers 404.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             answer => answer,
@@ -160,25 +173,29 @@ impl Bucket {
     }
 }
 
-/// Sends a request, and again while it stalls. Earlier copies go on, so that a slow link still gets an answer.
+/// Sends a request, and again while it stalls. Earlier copies go on, and it fails only when none is left. `limits`
+/// returns the time after which it has stalled, and that after which it fails. They may grow meanwhile.
 async fn first_answer<T, F: Future<Output = object_store::Result<T>>>(
-    mut stall: Duration,
-    timeout: Duration,
+    limits: impl Fn() -> (Duration, Duration),
     send: impl Fn() -> F,
 ) -> io::Result<T> {
-    let race = async move {
-        let mut copies = FuturesUnordered::new();
-        loop {
-            if copies.len() < COPIES_MAX {
-                copies.push(send());
-            }
-            if let Ok(Some(answer)) = tokio::time::timeout(stall, copies.next()).await {
-                return answer.map_err(explain);
-            }
-            stall *= 3;
+    let (began, mut copies, mut sent) = (tokio::time::Instant::now(), FuturesUnordered::new(), 0);
+    loop {
+        let ((stall, timeout), elapsed) = (limits(), began.elapsed());
+        if elapsed >= timeout {
+            return Err(io::Error::new(ErrorKind::TimedOut, format!("no answer within {} s", timeout.as_secs())));
         }
-    };
-    within(timeout, race).await?
+        let due = COPIES_AFTER_STALLS.get(sent).map_or(timeout, |stalls| timeout.min(stall * *stalls));
+        if due <= elapsed {
+            copies.push(send());
+            sent += 1;
+        } else if let Ok(Some(answer)) = tokio::time::timeout(due - elapsed, copies.next()).await {
+            match answer.map_err(explain) {
+                Err(error) if error.kind() != ErrorKind::NotFound && !copies.is_empty() => {}
+                answer => return answer,
+            }
+        }
+    }
 }
 
 /// Turns an error into one short line.
@@ -199,5 +216,14 @@ fn explain(error: object_store::Error) -> io::Error {
         _ => format!("{text}: {cause}"),
     };
     let line: String = message.chars().take(MESSAGE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    io::Error::new(if is_missing { ErrorKind::NotFound } else { ErrorKind::Other }, line)
+    // The crate does not export the type that has the status.
+    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+    let kind = match status {
+        _ if is_missing => ErrorKind::NotFound,
+        _ if element("Code") == Some("RequestTimeout") => ErrorKind::ResourceBusy,
+        Some(408 | 429 | 500 | 502..=504) => ErrorKind::ResourceBusy,
+        Some(_) => ErrorKind::PermissionDenied,
+        None => ErrorKind::Other,
+    };
+    io::Error::new(kind, line)
 }

@@ -37,7 +37,7 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "Free space below which this node takes no more writes; never less than 64 MiB.",
     ),
-    setting("katomic.feature.level.max", Int, Some("1"), Any, "The highest feature level that this node agrees to."),
+    setting("katomic.feature.level.max", Int, Some("2"), Any, "The highest feature level that this node agrees to."),
     setting(
         "katomic.fetch.lockstep",
         Boolean,
@@ -131,12 +131,20 @@ pub(super) const OWN: &[Setting] = &[
         "Disk space for what was read from the store, and at most half of the free space. 0 stands for the default.",
     ),
     setting(
+        "katomic.store.checksum.enable",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether each write to S3 has a checksum header.",
+    ),
+    setting(
         "katomic.store.credentials.source",
         String,
         Some("config_file"),
         Any,
         "Where the credentials for S3 come from: `config_file` (the two keys), `environment` (AWS_ACCESS_KEY_ID, \
-         AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), `aws_instance_metadata`, or `sts` (a web identity).",
+         AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), `aws_instance_metadata`, `sts` (a web identity), or \
+         `container` (ECS, EKS Pod Identity).",
     ),
     setting(
         "katomic.store.endpoint",
@@ -146,8 +154,21 @@ pub(super) const OWN: &[Setting] = &[
         "The S3 server, if it is not Amazon's: a host, HOST:PORT, or a URL with http or https.",
     ),
     setting("katomic.store.port", Int, None, Any, "The endpoint's port, if the endpoint names none."),
-    setting("katomic.store.region", String, Some(""), Any, "The region of the bucket; us-east-1 if empty."),
+    setting(
+        "katomic.store.region",
+        String,
+        Some(""),
+        Any,
+        "The region of the bucket; if empty, AWS_REGION or us-east-1.",
+    ),
     setting("katomic.store.secret.key", String, None, Any, "The secret of the key for S3. It is never shown."),
+    setting(
+        "katomic.store.sts.endpoint",
+        String,
+        Some(""),
+        Any,
+        "The server of the credentials source sts; if empty, AWS_ENDPOINT_URL_STS or that of the region.",
+    ),
     setting(
         "katomic.store.tls.disable",
         Boolean,

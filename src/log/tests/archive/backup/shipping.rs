@@ -127,8 +127,15 @@ async fn a_power_cut_at_any_step_of_a_restore_leaves_no_node_or_a_whole_one() {
     let source = rig.full_backup().await.source();
     rig.stop().await;
     let (data_dir, segments_dir, runtime) = (DIR.into(), segment_options().dir, tokio::runtime::Handle::current());
-    let options =
-        RestoreOptions { source, until: Until::Latest, data_dir, segments_dir, node_id: 1, tiered: Tiered::Download };
+    let options = RestoreOptions {
+        source,
+        until: Until::Latest,
+        history: None,
+        data_dir,
+        segments_dir,
+        node_id: 1,
+        tiered: Tiered::Download,
+    };
     let run = move |faulty: &FaultyDisk| restore(&disk(faulty), &runtime, &options, &mut |_| ());
     let cuts = move || {
         for step in 1.. {
