@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Runs the simulator: real nodes in virtual time (docs/testing.md).
 #
-#   scripts/sim.sh                            the scenarios and 200 seeds
-#   scripts/sim.sh --short [COUNT]            the scenarios and 50 or COUNT seeds, on the dependencies of the debug build
+#   scripts/sim.sh                            the scenarios, 200 seeds and half as many walks
+#   scripts/sim.sh --short [COUNT]            the same with 50 or COUNT seeds, on the dependencies of the debug build
 #   scripts/sim.sh COUNT [FROM]               COUNT seeds, from seed FROM (default 0), on all cores
 #   scripts/sim.sh --seed N                   replays one seed, and prints all that happens
+#   scripts/sim.sh --walk [COUNT] [FROM]      the operator's walk; 2,000 seeds by default
+#   scripts/sim.sh --walk-seed N [SKIPPED]    replays one walk, without the steps that a failure's message leaves out
+#   scripts/sim.sh --walk-real [COUNT] [FROM] the walk on real processes; 100 seeds by default, SIM_JOBS=4 at a time
 #   scripts/sim.sh --mutants [NAME...]        checks that the bugs of scripts/sim/mutants.patch are found
 #   scripts/sim.sh --real [COUNT] [FROM]      seeded faults on real threads and sockets, in real time (src/log/tests/lossy);
 #                                             100 seeds by default, SIM_JOBS=6 at a time, about 6 s each
@@ -32,7 +35,7 @@ finds() {
   return 1
 }
 
-# Tries each mutant on the scenarios of leader changes, then on the first 200 seeds.
+# Tries each mutant on the scenarios of leader changes, then on the first 200 seeds: of the walk, if its name says so.
 mutants() {
   local program names=("$@") name seed reason missed=0
   program=$(build_mutants)
@@ -41,6 +44,7 @@ mutants() {
   if finds "$program" scenarios::terms; then echo "the scenarios fail without a mutant"; exit 2; fi
   for name in "${names[@]}"; do
     export KATOMIC_MUTANT=$name
+    if [[ $name == walk-* ]]; then export SIM_WALK=0; else unset SIM_WALK; fi
     if reason=$(finds "$program" scenarios::terms); then echo "$name: caught by a scenario: $reason"; continue; fi
     for seed in {0..199}; do
       if reason=$(SIM_SEED=$seed finds "$program" seeds::one_seed --ignored --nocapture); then
@@ -61,6 +65,9 @@ case ${1:-} in
   --short) SIM_COUNT=${2:-50} cargo test --locked --features simulation --test sim \
     --config profile.dev.package.katomic.opt-level=1 --config profile.dev.package.katomic.codegen-units=16 ;;
   --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
+  --walk) SIM_WALKS=${2:-2000} SIM_FROM=${3:-0} "${sim[@]}" seeds::operators_walks ;;
+  --walk-seed) SIM_SEED=${2:?which seed} SIM_WALK=${3:-0} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
+  --walk-real) SIM_WALKS=${2:-100} SIM_FROM=${3:-0} cargo test --locked --test wire operator::seeded_walks ;;
   --mutants) shift; mutants "$@" ;;
   --real) SIM_COUNT=${2:-100} SIM_FROM=${3:-0} SIM_JOBS=${SIM_JOBS:-6} cargo test --locked --lib lossy::many_seeds -- --ignored ;;
   [0-9]*) SIM_COUNT=$1 SIM_FROM=${2:-0} "${sim[@]}" seeds::many_seeds --exact --ignored ;;

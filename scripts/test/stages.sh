@@ -38,7 +38,7 @@ tier extended
 stage rustdoc           300 scripts/check.sh doc
 stage public-api        180 scripts/public_api.sh
 stage floor             180 scripts/lint.sh --floor
-stage simulation        900 scripts/sim.sh --short 200
+stage simulation        900 scripts/sim.sh
 stage release-build     900 cargo build --locked --release
 stage binary             60 on_release scripts/release/binary.sh "$target/release/katomic"
 stage instructions      180 on_release scripts/instructions.sh
@@ -59,6 +59,8 @@ stage streams           240 on_release compat-tests/apps/run.sh streams --restar
 
 tier full
 stage simulation-5000        - scripts/sim.sh 5000
+stage walk-2000              - scripts/sim.sh --walk
+stage walk-real-100          - on_release scripts/sim.sh --walk-real
 stage simulation-mutants     - scripts/sim.sh --mutants
 stage simulation-real-time   - scripts/sim.sh --real
 stage fuzz                   - env FUZZ_TIMES=100 cargo test --locked --lib hostile
@@ -99,6 +101,7 @@ stage containers             - on_release docker/test.sh
 stage partitions             - on_release scripts/partitions.sh
 stage partitions-three-nodes - on_release scripts/partitions.sh --nodes 3
 stage partitions-tiered      - cargo test --locked --lib archive::idle -- --ignored
+stage audit-200000           - on_release cargo test --locked --test wire an_audit_of -- --ignored --nocapture
 stage lost-leaders           - on_release scripts/failover.sh
 stage soak                   - on_release scripts/soak.sh --seconds 7200 --kill-every 300
 stage upgrade                - on_release scripts/upgrade.sh ${UPGRADE_FROM:+--from "$UPGRADE_FROM"}

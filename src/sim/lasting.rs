@@ -158,7 +158,7 @@ fn replace(world: &mut World, node: NodeId) {
 }
 
 /// Repeats a change of members at the leader until it has the wanted result.
-fn change_members<F>(world: &mut World, wanted: Changed, change: impl Fn(katomic::log::Log) -> F)
+pub fn change_members<F>(world: &mut World, wanted: Changed, change: impl Fn(katomic::log::Log) -> F)
 where
     F: Future<Output = Option<Changed>> + Send + 'static,
 {

@@ -14,6 +14,7 @@ mod lasting;
 mod mutants;
 mod network;
 mod node;
+mod operator;
 mod oracle;
 mod records;
 mod rng;
@@ -22,6 +23,7 @@ mod scenarios;
 mod seeds;
 mod store;
 mod trace;
+mod walk;
 mod world;
 
 #[global_allocator]

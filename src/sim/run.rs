@@ -31,6 +31,13 @@ pub struct Summary {
     pub counts: Counts,
 }
 
+impl Summary {
+    pub fn of(world: &World) -> Self {
+        let (entries, world_ms) = (world.oracle.canon.len(), world.now_us / 1_000);
+        Self { checksum: world.trace.checksum, entries, world_ms, counts: world.oracle.counts }
+    }
+}
+
 /// Every third seed plays one lasting fault. The others play short faults.
 fn lasting_fault(seed: u64) -> Option<&'static Lasting> {
     (seed % 3 == 2).then(|| &lasting::ALL[(seed / 3) as usize % lasting::ALL.len()])
@@ -60,7 +67,8 @@ fn setup(seed: u64, mutant: Mutant) -> Setup {
     Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms, proposal_timeout_ms, has_store }
 }
 
-fn style(world: &mut World, protocol: Protocol) -> Style {
+/// Draws how a transactional client behaves.
+pub fn style(world: &mut World, protocol: Protocol) -> Style {
     let after_abort = [AfterAbort::Bumps, AfterAbort::Rewinds, AfterAbort::GoesOn][world.rng.index(3)];
     Style {
         protocol,
@@ -139,6 +147,5 @@ pub fn run(seed: u64, mutant: Mutant, is_verbose: bool) -> Summary {
         restores::finish(world);
         written_once::finish(world);
     }
-    let (entries, world_ms) = (world.oracle.canon.len(), world.now_us / 1_000);
-    Summary { checksum: world.trace.checksum, entries, world_ms, counts: world.oracle.counts }
+    Summary::of(world)
 }

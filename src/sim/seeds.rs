@@ -9,7 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::mutants::{ALL, Mutant};
+use super::operator;
 use super::run::{Summary, has_store, run};
+use super::walk::steps::{Plan, Step, shorten};
 
 /// Seeds that run by default.
 const SEEDS: u64 = 200;
@@ -18,16 +20,30 @@ const LINES_MAX: usize = 200;
 /// A seed takes about a second. After this long it has deadlocked.
 const SEED_WITHIN: Duration = Duration::from_secs(300);
 
+/// What a seed decides.
+#[derive(Clone, Copy)]
+enum Kind {
+    Faults(Mutant),
+    /// The operator's walk, without the steps whose bits are set.
+    Walk(u64),
+}
+
+const FAULTS: Kind = Kind::Faults(Mutant::None);
+
 fn number(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
 }
 
 /// Runs a seed in a child process. The error is the end of its output.
-fn run_child(seed: u64, mutant: Mutant, is_verbose: bool) -> Result<Summary, String> {
+fn run_child(seed: u64, kind: Kind, is_verbose: bool) -> Result<Summary, String> {
+    let (name, value) = match kind {
+        Kind::Faults(mutant) => ("SIM_MUTANT", serde_json::to_string(&mutant).expect("a name")),
+        Kind::Walk(skipped) => ("SIM_WALK", skipped.to_string()),
+    };
     let output = Command::new(std::env::current_exe().expect("the test program has a path"))
         .args(["seeds::one_seed", "--exact", "--ignored", "--nocapture"])
         .env("SIM_SEED", seed.to_string())
-        .env("SIM_MUTANT", serde_json::to_string(&mutant).expect("a name"))
+        .env(name, value)
         .env("SIM_VERBOSE", u8::from(is_verbose).to_string())
         .output()
         .expect("the test program starts");
@@ -38,11 +54,11 @@ fn run_child(seed: u64, mutant: Mutant, is_verbose: bool) -> Result<Summary, Str
 }
 
 /// Runs seeds on all cores and shows progress. Panics after all have run if any failed.
-fn must_hold(seeds: Range<u64>) -> Vec<Summary> {
+fn must_hold(kind: Kind, seeds: Range<u64>) -> Vec<Summary> {
     let (next, mut stderr) = (AtomicU64::new(seeds.start), std::io::stderr());
     let work = || {
         let mine = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < seeds.end);
-        let results = mine.map(|seed| (seed, run_child(seed, Mutant::None, false))).inspect(|(seed, result)| {
+        let results = mine.map(|seed| (seed, run_child(seed, kind, false))).inspect(|(seed, result)| {
             let _ = match result {
                 Err(text) => writeln!(std::io::stderr(), "seed {seed} FAILED: {}", text.trim()),
                 Ok(_) if seed % 100 == 99 => writeln!(std::io::stderr(), "seed {seed} of {seeds:?} is done"),
@@ -57,8 +73,12 @@ fn must_hold(seeds: Range<u64>) -> Vec<Summary> {
         threads.into_iter().flat_map(|thread| thread.join().expect("it only starts processes")).collect()
     });
     let failed: Vec<u64> = results.iter().filter(|(_, result)| result.is_err()).map(|(seed, _)| *seed).collect();
-    if let Some(first) = failed.first() {
-        let _ = writeln!(stderr, "{}", run_child(*first, Mutant::None, true).err().unwrap_or_default());
+    if let (Some(first), Kind::Walk(_)) = (failed.first(), kind) {
+        let skipped = shorten(*first, |skipped| run_child(*first, Kind::Walk(skipped), false).is_err());
+        let plan = Plan::of(*first, skipped);
+        panic!("walks {failed:?} failed; `scripts/sim.sh --walk-seed {first} {skipped}` replays this: {plan:?}");
+    } else if let Some(first) = failed.first() {
+        let _ = writeln!(stderr, "{}", run_child(*first, FAULTS, true).err().unwrap_or_default());
         panic!("seeds {failed:?} failed; `scripts/sim.sh --seed {first}` replays the first");
     }
     results.into_iter().filter_map(|(_, result)| result.ok()).collect()
@@ -66,7 +86,7 @@ fn must_hold(seeds: Range<u64>) -> Vec<Summary> {
 
 #[test]
 fn seeds_hold_and_enough_happens_in_them() {
-    let summaries = must_hold(0..number("SIM_COUNT", SEEDS));
+    let summaries = must_hold(FAULTS, 0..number("SIM_COUNT", SEEDS));
     let mean = |count: fn(&Summary) -> u64| summaries.iter().map(count).sum::<u64>() as f64 / summaries.len() as f64;
     for (what, mean, least) in [
         ("committed transactions", mean(|run| run.counts.committed), 50.0),
@@ -89,19 +109,36 @@ fn seeds_hold_and_enough_happens_in_them() {
 }
 
 #[test]
+fn operators_walks_match_the_model() {
+    let (from, count) = (number("SIM_FROM", 0), number("SIM_WALKS", number("SIM_COUNT", SEEDS) / 2));
+    let summaries = must_hold(Kind::Walk(0), from..from + count);
+    assert!(summaries.iter().all(|walk| walk.counts.committed > 10 && walk.counts.acked > 10), "a walk had no load");
+}
+
+#[test]
+fn a_node_with_the_id_of_a_former_sole_voter_does_not_elect_itself_while_it_catches_up() {
+    for seed in 0..6 {
+        operator::run(seed, &Plan { nodes: 1, steps: vec![Step::ReplaceAll; 4], ..Plan::of(seed, 0) }, false);
+    }
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "the system's random numbers are replaced on Linux only")]
 fn a_seed_replays_exactly() {
     for seed in (0..3).chain((0..SEEDS).find(|seed| has_store(*seed))) {
-        let first = run_child(seed, Mutant::None, false).unwrap();
-        assert_eq!(first, run_child(seed, Mutant::None, true).unwrap());
-        assert_ne!(first.checksum, run_child(seed + 1_000, Mutant::None, false).unwrap().checksum);
+        let first = run_child(seed, FAULTS, false).unwrap();
+        assert_eq!(first, run_child(seed, FAULTS, true).unwrap());
+        assert_ne!(first.checksum, run_child(seed + 1_000, FAULTS, false).unwrap().checksum);
     }
 }
 
 #[test]
 fn every_mutant_is_caught() {
     for mutant in ALL {
-        assert!((0..SEEDS).any(|seed| run_child(seed, mutant, false).is_err()), "{mutant:?} survives {SEEDS} seeds");
+        assert!(
+            (0..SEEDS).any(|seed| run_child(seed, Kind::Faults(mutant), false).is_err()),
+            "{mutant:?} survives {SEEDS} seeds"
+        );
     }
 }
 
@@ -111,8 +148,12 @@ fn one_seed() {
     let mutant = std::env::var("SIM_MUTANT").map_or(Mutant::None, |name| serde_json::from_str(&name).unwrap());
     let (seed, is_verbose) = (number("SIM_SEED", 0), number("SIM_VERBOSE", 1) > 0);
     let (sender, result) = std::sync::mpsc::channel();
+    let run = move || match std::env::var_os("SIM_WALK") {
+        Some(_) => operator::run(seed, &Plan::of(seed, number("SIM_WALK", 0)), is_verbose),
+        None => run(seed, mutant, is_verbose),
+    };
     // A new thread has drawn no random numbers yet.
-    std::thread::spawn(move || sender.send(run(seed, mutant, is_verbose)).is_ok());
+    std::thread::spawn(move || sender.send(run()).is_ok());
     match result.recv_timeout(SEED_WITHIN) {
         Ok(summary) => writeln!(std::io::stderr(), "{}", serde_json::to_string(&summary).unwrap()).unwrap(),
         Err(std::sync::mpsc::RecvTimeoutError::Timeout) => panic!("the simulation has deadlocked"),
@@ -125,5 +166,5 @@ fn one_seed() {
 #[ignore = "scripts/sim.sh COUNT"]
 fn many_seeds() {
     let from = number("SIM_FROM", 0);
-    must_hold(from..from + number("SIM_COUNT", 5_000));
+    must_hold(FAULTS, from..from + number("SIM_COUNT", 5_000));
 }

@@ -102,6 +102,8 @@ pub struct World {
     pub network: Network,
     pub links: Links,
     pub places: Vec<Place>,
+    /// The number of voters. During a change of members it is the smaller one.
+    pub voters: usize,
     pub store: Option<SharedStore>,
     pub conns: BTreeMap<ConnId, Conn>,
     pub clients: Vec<Actor>,
@@ -129,6 +131,13 @@ pub struct World {
 impl World {
     /// Creates a world whose nodes start on empty disks.
     pub fn new(setup: Setup) -> Self {
+        let mut world = Self::stopped(setup);
+        world.nodes().for_each(|node| world.start(node));
+        world
+    }
+
+    /// Creates a world in which no node runs yet.
+    pub fn stopped(setup: Setup) -> Self {
         #[cfg(target_os = "linux")]
         super::entropy::seed(setup.seed);
         let mut rng = Rng::new(setup.seed);
@@ -137,6 +146,7 @@ impl World {
             network: Network::new((0..setup.staging.len()).map(address).collect()),
             links: Links::new(setup.rough, Rng::new(rng.next())),
             places: setup.staging.iter().map(|_| Place::new(&setup, &mut rng)).collect(),
+            voters: setup.staging.len(),
             store: setup.has_store.then(|| SharedStore::new(&setup)),
             rng,
             conns: BTreeMap::new(),
@@ -156,7 +166,6 @@ impl World {
             last_number: 0,
             setup,
         };
-        world.nodes().for_each(|node| world.start(node));
         world.after(0, Event::Tick);
         world
     }

@@ -11,7 +11,7 @@ use super::producing::produce;
 pub const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 pub const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 

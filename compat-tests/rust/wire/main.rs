@@ -39,6 +39,7 @@ mod metrics_page;
 mod moving;
 mod offsets;
 mod open_transactions;
+mod operator;
 mod outbox;
 mod pages;
 mod producing;

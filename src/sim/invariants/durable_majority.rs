@@ -7,10 +7,10 @@ use super::super::records::record;
 use super::super::world::Place;
 
 /// Checks an entry that is applied for the first time.
-pub fn applied(places: &[Place], applied: &Applied) {
+pub fn applied(places: &[Place], voters: usize, applied: &Applied) {
     for number in applied.effects.appended.iter().map(|appended| record(appended).number) {
         let count = places.iter().filter(|place| place.behaviour.lock().synced.contains(&number)).count();
         let index = applied.index.0;
-        assert!(count * 2 > places.len(), "not durable: entry {index} is applied, and {number:?} is on {count} disks");
+        assert!(count * 2 > voters, "not durable: entry {index} is applied, and {number:?} is on {count} disks");
     }
 }

@@ -108,10 +108,16 @@ impl World {
 
     /// Starts a node on its disk, unless it runs.
     pub fn start(&mut self, node: NodeId) {
+        self.start_with(node, |_| ());
+    }
+
+    /// The same, with other options.
+    pub fn start_with(&mut self, node: NodeId, change: impl FnOnce(&mut LogOptions)) {
         if self.places[node].node.is_some() {
             return;
         }
-        let options = self.options(node);
+        let mut options = self.options(node);
+        change(&mut options);
         let place = &mut self.places[node];
         (place.life, place.accepted, place.failure) = (place.life + 1, 0, None);
         // Recovery keeps and syncs the unsynced writes that survived.
@@ -191,7 +197,7 @@ impl World {
     pub(super) fn observe(&mut self, node: NodeId) {
         for applied in simulation::take_applied() {
             if applied.index.0 == self.oracle.canon.len() as u64 {
-                durable_majority::applied(&self.places, &applied);
+                durable_majority::applied(&self.places, self.voters, &applied);
             }
             self.trace.mix(applied.index.0 << 8 | node as u64);
             self.oracle.applied(node, &applied);

@@ -1,0 +1,51 @@
+//! What an operator does to real processes and their store: the seeded walk, and fixed cases.
+//!
+//! These tests start their own nodes, also if `BOOTSTRAP` is set. `KATOMIC_BIN` runs them against another build.
+
+mod files;
+mod histories;
+mod load;
+mod losses;
+mod real;
+#[path = "../../../src/sim/rng.rs"]
+mod rng;
+mod site;
+mod topic_restore;
+#[path = "../../../src/sim/walk/mod.rs"]
+mod walk;
+
+use std::io::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use walk::steps::{Plan, shorten};
+
+fn number(name: &str, otherwise: u64) -> u64 {
+    std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
+}
+
+fn fails(seed: u64, skipped: u64) -> bool {
+    std::panic::catch_unwind(|| walk::play(&mut site::Site::new(), &Plan::of(seed, skipped))).is_err()
+}
+
+#[test]
+fn seeded_walks_match_the_model() {
+    let next = AtomicU64::new(number("SIM_FROM", 0));
+    let end = next.load(Ordering::Relaxed) + number("SIM_WALKS", 2);
+    let has_failed = |seed: &u64| {
+        let has_failed = fails(*seed, number("SIM_WALK", 0));
+        writeln!(std::io::stderr(), "walk {seed} {}", if has_failed { "FAILED" } else { "passed" }).unwrap();
+        has_failed
+    };
+    let seeds = || std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end);
+    let failed: Vec<u64> = std::thread::scope(|scope| {
+        let start = |_| scope.spawn(|| seeds().filter(has_failed).collect::<Vec<_>>());
+        let jobs: Vec<_> = (0..number("SIM_JOBS", 4)).map(start).collect();
+        jobs.into_iter().flat_map(|job| job.join().unwrap()).collect()
+    });
+    if let Some(first) = failed.first().copied() {
+        let given = std::env::var_os("SIM_WALK").map(|_| number("SIM_WALK", 0));
+        let skipped = given.unwrap_or_else(|| shorten(first, |skipped| fails(first, skipped)));
+        let plan = Plan::of(first, skipped);
+        panic!("walks {failed:?} failed; `SIM_WALK={skipped} scripts/sim.sh --walk-real 1 {first}` plays: {plan:?}");
+    }
+}

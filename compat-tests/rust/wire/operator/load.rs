@@ -1,0 +1,85 @@
+//! A transactional producer that writes one record to every partition, and remembers which it has committed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages as m;
+use kafka_protocol::protocol::Request;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::site::{ask, found, name};
+use super::walk::Partition;
+use crate::client::{Writer, batch};
+use crate::producing;
+
+pub struct Load(Arc<Mutex<State>>);
+
+#[derive(Default)]
+pub struct State {
+    pub is_on: bool,
+    /// The numbers of each partition's records, by offset.
+    pub written: BTreeMap<Partition, Vec<u64>>,
+    brokers: Vec<String>,
+    number: u64,
+}
+
+impl Load {
+    /// Starts a thread that ends when this is dropped.
+    pub fn start(brokers: Vec<String>) -> Self {
+        let state = Arc::new(Mutex::new(State { brokers, ..State::default() }));
+        let weak = Arc::downgrade(&state);
+        std::thread::spawn(move || {
+            while let Some(state) = weak.upgrade() {
+                Some(state.lock()).filter(|state| state.is_on).and_then(|mut state| state.transact());
+                std::thread::sleep(Duration::from_millis(100));
+            }
+        });
+        Self(state)
+    }
+
+    /// Waits until no transaction is in doubt.
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock()
+    }
+}
+
+impl State {
+    /// Commits this many transactions.
+    pub fn write(&mut self, count: usize) {
+        (0..count).for_each(|_| found("a commit", || self.transact()));
+    }
+
+    /// Returns the first response that is not a retriable error.
+    fn ask<R: Request>(&mut self, request: &R, version: i16, code: fn(&R::Response) -> i16) -> Option<R::Response> {
+        let is_final = |error: ResponseError| !error.is_retriable() && error != ResponseError::ConcurrentTransactions;
+        (0..self.brokers.len()).find_map(|_| {
+            let response = ask(&self.brokers[0], request, version);
+            let response = response.filter(|it| ResponseError::try_from_code(code(it)).is_none_or(is_final));
+            self.brokers.rotate_left(response.is_none().into());
+            response
+        })
+    }
+
+    /// Returns None unless the transaction is committed. Every seventh is aborted.
+    fn transact(&mut self) -> Option<()> {
+        self.number += 1;
+        let (id, number) = (m::TransactionalId("load".into()), self.number);
+        let init = m::InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+        let pair = self
+            .ask(&init.with_transaction_timeout_ms(600_000), 4, |it| it.error_code)
+            .filter(|it| it.error_code == 0)?;
+        let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
+        for (topic, partition) in self.written.clone().into_keys() {
+            let request =
+                producing::request(&name(topic), vec![(partition, batch(writer, 0, &[&format!("{number:0200}")]))]);
+            let code = |response: &m::ProduceResponse| response.responses[0].partition_responses[0].error_code;
+            self.ask(&request.with_transactional_id(Some(id.clone())), 12, code).filter(|it| code(it) == 0)?;
+        }
+        let end = m::EndTxnRequest::default().with_transactional_id(id).with_committed(!number.is_multiple_of(7));
+        let end = end.with_producer_id(pair.producer_id).with_producer_epoch(pair.producer_epoch);
+        let code = found("the outcome of a transaction", || self.ask(&end, 5, |it| it.error_code)).error_code;
+        (code == 0 && end.committed).then(|| self.written.values_mut().for_each(|numbers| numbers.push(number)))
+    }
+}

@@ -1,0 +1,217 @@
+//! The walk's operations, by the commands and requests that an operator uses.
+
+use std::process::Command;
+
+use kafka_protocol::ResponseError as E;
+use serde_json::Value;
+
+use super::site::{SPARE, Site, ask, copy, found, name, paths};
+use super::walk::{Batch, Cluster, Contents, Health, NodeSettings, Partition, pairs};
+use crate::changing::{DELETE, SET, change};
+use crate::client::{Client, records_of, until};
+use crate::settings::{BROKER, TOPIC};
+use crate::{fetching, offsets, retention};
+
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+
+impl Site {
+    fn offset(&self, node: usize, (topic, partition): Partition, which: i64) -> Option<i64> {
+        let mut client = Client::over(std::net::TcpStream::connect(&self.machines[node].kafka).ok()?);
+        Some(offsets::list(&mut client, &name(topic), partition, which, 10)).filter(|it| it.0 == 0).map(|it| it.2)
+    }
+
+    /// Returns the leader's answer to ListOffsets.
+    pub fn listed(&self, of: Partition, which: i64) -> i64 {
+        found("ListOffsets", || self.offset(self.leader(), of, which))
+    }
+
+    fn fetch(&self, node: usize, (topic, partition): Partition, from: i64) -> Vec<Batch> {
+        let request = fetching::request(&name(topic), &[(partition, from)]).with_max_wait_ms(100);
+        let records = ask(&self.machines[node].kafka, &request, 11)
+            .and_then(|mut it| it.responses.pop()?.partitions.pop()?.records);
+        records_of(records.unwrap_or_default())
+            .into_iter()
+            .map(|(at, value)| (at..at + 1, value.parse().unwrap()))
+            .collect()
+    }
+
+    /// Returns the log start offset of a partition, and all its records.
+    pub fn content(&self, node: usize, of: Partition) -> (i64, Vec<Batch>) {
+        let [start, end] = [EARLIEST, LATEST].map(|which| found("ListOffsets", || self.offset(node, of, which)));
+        let mut all = Vec::new();
+        until("every record is read", || {
+            all.extend(self.fetch(node, of, start + all.len() as i64));
+            start + all.len() as i64 >= end
+        });
+        (start, all)
+    }
+}
+
+impl Cluster for Site {
+    fn note(&mut self, text: &str) {
+        self.notes.push(text.to_owned());
+    }
+
+    fn wait(&mut self, ms: u64) {
+        std::thread::sleep(std::time::Duration::from_millis(ms));
+    }
+
+    fn set_load(&mut self, is_on: bool) {
+        self.load.lock().is_on = is_on;
+    }
+
+    fn written(&mut self, of: Partition) -> Vec<Batch> {
+        (0..).zip(&self.load.lock().written[&of]).map(|(offset, number)| (offset..offset + 1, *number)).collect()
+    }
+
+    fn start(&mut self, node: usize, settings: NodeSettings, seeds: &[usize]) {
+        let seeds: Vec<&str> = seeds.iter().map(|seed| &*self.machines[*seed].rpc).collect();
+        let mut words = format!(
+            "serve --node-id {node} --seeds {} --set katomic.store.url={} --set remote.log.storage.system.enable={} \
+             --set katomic.checkpoint.interval.ms=1000 --set log.retention.check.interval.ms=400",
+            seeds.join(","),
+            self.store.display(),
+            settings.is_tiering
+        );
+        words.extend(settings.backup_seconds.map(|seconds| format!(" --set katomic.backup.retention.ms={seconds}s")));
+        words.extend((!settings.is_upgraded).then_some(" --set katomic.feature.level.max=1"));
+        self.launch(node, &words);
+    }
+
+    fn await_ready(&mut self, node: usize) {
+        until("a node is ready", || {
+            assert!(!self.has_failed(node), "{}", self.log(node));
+            self.page(node, "/v1/status/ready").is_some()
+        });
+    }
+
+    fn stop(&mut self, node: usize, is_clean: bool) {
+        if let Some(process) = self.machines[node].process.as_mut().filter(|_| is_clean) {
+            assert!(Command::new("sh").args(["-c", "kill $0", &process.id().to_string()]).status().unwrap().success());
+            assert!(found("a node stops", || process.try_wait().unwrap()).success());
+        }
+        self.kill(node);
+    }
+
+    fn add(&mut self, node: usize) {
+        self.must(&format!("cluster add {} ADMIN", self.machines[node].rpc));
+    }
+
+    fn remove(&mut self, node: usize) {
+        self.must(&format!("cluster remove {node} ADMIN"));
+        self.erase(node);
+    }
+
+    fn lead(&mut self, node: usize) {
+        while self.leader() != node {
+            self.must(&format!("cluster transfer --to {node} ADMIN"));
+        }
+    }
+
+    fn create_topic(&mut self, topic: &'static str, settings: &str) {
+        let flags: String =
+            pairs(settings).filter_map(|(name, value)| Some(format!(" -c {name}={}", value?))).collect();
+        self.must(&format!("topic create {topic} -p 1 --if-not-exists -c segment.bytes=1500{flags}"));
+        self.load.lock().written.insert((topic, 0), Vec::new());
+    }
+
+    fn delete_topic(&mut self, topic: &'static str) {
+        self.load.lock().written.retain(|of, _| of.0 != topic);
+        self.must(&format!("topic delete {topic} --if-exists"));
+    }
+
+    fn grow_topic(&mut self, topic: &'static str, partitions: i32) {
+        self.must(&format!("topic add-partitions {topic} --total {partitions}"));
+        self.load.lock().written.insert((topic, partitions - 1), Vec::new());
+    }
+
+    fn delete_records(&mut self, (topic, partition): Partition, below: i64) {
+        until("DeleteRecords", || retention::delete(&mut self.client(), &name(topic), partition, below, 2).0 == 0);
+    }
+
+    fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool {
+        let changes: Vec<_> =
+            pairs(settings).map(|(name, value)| (name, value.map_or(DELETE, |_| SET), value)).collect();
+        let ask =
+            || change(&mut self.client(), topic.map_or(BROKER, |_| TOPIC), topic.unwrap_or_default(), &changes, 1);
+        found(settings, || Some(ask()).filter(|code| [0, E::InvalidConfig.code()].contains(code))) == 0
+    }
+
+    fn set_mounted(&mut self, is_mounted: bool) {
+        let other = self.path("unmounted");
+        std::fs::create_dir_all(&other).unwrap();
+        let (here, flags) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
+        rustix::fs::renameat_with(here, &self.store, here, &other, flags).unwrap();
+        if is_mounted {
+            std::fs::remove_dir_all(other).unwrap();
+        }
+    }
+
+    fn objects(&mut self) -> Vec<String> {
+        paths(&self.prefix()).iter().map(|path| path.strip_prefix(&self.store).unwrap().display().to_string()).collect()
+    }
+
+    fn lose(&mut self, key: &str) {
+        // The leader may have deleted it since.
+        let _ = std::fs::remove_file(self.store.join(key));
+    }
+
+    fn copy_store(&mut self) {
+        copy(&self.store, &self.path("copy"));
+    }
+
+    fn switch_store(&mut self) {
+        self.store.as_mut_os_string().push("-moved");
+        std::fs::rename(self.path("copy"), &self.store).unwrap();
+    }
+
+    fn health(&mut self) -> Health {
+        let range = |it: &Value| {
+            let [partition, first, last] =
+                ["partition", "first_offset", "last_offset"].map(|name| it[name].as_i64().unwrap());
+            (it["topic"].as_str().unwrap().to_owned(), partition as i32, first..last + 1)
+        };
+        let overview = self.overview();
+        let age = overview
+            .get("store")
+            .map_or_else(|| self.metric("katomic_backup_age_seconds"), |it| it["backup"]["age_seconds"].as_f64());
+        let missing = overview["store"]["missing"].as_array().into_iter().flatten().map(range).collect();
+        Health { missing, is_backed_up: age == Some(0.0), is_healthy: overview["is_healthy"] == true }
+    }
+
+    fn log_start(&mut self, of: Partition) -> i64 {
+        self.listed(of, EARLIEST)
+    }
+
+    fn read(&mut self, of: Partition, from: i64) -> Vec<Batch> {
+        self.fetch(self.leader(), of, from)
+    }
+
+    fn restore(&mut self, partitions: &[Partition]) -> Result<Contents, String> {
+        self.run(&format!("restore --from {} --data-dir data-{SPARE} --download-all", self.prefix().display()))?;
+        self.launch(SPARE, "serve");
+        self.await_ready(SPARE);
+        let contents = partitions.iter().map(|of| (*of, self.content(SPARE, *of))).collect();
+        self.erase(SPARE);
+        Ok(contents)
+    }
+
+    fn recover(&mut self) -> bool {
+        let prefix = self.prefix();
+        (0..SPARE).for_each(|node| self.erase(node));
+        let (store, cluster) = (self.store.display(), prefix.file_name().unwrap().display());
+        self.run(&format!("restore --from {store} --cluster={cluster} --data-dir data-0 --node-id 0")).unwrap();
+        std::fs::remove_dir_all(prefix).unwrap();
+        true
+    }
+
+    fn undelete(&mut self, topic: &'static str) -> bool {
+        for (of, numbers) in self.load.lock().written.iter_mut().filter(|(of, _)| of.0 == topic) {
+            numbers.drain(..self.listed(*of, EARLIEST) as usize);
+        }
+        self.must(&format!("topic delete {topic} --if-exists"));
+        self.run(&format!("topic restore {topic} --from {}", self.store.display())).unwrap();
+        true
+    }
+}

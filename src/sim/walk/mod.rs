@@ -1,0 +1,98 @@
+//! The operator's walk: random sequences of ordinary operations under transactional load, against a model of what must
+//! be readable.
+//!
+//! This folder knows nothing of the product. `sim/operator.rs` plays it on simulated nodes, and the wire tests on real
+//! processes. A new feature adds its operations to `steps.rs`, and what they may cost to `model.rs`.
+
+mod checks;
+mod model;
+mod play;
+pub mod steps;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+pub use play::play;
+
+/// The machines that a walk may use. They are numbered from 0.
+pub const MACHINES: usize = 4;
+
+/// A topic's name, and the number of a partition.
+pub type Partition = (&'static str, i32);
+
+/// The offsets of a batch, and what identifies its content.
+pub type Batch = (Range<i64>, u64);
+
+/// The log start offset and the batches of each partition.
+pub type Contents = BTreeMap<Partition, (i64, Vec<Batch>)>;
+
+/// What a node is started with.
+#[derive(Clone, Copy, Debug)]
+pub struct NodeSettings {
+    pub is_tiering: bool,
+    /// How far back the backup reaches. None turns it off.
+    pub backup_seconds: Option<u64>,
+    /// Otherwise it stays at the feature level of the last release.
+    pub is_upgraded: bool,
+}
+
+/// What the leader reports of the store.
+#[derive(Debug, Default)]
+pub struct Health {
+    pub missing: Vec<(String, i32, Range<i64>)>,
+    /// The backup's age is 0.
+    pub is_backed_up: bool,
+    pub is_healthy: bool,
+}
+
+/// A cluster with a store and a load, as its operator sees it. Each operation is retried until it is done, or panics.
+pub trait Cluster {
+    /// Shows what the walk does.
+    fn note(&mut self, text: &str);
+    fn wait(&mut self, ms: u64);
+    /// Starts or stops the load. Once it is stopped, no transaction is in doubt.
+    fn set_load(&mut self, is_on: bool);
+    /// Returns the batches that were committed to a partition.
+    fn written(&mut self, of: Partition) -> Vec<Batch>;
+
+    fn start(&mut self, node: usize, settings: NodeSettings, seeds: &[usize]);
+    fn await_ready(&mut self, node: usize);
+    fn stop(&mut self, node: usize, is_clean: bool);
+    fn add(&mut self, node: usize);
+    /// Removes a member, and erases its disk.
+    fn remove(&mut self, node: usize);
+    fn lead(&mut self, node: usize);
+
+    fn create_topic(&mut self, topic: &'static str, settings: &str);
+    fn delete_topic(&mut self, topic: &'static str);
+    fn grow_topic(&mut self, topic: &'static str, partitions: i32);
+    fn delete_records(&mut self, of: Partition, below: i64);
+    /// Changes settings of a topic, or of the cluster. Returns false if they are refused as invalid.
+    fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool;
+
+    /// Puts an empty folder in the store's place, or the store back.
+    fn set_mounted(&mut self, is_mounted: bool);
+    /// Returns the sorted keys of the cluster's objects.
+    fn objects(&mut self) -> Vec<String>;
+    fn lose(&mut self, key: &str);
+    /// Copies the store. After `switch_store`, nodes start with the copy.
+    fn copy_store(&mut self);
+    fn switch_store(&mut self);
+
+    fn health(&mut self) -> Health;
+    fn log_start(&mut self, of: Partition) -> i64;
+    /// Reads some batches from the leader. Returns none if it cannot, for now.
+    fn read(&mut self, of: Partition, from: i64) -> Vec<Batch>;
+    /// Restores the backup on another machine, and reads these partitions there.
+    fn restore(&mut self, partitions: &[Partition]) -> Result<Contents, String>;
+    /// Erases all disks, and restores the backup on machine 0. Returns false if this kind of cluster cannot.
+    fn recover(&mut self) -> bool;
+    /// Deletes a topic and restores it, after which its offsets start at 0. Returns false if it cannot.
+    fn undelete(&mut self, topic: &'static str) -> bool;
+}
+
+/// Parses settings such as `a=1 b=`. An empty value resets its setting.
+pub fn pairs(settings: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+    let pairs = settings.split_whitespace().map(|pair| pair.split_once('=').expect("name=value"));
+    pairs.map(|(name, value)| (name, Some(value).filter(|value| !value.is_empty())))
+}

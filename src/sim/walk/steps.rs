@@ -1,0 +1,165 @@
+//! The steps of a walk, how a seed draws them, and how a failed walk is shortened.
+//!
+//! Every step is valid in every state, so any of them can be left out. A number chooses among what exists then.
+
+use super::super::rng::Rng;
+use super::NodeSettings;
+
+/// Only the last topic is ever deleted.
+pub const TOPICS: [&str; 3] = ["out", "in", "temp"];
+
+pub const TIERED: &str = "remote.storage.enable=true local.retention.bytes=0 remote.log.copy.disable=";
+pub const ARCHIVED: &str = "remote.storage.enable=true local.retention.bytes=";
+pub const DELETED_ON_DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
+
+/// Settings of a topic, each with what turns it off again.
+const OF_TOPIC: [(&str, &str); 12] = [
+    (TIERED, "remote.storage.enable=false"),
+    (ARCHIVED, "remote.storage.enable="),
+    (DELETED_ON_DISABLE, "remote.log.delete.on.disable="),
+    (DELETED_ON_DISABLE, "remote.storage.enable=true"),
+    ("remote.storage.enable=false", TIERED),
+    ("remote.storage.enable= redpanda.remote.write=true", "redpanda.remote.write=false"),
+    ("remote.storage.enable= redpanda.storage.mode=tiered", "redpanda.storage.mode=local"),
+    ("remote.log.copy.disable=true local.retention.bytes= local.retention.ms=", "remote.log.copy.disable=false"),
+    ("local.retention.ms=500", "local.retention.ms="),
+    ("retention.bytes=3000", "retention.bytes=-1"),
+    ("retention.ms=2000", "retention.ms="),
+    ("segment.ms=300", "segment.ms="),
+];
+
+/// The same for the cluster.
+const OF_CLUSTER: [(&str, &str); 5] = [
+    ("katomic.default.remote.write=true", "katomic.default.remote.write="),
+    ("log.local.retention.bytes=0", "log.local.retention.bytes="),
+    ("log.retention.bytes=3000", "log.retention.bytes="),
+    ("log.retention.ms=2000", "log.retention.ms="),
+    ("katomic.retention.paused=true", "katomic.retention.paused=false"),
+];
+
+/// One operation.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    /// Changes settings of a topic, or of the cluster.
+    Set(Option<&'static str>, &'static str),
+    /// Deletes the last topic, and creates it with these settings.
+    Recreate(&'static str),
+    AddPartition(&'static str),
+    /// Deletes this percentage of a topic's first partition.
+    DeleteRecords(&'static str, i64),
+    Join,
+    Leave(usize),
+    /// Replaces every node, one after the other.
+    ReplaceAll,
+    Lead(usize),
+    /// Stops a node with SIGTERM, or kills it, and starts it again.
+    Restart(usize, bool),
+    /// Keeps a node down until a step needs it.
+    Lag(usize),
+    /// These three restart all nodes in turn.
+    Tiering(bool),
+    Backup(Option<u64>),
+    Upgrade,
+    /// Restores the backup beside the cluster.
+    Verify,
+    /// Loses all disks, and goes on from the backup.
+    Recover,
+    /// Deletes the last topic, and restores it.
+    Undelete,
+    /// An empty folder takes the store's place for some seconds, perhaps across a restart.
+    Unmount(bool),
+    /// The store loses one of the objects whose key has this part, or all of them.
+    Lose(&'static str, Option<usize>),
+    /// Moves to a copy of the store. If it is not complete, it was made while the cluster wrote.
+    MoveStore {
+        is_complete: bool,
+    },
+}
+
+/// A cluster, and what is done to it.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub nodes: usize,
+    pub settings: NodeSettings,
+    /// The first settings of [`TOPICS`].
+    pub topics: [&'static str; 3],
+    pub steps: Vec<Step>,
+}
+
+fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
+    all[rng.index(all.len())]
+}
+
+/// Draws a step, and the one that undoes it.
+fn draw(rng: &mut Rng) -> (Step, Option<Step>) {
+    let (topic, number, flag) = (pick(rng, &TOPICS), rng.index(60), rng.chance(500));
+    let set = |topic, (on, off)| (Step::Set(topic, on), Some(Step::Set(topic, off)));
+    let step = match rng.below(32) {
+        0..8 => return set(Some(topic), pick(rng, &OF_TOPIC)),
+        8 | 9 => return set(None, pick(rng, &OF_CLUSTER)),
+        10 => return (Step::Tiering(false), Some(Step::Tiering(true))),
+        11 => return (Step::Backup(flag.then_some(5)), Some(Step::Backup(Some(86_400)))),
+        12 => Step::Recreate(pick(rng, &["", TIERED])),
+        13 => Step::AddPartition(topic),
+        14 => Step::DeleteRecords(topic, pick(rng, &[10, 50, 100])),
+        15 | 16 => Step::Join,
+        17 => Step::Leave(number),
+        18 | 19 => Step::ReplaceAll,
+        20 => Step::Lead(number),
+        21 => Step::Restart(number, flag),
+        22 => Step::Lag(number),
+        23 => Step::Upgrade,
+        24 => Step::Verify,
+        25 => Step::Recover,
+        26 => Step::Undelete,
+        27 => Step::Unmount(flag),
+        28..31 => {
+            Step::Lose(pick(rng, &["", "/data/", "/data/", "/log/", "/base", "/tenures/"]), flag.then_some(number))
+        }
+        _ => Step::MoveStore { is_complete: flag },
+    };
+    (step, None)
+}
+
+impl Plan {
+    /// Draws the walk of a seed. Each bit of `skipped` leaves a step out.
+    pub fn of(seed: u64, skipped: u64) -> Self {
+        let rng = &mut Rng::new(seed ^ 0x7761_6c6b);
+        let backup_seconds = pick(rng, &[None, Some(5), Some(86_400), Some(86_400)]);
+        let settings = NodeSettings { is_tiering: true, backup_seconds, is_upgraded: rng.chance(800) };
+        let (nodes, topics) = (pick(rng, &[1, 1, 3]), TOPICS.map(|_| pick(rng, &["", TIERED, TIERED, ARCHIVED])));
+        let mut steps = Vec::new();
+        for _ in 0..rng.between(5, 9) {
+            let (step, undo) = draw(rng);
+            if let Some(undo) = undo.filter(|_| rng.chance(600)) {
+                steps.insert(rng.index(steps.len() + 1), undo);
+            }
+            steps.insert(0, step);
+        }
+        let kept = steps.into_iter().enumerate().filter(|(at, _)| skipped >> at & 1 == 0);
+        Self { nodes, settings, topics, steps: kept.map(|(_, step)| step).collect() }
+    }
+}
+
+/// Leaves steps out of a failed walk until it needs all the rest to fail. Returns `skipped` for [`Plan::of`].
+pub fn shorten(seed: u64, mut fails: impl FnMut(u64) -> bool) -> u64 {
+    let (count, mut skipped) = (Plan::of(seed, 0).steps.len(), 0);
+    loop {
+        let before = skipped;
+        for bit in (0..count).rev().map(|at| 1 << at) {
+            if skipped & bit == 0 && fails(skipped | bit) {
+                skipped |= bit;
+            }
+        }
+        if skipped == before {
+            return skipped;
+        }
+    }
+}
+
+#[test]
+fn a_failed_walk_is_shortened_to_the_steps_that_it_needs() {
+    let skipped = shorten(7, |skipped| skipped & 0b1010 == 0);
+    let (all, left) = (Plan::of(7, 0).steps, Plan::of(7, skipped).steps);
+    assert_eq!(format!("{left:?}"), format!("{:?}", [all[1], all[3]]));
+}
