@@ -117,7 +117,10 @@ class Crate:
             required = (it for it in members if not (kind_of(it)[1].get("has_body") or kind_of(it)[1].get("value")))
             yield f"{path}: required items", sorted(member["name"] for member in required)
         for block in filter(None, map(self.item, inner.get("impls", []) + inner.get("implementations", []))):
-            yield from self.implementation(path, block["inner"]["impl"])
+            # `impl From<This> for Other` does not let a program reach Other. If it can, Other lists the block too.
+            owner = block["inner"]["impl"]["for"].get("resolved_path", {}).get("id")
+            if owner == item["id"] or not self.item(owner):
+                yield from self.implementation(path, block["inner"]["impl"])
 
     def fields(self, path: str, kind: Any, is_exhaustive: bool) -> Facts:
         form, content = (kind, []) if isinstance(kind, str) else next(iter(kind.items()))

@@ -16,6 +16,9 @@ impl Handle { pub const fn close(&self) {} }
 pub enum Mode { Dev, /*mode*/ }
 pub trait Disk { fn sync(&self); /*disk*/ }
 mod private { pub struct Guard; impl Guard { pub fn release(self) {} } }
+mod hidden { pub enum Error { /*error*/ }
+  impl From<crate::Mode> for Error { fn from(_: crate::Mode) -> Self { loop {} } } }
+impl From<Mode> for private::Guard { fn from(_: Mode) -> Self { Self } }
 pub fn start(options: Options, mode: Mode) -> private::Guard { private::Guard }
 """
 BREAKING = [
@@ -33,10 +36,12 @@ BREAKING = [
     ("mode: Mode", "mode: Open", "start"),
     ("pub fn start", "pub async fn start", "start"),
     ("pub fn start", "fn start", "start"),
+    ("From<Mode> for private::Guard { fn from(_: Mode)", "From<u8> for private::Guard { fn from(_: u8)", "From"),
     ("pub fn release", "fn release", "Guard::release"),
 ]
 COMPATIBLE = [
     ("/*command*/", "Trim"),
+    ("/*error*/", "New"),
     ("/*open*/", "pub more: u8"),
     ("inner: u8", "inner: u8, pub more: u8"),
     ("/*disk*/", "fn trim(&self) {}"),
