@@ -239,3 +239,35 @@ fn records_that_follow_the_expiry_of_an_idle_tiered_partition_survive_the_next_c
     site.await_ready(0);
     assert_eq!(site.content(0, ORDERS), site.expected(1));
 }
+
+#[test]
+#[ignore = "needs a build of the second release in KATOMIC_OLD_BIN"]
+fn nodes_of_the_second_release_that_have_skipped_segments_delete_none_during_the_upgrade_and_fetch_them() {
+    let mut site = Site::new();
+    let new = std::mem::replace(&mut site.program, std::env::var("KATOMIC_OLD_BIN").unwrap());
+    site.start(0, BOTH, &[0]);
+    site.create_topic(ORDERS.0, TIERED);
+    site.write_archived();
+    until("eviction", || site.listed(ORDERS, EARLIEST_LOCAL) == SEALED);
+    assert!(site.set(Some(ORDERS.0), DELETED_ON_DISABLE));
+    until("the evicted records are deleted", || site.log_start(ORDERS) == SEALED);
+    site.write_archived();
+    site.restart(BOTH);
+    for node in [1, 2] {
+        site.start(node, BOTH, &[0]);
+        site.add(node);
+    }
+    site.program = new;
+    for (node, next_leader) in [(1, 2), (0, 1), (2, 2)] {
+        site.stop(node, true);
+        site.start(node, BOTH, &[0, 1, 2]);
+        site.await_ready(node);
+        until("the setting is off", || site.log(1).contains("turned a setting off"));
+        site.lead(next_leader);
+        site.write_archived();
+        assert_eq!(site.content(next_leader, ORDERS), site.expected(SEALED));
+        let has_skipped = node == 1;
+        until("only an old node lacks segments", || (site.listed(ORDERS, EARLIEST_LOCAL) > SEALED) == has_skipped);
+    }
+    site.await_restore(SEALED);
+}

@@ -23,6 +23,7 @@ pub struct Machine {
 }
 
 pub struct Site {
+    pub program: String,
     pub machines: Vec<Machine>,
     pub dir: tempfile::TempDir,
     pub store: PathBuf,
@@ -74,7 +75,8 @@ impl Site {
         let (machines, dir) = ((0..=SPARE).map(machine).collect::<Vec<_>>(), tempfile::tempdir().unwrap());
         let load = Load::start(machines[..SPARE].iter().map(|machine| machine.kafka.clone()).collect());
         std::fs::create_dir(dir.path().join("store")).unwrap();
-        Self { machines, store: dir.path().join("store"), dir, load, notes: Vec::new() }
+        let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
+        Self { program, machines, store: dir.path().join("store"), dir, load, notes: Vec::new() }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -83,9 +85,8 @@ impl Site {
 
     /// Returns a command that runs in the site's folder, against its nodes.
     pub fn command(&self, words: &str) -> Command {
-        let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
         let brokers: Vec<&str> = self.running().map(|node| &*self.machines[node].kafka).collect();
-        let mut command = Command::new(program);
+        let mut command = Command::new(&self.program);
         command.current_dir(&self.dir).args(words.split_whitespace()).stdin(Stdio::null());
         command.env("KATOMIC_BOOTSTRAP", brokers.join(",")).env("TMPDIR", self.dir.path());
         command
