@@ -39,7 +39,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
     ("admin", &["types", "config", "log", "state", "leader", "read", "sasl", "tls"]),
-    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "sasl", "tls", "store"]),
+    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store"]),
 ];
 
 /// Crates that only these modules may name.

@@ -82,7 +82,7 @@ impl Elections {
 
 /// Returns whether this node's log has reached a membership that means this node.
 ///
-/// A node that has taken the id of a removed one first receives the memberships of its predecessor. If that was the only
+/// A node that reuses the id of a removed one first receives the memberships of its predecessor. If that was the only
 /// voter, Raft would elect this node at once, and committed entries would be lost.
 pub(in crate::log) fn has_own_membership(raft: &Raft, peers: &Peers) -> bool {
     let (identity, metrics) = (peers.identity(), raft.metrics());

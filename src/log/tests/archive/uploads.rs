@@ -85,6 +85,8 @@ async fn overtaken_upload(seed: u64, overtake: impl AsyncFnOnce(&Rig)) -> Rig {
     rig.fill(PARTITION, 0..5).await;
     rig.until_hit(&puts, 2).await;
     overtake(&rig).await;
+    // Until the segment writer has caught up, the leader may upload the segment once more.
+    rig.node(0).log.checkpoint().await.unwrap();
     puts.release();
     rig.until_hit(&deletions, 1).await;
     assert_eq!((rig.archive().rows(), rig.keys("/data/").len()), (0, 2));
