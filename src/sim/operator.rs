@@ -11,7 +11,7 @@ use katomic::state::command::{ConfigChange, ConfigResource, FeatureLevel, NewPar
 use katomic::store::faulty::FaultyStore;
 use katomic::types::{Offset, TopicId};
 
-use super::clients::core::Protocol;
+use super::clients::core::{Protocol, Style};
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::faults::{Fault, strike};
@@ -102,6 +102,7 @@ impl Cluster for Simulated {
         if world.clients.is_empty() {
             let style = style(world, if world.setup.seed.is_multiple_of(2) { Protocol::Tv1 } else { Protocol::Tv2 });
             world.add(Box::new(Producer::new("t".into(), style)));
+            world.add(Box::new(Producer::new("steady".into(), Style { idles_per_mille: 0, ..style })));
             world.add(Box::new(Plain::new()));
         }
         world.are_clients_paused = !is_on;
