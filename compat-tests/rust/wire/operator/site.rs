@@ -69,10 +69,17 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// A node on a disk that is 80 % full evicts before local retention ends, which these tests do not expect.
+fn folder_with_space() -> tempfile::TempDir {
+    let has_space = |path: &PathBuf| rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail > disk.f_blocks / 4);
+    let parent = [std::env::temp_dir(), "/dev/shm".into()].into_iter().find(has_space);
+    tempfile::tempdir_in(parent.expect("TMPDIR must be on a disk of which a quarter is free")).unwrap()
+}
+
 impl Site {
     pub fn new() -> Self {
         let machine = |_| Machine { kafka: port(), admin: port(), rpc: port(), process: None };
-        let (machines, dir) = ((0..=SPARE).map(machine).collect::<Vec<_>>(), tempfile::tempdir().unwrap());
+        let (machines, dir) = ((0..=SPARE).map(machine).collect::<Vec<_>>(), folder_with_space());
         let load = Load::start(machines[..SPARE].iter().map(|machine| machine.kafka.clone()).collect());
         std::fs::create_dir(dir.path().join("store")).unwrap();
         let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
