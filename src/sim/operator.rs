@@ -107,6 +107,10 @@ impl Cluster for Simulated {
         }
         world.are_clients_paused = !is_on;
         world.run_ms(300);
+        self.until("the delayed requests are decided", |world| {
+            let have_arrived = world.conns.values().all(|conn| !conn.open_at_server || conn.to_server.is_empty());
+            is_on || (have_arrived && world.places.iter().flat_map(|it| &it.node).all(|it| it.pending.is_empty()))
+        });
     }
 
     fn written(&mut self, (topic, partition): Partition) -> Vec<Batch> {
