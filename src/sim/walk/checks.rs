@@ -5,7 +5,7 @@ use super::{Batch, Partition};
 
 const POLL_MS: u64 = 50;
 const WITHIN_MS: u64 = 90_000;
-/// Longer than the leader takes to notice a write, and to report the backup's age anew.
+/// Longer than the leader takes to notice a write, and to update the backup's age.
 const REPORTED_MS: u64 = 2_000;
 
 impl Walk<'_> {
