@@ -56,7 +56,12 @@ pub fn take_applied() -> Vec<Applied> {
 }
 
 /// Returns options for a backup and tiered storage, with times so short that a run of some seconds meets them all.
-pub fn archiving(store: Store, is_tiering: bool, backup_retention: Option<Duration>) -> Archiving {
+pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {
+    archiving_with(store, true, Some(backup_retention))
+}
+
+/// Like [`archiving`], but tiered storage and the backup can each be off.
+pub fn archiving_with(store: Store, is_tiering: bool, backup_retention: Option<Duration>) -> Archiving {
     let ms = Duration::from_millis;
     let times = ArchiveTimes {
         round: ms(250),

@@ -121,7 +121,7 @@ impl Cluster for Simulated {
         let (store, retention) = (self.store.view().store(), settings.backup_seconds.map(Duration::from_secs));
         self.world.start_with(node, |options: &mut LogOptions| {
             options.seeds = seeds.iter().copied().map(address).collect();
-            options.archive = simulation::archiving(store, settings.is_tiering, retention);
+            options.archive = simulation::archiving_with(store, settings.is_tiering, retention);
             options.feature_level_max =
                 if settings.is_upgraded { FeatureLevel::LATEST } else { FeatureLevel::RESTARTS };
             options.retention_check_every = Duration::from_millis(400);

@@ -42,7 +42,7 @@ impl SharedStore {
 
     /// Returns how a node uses the store.
     pub fn options(&self, node: NodeId) -> Archiving {
-        simulation::archiving(self.views[node].store(), true, Some(self.backup_retention))
+        simulation::archiving(self.views[node].store(), self.backup_retention)
     }
 
     pub fn end_fault(&self, number: usize) {
