@@ -42,12 +42,20 @@ async fn a_lost_segment_that_only_a_follower_has_is_uploaded_again() {
     rig.cluster.kill(follower);
     rig.cluster.restart(follower).await;
     rig.fill(PARTITION, 0..5).await;
+    // A follower that lags at the others' checkpoints would be sent one, without the segment.
+    rig.assert_holds(PARTITION, 0..5).await;
     for at in [1, 2].map(|by| (follower + by) % 3) {
         rig.until("the segment is evicted", |rig| rig.first_local(at, PARTITION) == Some(4)).await;
         rig.node(at).log.checkpoint().await.unwrap();
     }
     rig.keys("/data/").iter().for_each(|key| _ = rig.store.remove(key));
     rig.until("it is in the store again", |rig| rig.has_no_orphans()).await;
+    // The segment writer learns of the new bundle after the entry is applied. A checkpoint waits for it.
+    let goal = Some(LogIndex(rig.applied()));
+    for at in rig.running() {
+        rig.until("the node follows", |rig| rig.node(at).segments.visible() >= goal).await;
+        rig.node(at).log.checkpoint().await.unwrap();
+    }
     rig.assert_holds(PARTITION, 0..5).await;
     rig.stop().await;
 }
