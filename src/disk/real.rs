@@ -97,7 +97,8 @@ impl Disk for RealDisk {
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         let volume = statvfs(path)?;
-        Ok(volume.f_blocks * volume.f_frsize)
+        // As in df, reserved blocks count as neither used nor free.
+        Ok((volume.f_blocks.saturating_sub(volume.f_bfree) + volume.f_bavail) * volume.f_frsize)
     }
 }
 

@@ -71,7 +71,8 @@ pub fn copy(from: &Path, to: &Path) {
 
 /// A node on a disk that is 80 % full evicts before local retention ends, which these tests do not expect.
 fn folder_with_space() -> tempfile::TempDir {
-    let has_space = |path: &PathBuf| rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail > disk.f_blocks / 4);
+    let has_space =
+        |path: &PathBuf| rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail > (disk.f_blocks - disk.f_bfree) / 3);
     let parent = [std::env::temp_dir(), "/dev/shm".into()].into_iter().find(has_space);
     tempfile::tempdir_in(parent.expect("TMPDIR must be on a disk of which a quarter is free")).unwrap()
 }
