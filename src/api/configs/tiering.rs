@@ -51,6 +51,10 @@ pub(in crate::api) fn check(name: &str, wanted: &Values, machine: &Machine, of_n
     {
         return Err("remote.log.delete.on.disable needs feature level 2: finish the upgrade first.".to_owned());
     }
+    // A node of the last release would let other clients use the topic during the copy.
+    if machine.feature_level() < FeatureLevel::TIERED_OFFSETS && is_new(&Topic::is_being_restored) {
+        return Err("Restoring a topic needs feature level 2: finish the upgrade first.".to_owned());
+    }
     if is_node_on && is_new(&|topic| topic.tiering().is_on && topic.own_flag("redpanda.remote.delete") == Some(false)) {
         return Err(
             "Invalid value false for configuration redpanda.remote.delete: deleting a tiered topic deletes its \
@@ -116,6 +120,7 @@ mod tests {
     fn what_cannot_be_tiered_is_refused_with_the_reason() {
         for (is_node_on, old, more, reason) in [
             (false, "", ON, "Tiered storage is off"),
+            (false, "", "katomic.restore.state=7", "needs feature level 2"),
             (true, ON, "cleanup.policy=compact,delete", "A compacted topic cannot be tiered"),
             (false, ON, "cleanup.policy=compact", "A compacted topic cannot be tiered"),
             (true, "cleanup.policy=compact", "redpanda.storage.mode=tiered", "A compacted topic cannot be tiered"),
