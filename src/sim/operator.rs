@@ -200,6 +200,10 @@ impl Cluster for Simulated {
     }
 
     fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool {
+        // A simulated batch has no records whose keys could be read.
+        if settings.contains("policy=compact") {
+            return false;
+        }
         let resource = topic.map_or(ConfigResource::Broker, |topic| ConfigResource::Topic(self.world.topics[topic].0));
         let change = |(name, value): (&str, Option<&str>)| ConfigChange {
             resource: resource.clone(),

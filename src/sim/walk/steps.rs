@@ -37,6 +37,27 @@ const OF_CLUSTER: [(&str, &str); 5] = [
     ("katomic.retention.paused=true", "katomic.retention.paused=false"),
 ];
 
+/// Settings that change how records are stored, but delete none, because no two records have the same key. Each has
+/// its name for a topic and for the cluster.
+const OF_STORAGE: [[(&str, &str); 2]; 7] = [
+    [
+        ("cleanup.policy=compact min.cleanable.dirty.ratio=0", "cleanup.policy="),
+        ("log.cleanup.policy=compact log.cleaner.min.cleanable.ratio=0", "log.cleanup.policy="),
+    ],
+    [
+        ("cleanup.policy=compact,delete max.compaction.lag.ms=500", "cleanup.policy=delete"),
+        ("log.cleanup.policy=compact,delete log.cleaner.max.compaction.lag.ms=500", "log.cleanup.policy="),
+    ],
+    [("compression.type=zstd", "compression.type="), ("compression.type=lz4", "compression.type=")],
+    [
+        ("message.timestamp.type=LogAppendTime", "message.timestamp.type="),
+        ("log.message.timestamp.type=LogAppendTime", "log.message.timestamp.type="),
+    ],
+    [("min.insync.replicas=2", "min.insync.replicas="), ("min.insync.replicas=2", "min.insync.replicas=")],
+    [("segment.bytes=600", "segment.bytes=5000"), ("log.roll.ms=300", "log.roll.ms=")],
+    [("segment.index.bytes=64", "segment.index.bytes="), ("message.max.bytes=2000", "message.max.bytes=")],
+];
+
 /// One operation.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
@@ -136,6 +157,10 @@ impl Plan {
             }
             steps.insert(0, step);
         }
+        let topic = Some(pick(rng, &TOPICS)).filter(|_| rng.chance(500));
+        let ((on, off), at) = (pick(rng, &OF_STORAGE)[usize::from(topic.is_none())], rng.index(steps.len()));
+        steps.insert(at + rng.index(steps.len() - at) + 1, Step::Set(topic, off));
+        steps.insert(at, Step::Set(topic, on));
         let kept = steps.into_iter().enumerate().filter(|(at, _)| skipped >> at & 1 == 0);
         Self { nodes, settings, topics, steps: kept.map(|(_, step)| step).collect() }
     }

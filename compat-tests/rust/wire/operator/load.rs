@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::Request;
+use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::site::{ask, found, name};
@@ -72,8 +73,7 @@ impl State {
             .filter(|it| it.error_code == 0)?;
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
         for (topic, partition) in self.written.clone().into_keys() {
-            let request =
-                producing::request(&name(topic), vec![(partition, batch(writer, 0, &[&format!("{number:0200}")]))]);
+            let request = producing::request(&name(topic), vec![(partition, keyed(writer, number))]);
             let code = |response: &m::ProduceResponse| response.responses[0].partition_responses[0].error_code;
             self.ask(&request.with_transactional_id(Some(id.clone())), 12, code).filter(|it| code(it) == 0)?;
         }
@@ -82,4 +82,14 @@ impl State {
         let code = found("the outcome of a transaction", || self.ask(&end, 5, |it| it.error_code)).error_code;
         (code == 0 && end.committed).then(|| self.written.values_mut().for_each(|numbers| numbers.push(number)))
     }
+}
+
+/// Returns a batch of one record, with a key of its own.
+fn keyed(writer: Writer, number: u64) -> bytes::Bytes {
+    let mut records = RecordBatchDecoder::decode(&mut batch(writer, 0, &[&format!("{number:0192}")])).unwrap().records;
+    records[0].key = Some(number.to_be_bytes().to_vec().into());
+    let (mut out, options) =
+        (bytes::BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
+    RecordBatchEncoder::encode(&mut out, &records, &options).unwrap();
+    out.freeze()
 }

@@ -69,7 +69,8 @@ impl Cluster for Site {
         let seeds: Vec<&str> = seeds.iter().map(|seed| &*self.machines[*seed].rpc).collect();
         let mut words = format!(
             "serve --node-id {node} --seeds {} --set katomic.store.url={} --set remote.log.storage.system.enable={} \
-             --set katomic.checkpoint.interval.ms=1000 --set log.retention.check.interval.ms=400",
+             --set katomic.checkpoint.interval.ms=1000 --set log.retention.check.interval.ms=400 \
+             --set log.cleaner.backoff.ms=400",
             seeds.join(","),
             self.store.display(),
             settings.is_tiering
