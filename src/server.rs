@@ -13,6 +13,7 @@ mod forming;
 mod options;
 pub(crate) mod protections;
 mod readiness;
+mod resources;
 mod security;
 mod signals;
 
@@ -33,7 +34,7 @@ use crate::config::address::Address;
 use crate::config::listeners::Listener;
 use crate::config::logging::FATAL;
 use crate::config::reload::{Read, Reload};
-use crate::config::settings::Settings;
+use crate::config::settings::{Settings, bytes};
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
 use crate::log::options::{Forming, Transport};
@@ -118,7 +119,7 @@ pub(crate) fn run_from(
     config.warn_of_strangers();
     config.warn_of_traps();
     let as_given = config.clone();
-    fit_open_files(&mut config.settings, raise_open_files()?);
+    resources::fit_open_files(&mut config.settings, raise_open_files()?);
     let threads = config.network_threads(std::thread::available_parallelism().map_or(1, usize::from));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(threads).thread_name(KAFKA_THREAD).enable_all().build()?;
@@ -148,22 +149,6 @@ fn end_on_panic() {
             std::process::abort();
         }
     }));
-}
-
-/// Lowers the connection and segment limits to fit the limit on open files. Clients get half, and cached segments and
-/// segments that are still being read an eighth each. The rest is for the log, peers and short-lived files.
-fn fit_open_files(settings: &mut Settings, limit: u64) {
-    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    let (connections, segments) = (&mut settings.max_connections, &mut settings.segment_open_files_max);
-    if *connections > limit / 2 || *segments > limit / 8 {
-        (*connections, *segments) = ((*connections).min(limit / 2), (*segments).min(limit / 8));
-        tracing::warn!(
-            limit,
-            connections,
-            segments,
-            "the limit on open files is low (ulimit -n): reduced the limits on connections and open segments"
-        );
-    }
 }
 
 async fn serve(
@@ -204,6 +189,7 @@ async fn serve(
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments } = opened;
+    tokio::spawn(resources::fit_memory(segments.clone(), bytes(config.settings.segment_unwritten_bytes_max)));
     security.protections.check(&log).map_err(std::io::Error::other)?;
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));

@@ -387,6 +387,11 @@ impl Segments {
         self.shared.files.disk().total_bytes(self.dir())
     }
 
+    /// Changes how far the writer may lag before writes wait.
+    pub(crate) fn limit_unwritten(&self, bytes: usize) {
+        self.shared.queue.unwritten_max.store(bytes, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Returns the sizes and times of the partitions' segments, for retention. Unknown partitions are omitted.
     pub fn facts(&self, of: &[TopicPartition]) -> Vec<PartitionFacts> {
         let partitions: Vec<_> = {

@@ -6,7 +6,7 @@
 mod cluster;
 mod family;
 mod groups;
-mod process;
+pub(crate) mod process;
 mod retention;
 mod sessions;
 mod storage;

@@ -49,6 +49,11 @@ pub(super) fn record() -> String {
     page(&[counter("process_cpu_seconds_total", ""), counter("redpanda_cpu_busy_seconds_total", "shard=\"0\"")])
 }
 
+/// Returns the most memory that this process may have.
+pub(crate) fn memory_limit() -> Option<u64> {
+    memory::remaining(|path| std::fs::read_to_string(path).ok()).map(|memory| memory.limit)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

@@ -134,7 +134,7 @@ pub(in crate::segments) struct Queue {
     wake: Condvar,
     /// Bytes pushed and not yet in the files.
     unwritten: AtomicUsize,
-    unwritten_max: usize,
+    pub(in crate::segments) unwritten_max: AtomicUsize,
     /// Whether a write failed because the disk is full. The writer keeps the data and retries.
     no_space: AtomicBool,
     /// Bytes that may still be admitted before free space falls below the minimum. Each free-space check resets it.
@@ -163,7 +163,7 @@ impl Queue {
             waiting: Mutex::default(),
             wake: Condvar::new(),
             unwritten: AtomicUsize::new(0),
-            unwritten_max,
+            unwritten_max: unwritten_max.into(),
             no_space: AtomicBool::new(false),
             headroom: AtomicI64::new(i64::MAX),
             low_space: AtomicBool::new(false),
@@ -296,7 +296,7 @@ impl Queue {
 
     /// Returns whether too many bytes wait to be written.
     pub(in crate::segments) fn is_behind(&self) -> bool {
-        self.unwritten.load(Ordering::Relaxed) >= self.unwritten_max
+        self.unwritten.load(Ordering::Relaxed) >= self.unwritten_max.load(Ordering::Relaxed)
     }
 
     /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.

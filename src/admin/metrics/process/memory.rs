@@ -9,6 +9,8 @@ pub(super) struct Memory {
     pub(super) available: u64,
     /// Unused.
     pub(super) free: u64,
+    /// Including what is in use.
+    pub(super) limit: u64,
 }
 
 /// The names that one cgroup version has for its memory figures.
@@ -31,13 +33,17 @@ const V2: Version =
 pub(super) fn remaining(read: impl Fn(&Path) -> Option<String>) -> Option<Memory> {
     let meminfo = read(Path::new("/proc/meminfo"))?;
     let bytes = |key| Some(value_of(&meminfo, key)?.saturating_mul(1024));
-    let mut least = Memory { available: bytes("MemAvailable:")?, free: bytes("MemFree:")? };
+    let mut least = Memory { available: bytes("MemAvailable:")?, free: bytes("MemFree:")?, limit: bytes("MemTotal:")? };
     let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     for (version, mount_point, own) in mounts.lines().filter_map(|mount| own_cgroup(mount, &cgroups)) {
         let levels = own.ancestors().take_while(|level| level.starts_with(mount_point));
-        for Memory { available, free } in levels.filter_map(|level| below_limit(version, level, &read)) {
-            least = Memory { available: least.available.min(available), free: least.free.min(free) };
+        for Memory { available, free, limit } in levels.filter_map(|level| below_limit(version, level, &read)) {
+            least = Memory {
+                available: least.available.min(available),
+                free: least.free.min(free),
+                limit: least.limit.min(limit),
+            };
         }
     }
     Some(least)
@@ -69,7 +75,11 @@ fn below_limit(version: &Version, cgroup: &Path, read: impl Fn(&Path) -> Option<
     let (limit, usage) = (number(version.limit)?, number(version.usage)?);
     let stat = read(&cgroup.join("memory.stat")).unwrap_or_default();
     let cache = version.file_cache.iter().filter_map(|key| value_of(&stat, key)).sum();
-    Some(Memory { available: limit.saturating_sub(usage.saturating_sub(cache)), free: limit.saturating_sub(usage) })
+    Some(Memory {
+        available: limit.saturating_sub(usage.saturating_sub(cache)),
+        free: limit.saturating_sub(usage),
+        limit,
+    })
 }
 
 /// Returns the number after `key` in lines of the form `key number`.
@@ -88,18 +98,18 @@ mod tests {
     const V2_MOUNT: (&str, &str) =
         ("/proc/self/mountinfo", "30 1 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n");
 
-    fn available_and_free(files: &[(&str, &str)]) -> Option<(u64, u64)> {
+    fn figures(files: &[(&str, &str)]) -> Option<(u64, u64, u64)> {
         let read = |path: &Path| files.iter().find(|file| Path::new(file.0) == path).map(|file| file.1.to_owned());
-        remaining(read).map(|memory| (memory.available, memory.free))
+        remaining(read).map(|memory| (memory.available, memory.free, memory.limit))
     }
 
     #[test]
     fn without_a_limit_the_figures_are_the_hosts() {
-        assert_eq!(available_and_free(&[]), None);
-        assert_eq!(available_and_free(&[HOST]), Some((4_096_000, 1_024_000)));
+        assert_eq!(figures(&[]), None);
+        assert_eq!(figures(&[HOST]), Some((4_096_000, 1_024_000, 9_216_000)));
         let own = ("/proc/self/cgroup", "0::/\n");
         let unlimited = [HOST, V2_MOUNT, own, ("/cg/memory.max", "max\n"), ("/cg/memory.current", "5\n")];
-        assert_eq!(available_and_free(&unlimited), Some((4_096_000, 1_024_000)));
+        assert_eq!(figures(&unlimited), Some((4_096_000, 1_024_000, 9_216_000)));
     }
 
     #[test]
@@ -114,7 +124,7 @@ mod tests {
             ("/cg/pod/memory.current", "900\n"),
             ("/cg/pod/memory.stat", "anon 500\nfile 400\nshmem 70\ninactive_file 300\nactive_file 30\n"),
         ];
-        assert_eq!(available_and_free(&files), Some((430, 100)));
+        assert_eq!(figures(&files), Some((430, 100, 1000)));
     }
 
     #[test]
@@ -129,6 +139,6 @@ mod tests {
             ("/cg/memory/memory.usage_in_bytes", "1010\n"),
             ("/cg/memory/memory.stat", "inactive_file 1\ntotal_inactive_file 200\ntotal_active_file 10\n"),
         ];
-        assert_eq!(available_and_free(&files), Some((200, 0)));
+        assert_eq!(figures(&files), Some((200, 0, 1000)));
     }
 }
