@@ -21,6 +21,9 @@ const LEADER_POLL: Duration = Duration::from_millis(20);
 /// How long a starting node waits to reach the leader's last index before it requests that index again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
+/// How long a follower that has waited for a leader waits on for that leader's first commit.
+const FIRST_COMMIT_WITHIN: Duration = Duration::from_millis(300);
+
 impl Membership {
     /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
     /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
@@ -60,12 +63,21 @@ impl Log {
 
     /// Waits at most `within` until [`Log::is_led`] is true.
     pub async fn led(&self, within: Duration) {
+        if self.is_led() {
+            return;
+        }
         let deadline = Instant::now() + within;
         let mut metrics = self.node.raft.server_metrics();
         while !self.is_led() && Instant::now() < deadline {
             if let Ok(Err(_)) = tokio::time::timeout(LEADER_POLL, metrics.changed()).await {
                 return;
             }
+        }
+        // A leader serves only after its first commit. A producer that is sent there earlier backs off, and then has
+        // its connection closed as one from before the term. That costs librdkafka a second.
+        let (term, deadline) = (self.status().term, deadline.min(Instant::now() + FIRST_COMMIT_WITHIN));
+        while self.read(|machine| machine.applied().is_none_or(|(_, of)| of < term)) && Instant::now() < deadline {
+            tokio::time::sleep(LEADER_POLL / 10).await;
         }
     }
 
