@@ -88,6 +88,7 @@ sample() {
   done
 }
 
+if curl -s -o /dev/null "http://$(admin 1)/"; then echo "join: FAIL $(admin 1) is in use; set JOIN_PORT"; exit 1; fi
 say "starting three nodes"
 for node in 1 2 3; do start $node; done
 for _ in $(seq 300); do
@@ -118,7 +119,9 @@ writer=$!
 sleep 10
 began=$(date +%s%N)
 touch "$dir/adding"
-cluster add "$(rpc 4)" --node-id 4 >&2
+# The writes go on, so a node that never catches up would let them fill the disk.
+timeout $((120 + gib * 90)) "$bin" cluster --admin-addr "$(admin 1)" add "$(rpc 4)" --node-id 4 >&2 ||
+  { echo "join: FAIL the new node did not become a voter in time"; exit 1; }
 took_ms=$((($(date +%s%N) - began) / 1000000))
 touch "$dir/joined"
 say "it votes; the writes end"
