@@ -6,16 +6,17 @@
 //! configuration.
 //!
 //! Requests flow from `net` to `api`, and on to `log` (writes) or `read` (fetches). `log` wakes `read` once for each
-//! run of applied entries, and `admin` reads from both. Kafka connections and the admin server share one tokio runtime.
-//! Raft has its own.
+//! run of applied entries, and `admin` reads from both. Kafka connections, the admin server and Raft each have a tokio
+//! runtime, so that no admin request delays a client.
 
 mod forming;
 mod options;
 pub(crate) mod protections;
 mod readiness;
 mod resources;
-mod security;
+pub(crate) mod security;
 mod signals;
+pub(crate) mod upkeep;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::net::TcpListener;
+use tokio::runtime::Builder;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -59,8 +61,9 @@ const STOP_WITHIN: Duration = Duration::from_millis(4_500);
 /// How long the first clients wait for the first user, so that their logins do not fail.
 const FIRST_USER_WITHIN: Duration = Duration::from_secs(2);
 
-/// The name of the threads that serve connections.
+/// The names of the threads that serve connections.
 const KAFKA_THREAD: &str = "kafka";
+const ADMIN_THREAD: &str = "admin";
 
 /// Why a node could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -121,14 +124,16 @@ pub(crate) fn run_from(
     let as_given = config.clone();
     resources::fit_open_files(&mut config.settings, raise_open_files()?);
     let threads = config.network_threads(std::thread::available_parallelism().map_or(1, usize::from));
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    let runtime = runtime.worker_threads(threads).thread_name(KAFKA_THREAD).enable_all().build()?;
+    let runtime =
+        |name, threads| Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build();
+    let (admin, runtime) = (runtime(ADMIN_THREAD, 1)?, runtime(KAFKA_THREAD, threads)?);
     let data_dir = open_data_dir(&config)?;
     let path = data_dir.path.clone();
     // Hold the lock until the process exits: a thread that still opens or closes files may outlive this function.
     std::mem::forget(data_dir);
     when_locked(&path).map_err(|source| ServerError::DataDir { path: path.clone(), source })?;
-    let result = runtime.block_on(serve(config, path, (as_given, read, sources)));
+    let result = runtime.block_on(serve(config, path, (as_given, read, sources), admin.handle()));
+    admin.shutdown_background();
     runtime.shutdown_background();
     result
 }
@@ -142,7 +147,7 @@ fn end_on_panic() {
         let (thread, place) = (thread.name().unwrap_or("unnamed"), panic.location().map(tracing::field::display));
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
-        let ends = thread != KAFKA_THREAD;
+        let ends = ![KAFKA_THREAD, ADMIN_THREAD].contains(&thread);
         let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
@@ -155,6 +160,7 @@ async fn serve(
     config: Config,
     data_dir: PathBuf,
     given: (Config, Read, protections::Sources),
+    admin_runtime: &tokio::runtime::Handle,
 ) -> Result<(), ServerError> {
     let exporter = Exporter::install(data_dir.clone(), &config)?;
     describe_metrics();
@@ -162,18 +168,18 @@ async fn serve(
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let rooms = Arc::new(OnceLock::new());
-    let admin = tokio::spawn(crate::admin::serve_secured(
-        listen("admin", &config.admin_addr).await?,
-        AdminState {
-            rooms: rooms.clone(),
-            metrics: exporter,
-            reload: reload.clone(),
-            connections: crate::net::connections,
-            topics_page: crate::api::metrics::topics_page,
-        },
-        security.admin.clone(),
-        stopped(stopping.clone()),
-    ));
+    let state = AdminState {
+        rooms: rooms.clone(),
+        metrics: exporter,
+        reload: reload.clone(),
+        connections: crate::net::connections,
+        topics_page: crate::api::metrics::topics_page,
+    };
+    let (socket, of_admin) = (listen("admin", &config.admin_addr).await?.into_std()?, security.admin.clone());
+    let admin_stopped = stopped(stopping.clone());
+    let admin = admin_runtime.spawn(async move {
+        crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, admin_stopped).await
+    });
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
     let sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
@@ -226,8 +232,12 @@ fn secure(
     (config, read, sources): (Config, Read, protections::Sources),
     data_dir: &Path,
 ) -> Result<(Arc<security::Opened>, Arc<Reload>), ServerError> {
-    let security = Arc::new(security::Opened::open(&config, &sources).map_err(std::io::Error::other)?);
-    security.restrict(data_dir);
+    let security = security::Opened::open(&config, &sources).map_err(|all| std::io::Error::other(all.join(" | ")))?;
+    let security = Arc::new(security);
+    if security.is_on() {
+        security::restrict(data_dir);
+    }
+    upkeep::recall_subjects(&security.peers, data_dir)?;
     tokio::spawn(security.clone().keep_refreshing());
     let refreshed = security.clone();
     let read = move || {
@@ -261,11 +271,12 @@ async fn serve_clients(
     if config.is_redpanda_start {
         tokio::spawn(readiness::announce(api.log.clone()));
     }
-    let served = config
-        .listeners
-        .iter()
-        .zip(&security.listeners)
-        .map(|(listener, (tls, sasl))| (api.on_listener(&listener.name).with_login(sasl.clone()), tls.clone()));
+    tokio::spawn(upkeep::follow_logins(security.clone(), config.clone(), api.log.clone(), config.data_dir.clone()));
+    tokio::spawn(upkeep::record_subjects(security.peers.clone(), api.log.clone(), config.data_dir.clone()));
+    let served = config.listeners.iter().zip(&security.settings.listeners).zip(&security.listeners);
+    let served = served.map(|((listener, own), (tls, sasl))| {
+        (api.on_listener(&listener.name).with_login(sasl.clone(), own.sasl.is_some()), tls.clone())
+    });
     let sources = Sources {
         listeners: sockets.into_iter().zip(served).collect(),
         relayed: Some((api.log.relayed_connections(), api.for_peers())),

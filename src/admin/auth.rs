@@ -1,9 +1,7 @@
-//! Closes the admin port to strangers: HTTPS, and HTTP Basic authentication of a superuser.
+//! Decides who may use the admin port. A client proves its principal by a certificate or by HTTP Basic.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -11,46 +9,60 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-use tokio_rustls::server::TlsStream;
 use zeroize::Zeroizing;
 
 use super::AdminState;
 use super::cluster::refused;
+use super::listener::Peer;
+use crate::config::security::{Mechanism, Secret};
+use crate::log::Log;
 use crate::sasl::{self, scram};
-use crate::state::security::Security;
+use crate::state::security::rules::Rules;
 use crate::tls::Tls;
 use crate::types::acl::USER_PREFIX;
 
 /// The paths that probes and Prometheus use without a login.
 const ALWAYS_OPEN: [&str; 4] = ["/metrics", "/public_metrics", "/v1/status/ready", "/v1/status/live"];
+/// The paths that an operator needs while there is no leader. Only for them does a node go by outdated users.
+const FOR_OUTAGES: [&str; 2] = ["/v1/cluster/status", "/v1/cluster/health_overview"];
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// The most TLS handshakes in progress. Further clients wait in the listen backlog.
-const HANDSHAKES_MAX: usize = 256;
+/// How long a request waits for this node to catch up.
+const CURRENT_WITHIN: Duration = Duration::from_secs(2);
+const CURRENT_POLL: Duration = Duration::from_millis(20);
 
 /// The security settings of the admin port. The default is an open port.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdminSecurity {
     pub tls: Option<Arc<Tls>>,
-    /// `katomic.admin.require.auth`.
-    pub requires_auth: bool,
-    pub super_users: Arc<BTreeSet<String>>,
+    /// This node's own rules.
+    pub own: Rules,
+    /// The mechanisms of its SASL listeners.
+    pub mechanisms: Vec<Mechanism>,
+    /// Whether its settings name any of those.
+    pub are_mechanisms_fixed: bool,
+    /// The users of its JAAS configurations.
+    pub plain_users: Vec<(String, Secret)>,
+    /// Every Kafka client has a certificate that this port takes.
+    pub takes_clients: bool,
+    /// `katomic.admin.users.open`.
+    pub are_users_open: bool,
     /// The cluster is about to get its first user.
     pub expects_first_user: bool,
 }
 
-impl AdminSecurity {
-    /// Returns whether the user routes need a login. They do as soon as a superuser could provide one.
-    fn protects_users(&self, security: &Security) -> bool {
-        let mut names = self.super_users.iter().filter_map(|principal| principal.strip_prefix(USER_PREFIX));
-        names.any(|name| security.users.contains_key(name))
-    }
+type Password = (String, Zeroizing<Vec<u8>>);
+
+/// The client of one request. Handlers find it among the request's extensions.
+#[derive(Clone)]
+pub(super) struct Visitor {
+    pub settings: Arc<AdminSecurity>,
+    log: Option<Log>,
+    peer: Peer,
+    password: Option<Password>,
 }
 
 /// Returns the user name and the password of an `Authorization` header.
-fn basic(headers: &HeaderMap) -> Option<(String, Zeroizing<Vec<u8>>)> {
+fn basic(headers: &HeaderMap) -> Option<Password> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let decoded = Zeroizing::new(BASE64.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?);
     let colon = decoded.iter().position(|byte| *byte == b':')?;
@@ -62,81 +74,108 @@ fn unauthorized(why: &str) -> Response {
     (challenge, refused(StatusCode::UNAUTHORIZED, why)).into_response()
 }
 
-/// Lets a request through if its path needs no login, or it carries the password of a superuser.
-pub(super) async fn require_login(
-    State((state, settings)): State<(AdminState, AdminSecurity)>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let path = request.uri().path();
-    if ALWAYS_OPEN.contains(&path) || !settings.requires_auth && !path.starts_with("/v1/security/") {
-        return next.run(request).await;
+fn outdated() -> Response {
+    let why =
+        "this node is starting, lags or has no leader, so it does not know who may do this; try again, or another node";
+    refused(StatusCode::SERVICE_UNAVAILABLE, why).into_response()
+}
+
+impl Visitor {
+    /// Returns the rules in effect.
+    pub fn rules(&self) -> Rules {
+        let own = &self.settings.own;
+        self.log.as_ref().map_or_else(|| own.clone(), |log| log.read(|machine| own.under(machine.configs())))
     }
-    let starting = || refused(StatusCode::SERVICE_UNAVAILABLE, "this node does not know its users yet").into_response();
-    let Some(log) = state.rooms.get().map(|modules| &modules.log) else { return starting() };
-    // Read the status first: the users are then at least as new as it says.
-    let (caught_up, security) = (log.status().caught_up, log.read(|machine| machine.security().clone()));
-    let is_current = caught_up && (security.has_had_users || !settings.expects_first_user);
-    if !settings.requires_auth && !settings.protects_users(&security) {
-        return if is_current { next.run(request).await } else { starting() };
+
+    fn is_current(&self, needs_users: bool) -> bool {
+        let has_users = |log: &Log| log.read(|machine| machine.security().has_had_users);
+        let may_lack_users = !needs_users || !self.settings.expects_first_user;
+        self.log.as_ref().is_some_and(|log| log.is_current() && (may_lack_users || has_users(log)))
     }
-    let Some((user, password)) = basic(request.headers()) else {
-        return unauthorized("this needs the name and the password of a superuser");
-    };
-    let stored = security.users.get(&user).cloned();
-    let verify = move || scram::is_password(stored.as_ref().map(|user| &user.credentials), &password);
-    if sasl::offload(verify).await != Some(true) {
-        if !is_current {
-            return starting();
+
+    async fn becomes_current(&self, needs_users: bool) -> bool {
+        let began = Instant::now();
+        while self.log.is_some() && !self.is_current(needs_users) && began.elapsed() < CURRENT_WITHIN {
+            tokio::time::sleep(CURRENT_POLL).await;
         }
-        sasl::report_failure("HTTP Basic", &user, &peer.ip().to_string(), scram::WRONG_PASSWORD);
-        tokio::time::sleep(FAILURE_DELAY).await;
-        return unauthorized(scram::WRONG_PASSWORD);
+        self.is_current(needs_users)
     }
-    if !settings.super_users.contains(&format!("{USER_PREFIX}{user}")) {
-        return refused(StatusCode::FORBIDDEN, "the user is not in super.users").into_response();
+
+    /// Returns whether a superuser of these rules has a password.
+    pub fn has_superuser_password(&self, rules: &Rules) -> bool {
+        rules.super_users.iter().filter_map(|principal| principal.strip_prefix(USER_PREFIX)).any(|name| {
+            self.settings.plain_users.iter().any(|(listed, _)| listed == name)
+                || self.log.iter().any(|log| log.read(|machine| machine.security().users.contains_key(name)))
+        })
     }
-    next.run(request).await
-}
 
-/// Accepts TLS connections. Handshakes run concurrently, so that a slow client delays no other.
-pub(super) struct TlsListener {
-    listener: TcpListener,
-    tls: Arc<Tls>,
-    handshakes: JoinSet<Option<(TlsStream<TcpStream>, SocketAddr)>>,
-}
-
-impl TlsListener {
-    pub fn new(listener: TcpListener, tls: Arc<Tls>) -> Self {
-        Self { listener, tls, handshakes: JoinSet::new() }
+    pub fn has_superuser_certificate(&self, rules: &Rules) -> bool {
+        self.peer.principal.as_ref().is_some_and(|principal| rules.is_superuser(principal))
     }
-}
 
-impl axum::serve::Listener for TlsListener {
-    type Io = TlsStream<TcpStream>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        loop {
-            tokio::select! {
-                Some(ended) = self.handshakes.join_next() => if let Ok(Some(accepted)) = ended {
-                    return accepted;
-                },
-                (socket, peer) = axum::serve::Listener::accept(&mut self.listener),
-                    if self.handshakes.len() < HANDSHAKES_MAX =>
-                {
-                    let tls = self.tls.clone();
-                    self.handshakes.spawn(async move {
-                        let accepted = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await.ok()?;
-                        accepted.inspect_err(|error| tls.report(&peer, error)).ok().map(|(stream, _)| (stream, peer))
-                    });
-                }
+    /// Returns the refusal unless the client proves to be a superuser.
+    pub async fn unless_superuser(&self) -> Option<Response> {
+        let (is_current, rules) = (self.is_current(true), self.rules());
+        let forbidden = |why| Some(refused(StatusCode::FORBIDDEN, why).into_response());
+        let (user, password) = match self.password.clone() {
+            _ if self.has_superuser_certificate(&rules) => return None,
+            Some(given) => given,
+            None if self.settings.takes_clients && !rules.needs_admin_login => {
+                return forbidden("the certificate's principal is not in super.users");
+            }
+            None => return Some(unauthorized("this needs the name and the password of a superuser")),
+        };
+        let mut listed = self.settings.plain_users.iter();
+        let is_listed = listed.any(|(name, listed)| *name == user && sasl::is_listed_password(listed, &password));
+        let stored = self.log.as_ref().and_then(|log| log.read(|it| it.security().users.get(&user).cloned()));
+        let verify = move || scram::is_password(stored.as_ref().map(|user| &user.credentials), &password);
+        match is_listed || sasl::offload(verify).await == Some(true) {
+            true if rules.super_users.contains(&format!("{USER_PREFIX}{user}")) => None,
+            _ if !is_current => Some(outdated()),
+            true => forbidden("the user is not in super.users"),
+            false => {
+                sasl::report_failure("HTTP Basic", &user, &self.peer.address.ip().to_string(), scram::WRONG_PASSWORD);
+                tokio::time::sleep(FAILURE_DELAY).await;
+                Some(unauthorized(scram::WRONG_PASSWORD))
             }
         }
     }
 
-    fn local_addr(&self) -> std::io::Result<Self::Addr> {
-        self.listener.local_addr()
+    fn is_port_closed(&self) -> bool {
+        let rules = self.rules();
+        rules.needs_admin_login || (self.settings.takes_clients && rules.enforces_acls())
     }
+
+    async fn refusal(&self, path: &str, is_read: bool) -> Option<Response> {
+        if ALWAYS_OPEN.contains(&path) || self.has_superuser_certificate(&self.settings.own) {
+            return None;
+        }
+        let is_for_users = path.starts_with("/v1/security/");
+        let needs_users = is_for_users || (self.is_port_closed() && !FOR_OUTAGES.contains(&path));
+        // A login may have been turned on, and the leader believes what a node passes on.
+        let reaches_leader = !is_read && !path.starts_with("/v1/config/") && self.log.is_some();
+        if (needs_users || reaches_leader) && !self.becomes_current(needs_users).await {
+            return Some(outdated());
+        }
+        // The user routes need a login as soon as a superuser could provide one.
+        let guards_users = is_for_users && !self.settings.are_users_open && self.has_superuser_password(&self.rules());
+        if self.is_port_closed() || guards_users { self.unless_superuser().await } else { None }
+    }
+}
+
+/// Lets a request through if its path needs no login, or its client is a superuser.
+pub(super) async fn require_login(
+    State((state, settings)): State<(AdminState, Arc<AdminSecurity>)>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let log = state.rooms.get().map(|modules| modules.log.clone());
+    let visitor = Visitor { settings, log, peer, password: basic(request.headers()) };
+    let (path, is_read) = (request.uri().path().to_owned(), request.method().is_safe());
+    if let Some(refusal) = visitor.refusal(&path, is_read).await {
+        return refusal;
+    }
+    request.extensions_mut().insert(visitor);
+    next.run(request).await
 }

@@ -90,6 +90,18 @@ pub async fn remove(State(state): State<AdminState>, Path(id): Path<u64>) -> Rep
     change(&state, Change::Remove(id)).await
 }
 
+/// `GET /v1/brokers/{id}/decommission`. A removal moves no data, so it is complete when the node is no member.
+pub(super) async fn removal(State(state): State<AdminState>, Path(id): Path<u64>) -> Result<Json<Value>, Reply> {
+    let log = log(&state)?;
+    if log.overview().await.members.iter().any(|member| member.node_id == id) {
+        return Err(refused(
+            StatusCode::BAD_REQUEST,
+            &format!("node {id} is a member, and is not being decommissioned"),
+        ));
+    }
+    Ok(Json(json!({ "finished": true, "replicas_left": 0, "partitions": [] })))
+}
+
 /// `PUT /v1/brokers/{id}/maintenance`
 pub async fn begin_maintenance(State(state): State<AdminState>, Path(id): Path<u64>) -> Reply {
     change(&state, Change::Maintain { id, begins: true }).await
@@ -143,6 +155,10 @@ fn code_of(error: &MembershipError) -> StatusCode {
         MembershipError::NotAVoter(_) | MembershipError::NotAMember(_) => StatusCode::NOT_FOUND,
         MembershipError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
     }
+}
+
+pub(super) fn log(state: &AdminState) -> Result<&crate::log::Log, Reply> {
+    state.rooms.get().map(|modules| &modules.log).ok_or_else(starting)
 }
 
 pub(super) fn starting() -> Reply {

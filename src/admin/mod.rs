@@ -13,7 +13,8 @@
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
 //! | `/v1/maintenance` | whether this node is in maintenance, as in Redpanda |
-//! | `/v1/cluster_config`, `/v1/cluster_config/status` | cluster-wide settings, as in Redpanda |
+//! | `/v1/cluster_config`, `/v1/cluster_config/{status,schema}` | cluster-wide settings, as in Redpanda |
+//! | `/v1/cluster/partitions`, `/v1/partitions/{ns}/{topic}` | partitions, as in Redpanda |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
@@ -22,14 +23,16 @@ mod auth;
 pub mod cluster;
 pub mod groups;
 pub mod health;
+mod limits;
+mod listener;
 pub mod loggers;
 pub mod metrics;
 pub mod page;
+mod partitions;
 pub mod reload;
 mod users;
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -111,22 +114,30 @@ pub(crate) async fn serve_secured(
         .route("/v1/cluster/nodes", post(cluster::add))
         .route("/v1/cluster/nodes/{id}", delete(cluster::remove))
         .route("/v1/cluster/transfer_leadership", post(cluster::transfer))
-        .route("/v1/brokers/{id}/decommission", post(cluster::remove).put(cluster::remove))
+        .route("/v1/brokers/{id}/decommission", get(cluster::removal).post(cluster::remove).put(cluster::remove))
         .route("/v1/brokers/{id}/maintenance", put(cluster::begin_maintenance).delete(cluster::end_maintenance))
         .route("/v1/security/users", get(users::list).post(users::create))
         .route("/v1/security/users/{name}", put(users::update).delete(users::delete))
-        .route("/v1/node_config", get(users::node_config))
-        .route("/v1/partitions/redpanda/controller/0", get(users::controller))
+        .route("/v1/node_config", get(partitions::node_config))
+        .route("/v1/cluster/partitions", get(partitions::all))
+        .route("/v1/cluster/partitions/{ns}/{topic}", get(partitions::of_topic))
+        .route("/v1/partitions/{ns}/{topic}", get(partitions::of_topic))
+        .route("/v1/partitions/{ns}/{topic}/{id}", get(partitions::one))
         .merge(page::routes())
         .merge(reload::routes())
-        .layer(axum::middleware::from_fn_with_state((state.clone(), security.clone()), auth::require_login))
+        .fallback(limits::no_such_route)
+        .layer(axum::extract::DefaultBodyLimit::max(limits::BODY_BYTES_MAX))
+        .layer(axum::middleware::from_fn_with_state((state.clone(), Arc::new(security.clone())), auth::require_login))
         .layer(axum::middleware::from_fn(programs_only))
+        .layer(axum::middleware::from_fn(limits::refuse_large))
         .with_state(state)
-        .into_make_service_with_connect_info::<SocketAddr>();
+        .into_make_service_with_connect_info::<listener::Peer>();
     match security.tls {
         // axum provides the client's address for any listener that is wrapped by `tap_io`.
         Some(tls) => {
-            axum::serve(auth::TlsListener::new(listener, tls).tap_io(|_| {}), router).with_graceful_shutdown(stop).await
+            axum::serve(listener::TlsListener::new(listener, tls).tap_io(|_| {}), router)
+                .with_graceful_shutdown(stop)
+                .await
         }
         None => axum::serve(listener, router).with_graceful_shutdown(stop).await,
     }

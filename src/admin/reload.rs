@@ -4,6 +4,8 @@
 //! invalid and nothing changed. On 503, the node is still starting.
 
 mod cluster;
+mod schema;
+mod security;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -21,6 +23,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/v1/config/reload", post(reload))
         .route("/v1/cluster_config", get(cluster::get).put(cluster::put))
         .route("/v1/cluster_config/status", get(cluster::status))
+        .route("/v1/cluster_config/schema", get(schema::get))
 }
 
 /// `POST /v1/config/reload`

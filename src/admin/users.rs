@@ -1,4 +1,4 @@
-//! The user routes of Redpanda's admin API, which `rpk security user` calls, and the two by which it finds the leader.
+//! The user routes of Redpanda's admin API, which `rpk security user` calls.
 
 use axum::Json;
 use axum::body::Bytes;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::AdminState;
-use super::cluster::refused;
+use super::cluster::{log, refused};
 use crate::log::Log;
 use crate::sasl::{self, scram};
 use crate::state::security::{ITEMS_MAX, NAME_BYTES_MAX, SecurityChange};
@@ -25,11 +25,6 @@ struct Password {
     password: String,
     #[serde(default)]
     algorithm: String,
-}
-
-fn log(state: &AdminState) -> Result<&Log, (StatusCode, Json<Value>)> {
-    let starting = || refused(StatusCode::SERVICE_UNAVAILABLE, "this node is still starting");
-    state.rooms.get().map(|modules| &modules.log).ok_or_else(starting)
 }
 
 /// Parses a body. The parser's error is not passed on, because it can quote the password.
@@ -96,19 +91,4 @@ pub(super) async fn delete(State(state): State<AdminState>, Path(name): Path<Str
     tracing::info!(user = name, "the admin API deletes a user");
     let credentials = ScramHash::ALL.iter().map(|hash| (*hash, None)).collect();
     change(log(&state)?, SecurityChange::Users(vec![(name, credentials)])).await
-}
-
-/// `GET /v1/node_config`
-pub(super) async fn node_config(State(state): State<AdminState>) -> Reply {
-    Ok(Json(json!({ "node_id": log(&state)?.status().node_id })))
-}
-
-/// `GET /v1/partitions/redpanda/controller/0`: the Raft log, as Redpanda shows its controller's.
-pub(super) async fn controller(State(state): State<AdminState>) -> Reply {
-    let status = log(&state)?.status();
-    let replicas: Vec<Value> = status.members.iter().map(|of| json!({ "node_id": of.node_id, "core": 0 })).collect();
-    Ok(Json(json!({
-        "ns": "redpanda", "topic": "controller", "partition_id": 0, "status": "done", "raft_group_id": 0,
-        "leader_id": status.leader.map_or(-1, u64::cast_signed), "replicas": replicas,
-    })))
 }

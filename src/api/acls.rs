@@ -25,7 +25,7 @@ const MESSAGE: StrBytes = StrBytes::from_static_str("No Authorizer is configured
 /// If the request cannot be decoded.
 pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeAclsRequest = call.decode("DescribeAcls")?;
-    if call.api.guard.policy.is_some() {
+    if call.api.rules().policy.is_some() {
         return Ok(acls::describe(&call, request));
     }
     let response = DescribeAclsResponse::default()
@@ -40,7 +40,7 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: CreateAclsRequest = call.decode("CreateAcls")?;
-    if call.api.guard.policy.is_some() {
+    if call.api.rules().policy.is_some() {
         return Ok(acls::create(&call, &request));
     }
     let refused = |_| {
@@ -58,7 +58,7 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteAclsRequest = call.decode("DeleteAcls")?;
-    if call.api.guard.policy.is_some() {
+    if call.api.rules().policy.is_some() {
         return Ok(acls::delete(&call, &request));
     }
     let refused = |_| {

@@ -93,6 +93,8 @@ pub struct Api {
     guard: Arc<Guard>,
     /// This connection's login, on a SASL listener.
     login: Option<Login>,
+    /// Takes the logins of a listener without SASL, while they are turned on for the cluster.
+    standby: Option<Arc<Authenticator>>,
     throttle: Throttle,
     /// The connection comes from the peer port. The other node has authenticated and throttled its client.
     is_from_peer: bool,
@@ -280,6 +282,7 @@ impl Api {
             validates_compressed: true,
             guard: Arc::default(),
             login: None,
+            standby: None,
             throttle: Throttle::default(),
             is_from_peer: false,
         }
@@ -299,9 +302,13 @@ impl Api {
         Self { guard: Arc::new(guard), ..self }
     }
 
-    /// Requires clients to log in, if there is an authenticator.
-    pub(crate) fn with_login(self, authenticator: Option<Arc<Authenticator>>) -> Self {
-        Self { login: authenticator.map(Login::new), ..self }
+    /// Requires clients to log in, if there is an authenticator: always, or while the cluster asks for that.
+    pub(crate) fn with_login(self, authenticator: Option<Arc<Authenticator>>, is_always: bool) -> Self {
+        if is_always {
+            Self { login: authenticator.map(Login::new), ..self }
+        } else {
+            Self { standby: authenticator, ..self }
+        }
     }
 
     /// Returns a copy for the clients that other nodes relay over the peer port.
@@ -332,7 +339,9 @@ impl Api {
     /// Returns a copy with fresh state for a new connection.
     pub fn for_connection(&self) -> Self {
         let lockstep = self.lockstep.for_connection();
-        let (link, login) = (Link::default(), self.login.as_ref().map(|login| Login::new(login.authenticator.clone())));
+        let standby = self.standby.as_ref().filter(|_| self.rules().needs_login);
+        let authenticator = self.login.as_ref().map(|login| &login.authenticator).or(standby);
+        let (link, login) = (Link::default(), authenticator.cloned().map(Login::new));
         if self.is_from_peer {
             link.set_relayed();
         }
@@ -345,6 +354,9 @@ impl Api {
     /// # Errors
     /// If the request cannot be decoded, or needs a login. The connection must then be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        if self.lacks_login(&self.rules()) {
+            return Err(Fault::Login(security::login::TURNED_ON));
+        }
         let security = self.security();
         if let Some(login) = &self.login
             && let Some(principal) = login.admit(APIS[frame.row].key, &security).map_err(Fault::Login)?

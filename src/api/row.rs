@@ -47,6 +47,10 @@ pub struct ApiRow {
 impl ApiRow {
     /// Serves a request, as far as its client is allowed to.
     pub(super) fn serve(&self, call: Call<'_>) -> Result<Reply, Malformed> {
+        // The ACLs may have changed. The client connects again, to this node or another.
+        if self.key != ApiKey::ApiVersions && !call.api.log.is_current() && !call.api.has_fixed_rights(call.caller) {
+            return Ok(super::context::answered(None));
+        }
         match call.access(self.key) {
             None => (self.handler)(call),
             Some(access) => (self.rule)(call, self.handler, access),

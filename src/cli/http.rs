@@ -11,6 +11,7 @@ use ureq::http::Request;
 use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
 
 use crate::config::address::Address;
+use crate::tls::client::ClientFiles;
 
 /// The default admin port.
 const PORT: u16 = 9644;
@@ -71,7 +72,8 @@ fn text_within(
         .timeout_connect(Some(CONNECT_WITHIN))
         .timeout_global(Some(within));
     let login = super::login::get();
-    let tls = login.tls().map(|files| files.for_http()).transpose().map_err(io::Error::other)?;
+    let by_scheme = address.trim().starts_with("https://").then_some(ClientFiles { truststore: None, identity: None });
+    let tls = login.tls().or(by_scheme).map(|files| files.for_http()).transpose().map_err(io::Error::other)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     let agent: Agent = config.tls_config(tls.unwrap_or_default()).build().into();
     let failed = |error| match error {
@@ -79,25 +81,41 @@ fn text_within(
         ureq::Error::Timeout(_) => {
             io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", within.as_secs()))
         }
-        ureq::Error::Protocol(error) => bad(&format!("is not HTTP: {error}")),
+        ureq::Error::Protocol(error) => {
+            bad(&format!("is not HTTP: {error}; if the admin port has TLS, give --tls or --tls-ca"))
+        }
         ureq::Error::Io(error)
             if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
         {
-            io::Error::new(error.kind(), format!("{error}; is this the admin port, which is {PORT} by default?"))
+            io::Error::new(
+                error.kind(),
+                format!("{error}; is this the admin port, which is {PORT} by default? If it has TLS, give --tls"),
+            )
         }
         error => error.into_io(),
     };
-    let mut request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}"));
-    if let Some((user, password)) = login.user.as_ref().zip(login.password.as_ref()) {
-        request = request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(format!("{user}:{password}"))));
-    }
-    let response = match body {
-        Some(body) => {
-            request.header(CONTENT_TYPE, "application/json").body(body.to_string()).map(|request| agent.run(request))
-        }
-        None => request.body(()).map(|request| agent.run(request)),
+    let send = |login: Option<&String>| {
+        let request = Request::builder().method(method).uri(format!("{scheme}://{at}{path}"));
+        let request = login.into_iter().fold(request, |request, login| request.header(AUTHORIZATION, login));
+        let response = match body {
+            Some(body) => {
+                request.header(CONTENT_TYPE, "application/json").body(body.to_string()).map(|it| agent.run(it))
+            }
+            None => request.body(()).map(|request| agent.run(request)),
+        };
+        response.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?.map_err(failed)
     };
-    let mut response = response.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?.map_err(failed)?;
+    let basic = |(user, password)| format!("Basic {}", BASE64.encode(format!("{user}:{password}")));
+    let basic = login.user.as_ref().zip(login.password.as_ref()).map(basic);
+    // The same variables hold the password for the Kafka port, which may have TLS where this one has none.
+    let mut response = send(basic.as_ref().filter(|_| scheme == "https"))?;
+    if scheme == "http" && basic.is_some() && response.status() == 401 {
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        if !at.is_loopback() && !at.is_unspecified() {
+            WARNED.call_once(|| super::output::warn(&format!("{at} has no TLS, so the password is sent unencrypted")));
+        }
+        response = send(basic.as_ref())?;
+    }
     let bytes = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec().map_err(failed)?;
     Ok((response.status().as_u16(), String::from_utf8(bytes).map_err(|_| bad("is not text"))?))
 }

@@ -22,6 +22,7 @@ pub mod serve;
 pub mod top;
 pub mod topic;
 pub mod txn;
+mod yaml;
 
 use std::path::PathBuf;
 
@@ -83,6 +84,9 @@ enum CommandLine {
     Recover(recover::RecoverCommand),
     #[command(flatten)]
     Security(security::SecurityCommand),
+    /// Checks a node's configuration without starting it.
+    #[command(subcommand)]
+    Config(serve::check::ConfigCommand),
     /// Runs a command of Redpanda's rpk. So does this program when it is installed under the name rpk.
     #[command(disable_help_flag = true)]
     Rpk {
@@ -114,13 +118,12 @@ fn manual(dir: Option<&PathBuf>) -> Result<output::Output, String> {
 
 /// Runs the command line of this process, and returns the exit code.
 pub fn run() -> std::process::ExitCode {
-    let line = redpanda::understood(rpk::as_subcommand(std::env::args_os().collect()));
-    let is_start = line.words.get(1).is_some_and(|word| word == "start");
+    let (line, is_start) = serve::check::understood(rpk::as_subcommand(std::env::args_os().collect()));
     let matches = command_line().get_matches_from(&line.words);
     if let Err(error) = login::install(&matches) {
         return output::end(Err(error), false);
     }
-    if is_start {
+    if is_start && matches.subcommand_name() == Some("serve") {
         rpk::note_listeners(&line.words);
     }
     let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
@@ -128,11 +131,11 @@ pub fn run() -> std::process::ExitCode {
         CommandLine::Public(command) => command,
         CommandLine::Backup(command) => return backup::run(&command),
         CommandLine::Recover(command) => return recover::run(&command),
+        CommandLine::Config(command) => return serve::check::run(&command, &matches, is_start, &line.ignored),
         CommandLine::Rpk { words } => return rpk::run(words),
     };
     match command {
-        Command::Serve(args) if is_start => serve::run(&args.in_redpanda_image(), &line.ignored),
-        Command::Serve(args) => serve::run(&args, &line.ignored),
+        Command::Serve(args) => serve::run(&args.as_typed(&matches, is_start), &line.ignored),
         Command::Cluster(args) => cluster::run(&args),
         Command::Health(args) => health::run(&args),
         Command::Top(args) => top::run(&args),

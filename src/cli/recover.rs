@@ -48,6 +48,7 @@ pub(super) struct RecoverArgs {
 
 /// Runs the command.
 pub(super) fn run(command: &RecoverCommand) -> ExitCode {
+    crate::server::security::close_new_files();
     let (RecoverCommand::UnsafeRecover(args) | RecoverCommand::Fork(args)) = command;
     end(recover(command, args).map_err(|error| error.to_string()), args.json)
 }

@@ -11,6 +11,7 @@
 
 pub(super) mod bootstrap;
 pub(super) mod properties;
+pub(super) mod translation;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;

@@ -1,23 +1,25 @@
 //! `katomic serve`: runs a node. Flags and their environment variables override the file, which overrides the
 //! defaults. `katomic start` also accepts Redpanda's command lines ([`redpanda`](super::redpanda)).
 
+pub(super) mod check;
+mod kafka_images;
+mod sources;
 mod variables;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::redpanda::bootstrap::Bootstrap;
-use super::redpanda::properties::Properties;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+
+use super::redpanda::properties::Findings;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
-use crate::server::protections::Sources;
-use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
-use clap::Args;
-
-/// Where Redpanda's image keeps its configuration.
-const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
+use crate::types::settings::names::{self, BROKER_NAMES};
+use sources::Resolved;
 
 /// The flags of `katomic serve`.
 #[derive(Args, Clone, Debug, Default)]
@@ -74,6 +76,9 @@ pub struct ServeArgs {
     /// The command is `start`, so Redpanda's files are read.
     #[arg(skip)]
     is_start: bool,
+    /// The flags whose values come from their variables.
+    #[arg(skip)]
+    by_variable: Vec<String>,
 }
 
 /// Rejoins the values of `KATOMIC_SET` that contain commas. A piece starts a new setting only if it begins with a
@@ -114,39 +119,38 @@ fn path(given: &Option<OsString>) -> Option<PathBuf> {
     given.as_ref().filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-/// A configuration, and what else its sources have shown.
-struct Resolved {
-    config: Config,
-    /// The unknown names among Redpanda's properties.
-    unknown: Vec<String>,
-    bootstrap: Bootstrap,
-    sources: Sources,
+/// Parses the settings of `--set` or `KATOMIC_SET`. With `may_be_apart`, a name and its value may be two words.
+fn settings(words: &[String], may_be_apart: bool, findings: &mut Findings) -> BTreeMap<String, SettingValue> {
+    let (mut set, mut words) = (BTreeMap::new(), words.iter().filter(|word| !word.trim().is_empty()));
+    while let Some(word) = words.next() {
+        let pair = word.split_once('=').or_else(|| Some((word, may_be_apart.then(|| words.next())??)));
+        let Some((key, value)) = findings.note(pair.ok_or_else(|| ConfigError::bad("--set", word, "KEY=VALUE"))) else {
+            continue;
+        };
+        // Under one name, so that a flag overrides the variable however each spells it.
+        let (key, value) = names::renamed(BROKER_NAMES, key, value.trim());
+        let value = SettingValue::Text(value);
+        if set.insert(key.clone(), value.clone()).is_some_and(|earlier| earlier != value) {
+            findings.warn(&key, sources::REPEATED);
+        }
+    }
+    set
 }
 
 impl ServeArgs {
     /// Converts the flags to a configuration source.
-    fn choices(&self) -> Result<Choices, ConfigError> {
-        let mut set = std::collections::BTreeMap::new();
-        let from_variable = rejoined(&self.env_set);
-        let mut words = from_variable.iter().chain(&self.set).filter(|word| !word.trim().is_empty()).enumerate();
-        while let Some((at, word)) = words.next() {
-            // A flag may have the name and the value as two words.
-            let apart = || words.next().filter(|_| at >= from_variable.len()).map(|(_, value)| (&**word, &**value));
-            let pair = word.split_once('=').or_else(apart);
-            let (key, value) = pair.ok_or_else(|| ConfigError::bad("--set", word, "KEY=VALUE"))?;
-            // Under one name, so that a flag overrides the variable however each spells it.
-            let (key, value) = names::renamed(BROKER_NAMES, key, value.trim());
-            set.insert(key, SettingValue::Text(value));
-        }
+    fn choices(&self, findings: &mut Findings) -> Choices {
+        let mut set = settings(&rejoined(&self.env_set), false, findings);
+        set.extend(settings(&self.set, true, findings));
         // An empty value counts as none: compose files and charts pass unset variables on that way.
         let given = |value: &Option<String>| Some(value.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
         let list = |values: &[String]| given(&Some(values.join(",")));
         // Only as a flag does an empty value remove the file's seeds.
         let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
         let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
-        Ok(Choices {
+        Choices {
             data_dir: path(&self.data_dir),
-            node_id: given(&self.node_id).map(node_id).transpose()?,
+            node_id: given(&self.node_id).and_then(|id| findings.note(node_id(id))),
             kafka_addr: list(&self.kafka_addr),
             advertise_kafka_addr: list(&self.advertise_kafka_addr),
             rpc_addr: given(&self.rpc_addr),
@@ -154,69 +158,29 @@ impl ServeArgs {
             admin_addr: given(&self.admin_addr),
             seeds: list(&self.seeds).or(has_no_seeds.then(String::new)),
             rack: given(&self.rack),
-            mode: given(&self.mode).as_deref().map(str::parse).transpose()?,
+            mode: given(&self.mode).and_then(|mode| findings.note(mode.parse())),
             unsafe_bypass_fsync: self.unsafe_bypass_fsync,
             log: given(&self.log),
             set,
-        })
+        }
     }
 
     /// Resolves the configuration from the flags, the file and the defaults.
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
-        self.resolve().map(|resolved| resolved.config)
+        let Resolved { config, findings, .. } = sources::resolve(self);
+        ConfigError::of_all(findings.problems).map_or(Ok(config), Err)
     }
 
-    fn resolve(&self) -> Result<Resolved, ConfigError> {
-        let is_yaml = |path: &&PathBuf| path.extension().is_some_and(|end| end == "yaml" || end == "yml");
-        let file = path(&self.config);
-        let (yaml, mut properties, mut of_cluster) =
-            (file.as_ref().filter(is_yaml), Properties::default(), Properties::default());
-        if let Some(path) = yaml {
-            std::fs::metadata(path)
-                .map_err(|error| ConfigError::File { path: path.clone(), reason: error.to_string() })?;
-        }
-        if let Some(path) = yaml.map(PathBuf::as_path).or(self.is_start.then_some(Path::new(REDPANDA_YAML))) {
-            properties.read(path)?;
-            of_cluster.read(&path.with_file_name(".bootstrap.yaml"))?;
-        }
-        let own = file.as_deref().filter(|_| yaml.is_none()).map(Choices::from_file).transpose()?;
-        let with = |more: &Properties| Properties(properties.0.clone().into_iter().chain(more.0.clone()).collect());
-        let data_dir = Config::data_dir_of(&self.sources(&mut with(&of_cluster), own.clone())?.0)?;
-        let bootstrap = Bootstrap::read(of_cluster, &data_dir)?;
-        let mut properties = with(&bootstrap.properties);
-        let has_files = own.is_some() || !properties.0.is_empty();
-        let (choices, unknown) = self.sources(&mut properties, own)?;
-        let config = Config { is_redpanda_start: self.is_start, ..Config::resolve(&choices)? };
-        let sources = Sources { has_files, properties: properties.0.into_iter().map(|(name, _)| name).collect() };
-        Ok(Resolved { config, unknown, bootstrap, sources })
+    /// Notes how the flags were given. `start` also reads the files of Redpanda's image.
+    pub(super) fn as_typed(&self, line: &ArgMatches, is_start: bool) -> Self {
+        let own = std::iter::successors(Some(line), |level| Some(level.subcommand()?.1)).last().unwrap_or(line);
+        let ids = own.ids().map(ToString::to_string);
+        let by_variable = ids.filter(|id| own.value_source(id) == Some(ValueSource::EnvVariable)).collect();
+        Self { is_start, by_variable, ..self.clone() }
     }
 
-    /// Adds the properties among the flags. Returns all sources in order, and the unknown properties.
-    fn sources(
-        &self,
-        properties: &mut Properties,
-        own: Option<Choices>,
-    ) -> Result<(Vec<Choices>, Vec<String>), ConfigError> {
-        let mut flags = self.choices()?;
-        if flags.kafka_addr.is_some() {
-            properties.drop_default_listener();
-        }
-        let is_property = |key: &str| {
-            let is_structured = matches!(names::meaning(BROKER_NAMES, key), Some(Meaning::Security | Meaning::Flag(_)));
-            key.starts_with("redpanda.") || (is_structured && !key.contains('.'))
-        };
-        for (key, value) in flags.set.extract_if(.., |key, _| is_property(key)) {
-            if let SettingValue::Text(value) = value {
-                properties.set(key.trim_start_matches("redpanda."), &value)?;
-            }
-        }
-        let (translated, unknown) = properties.clone().translate()?;
-        Ok(([Some(translated), own, Some(flags)].into_iter().flatten().collect(), unknown))
-    }
-
-    /// Returns the flags of `start`, which also reads the files of Redpanda's image.
-    pub(super) fn in_redpanda_image(&self) -> Self {
-        Self { is_start: true, ..self.clone() }
+    fn is_by_variable(&self, flag: &str) -> bool {
+        self.by_variable.iter().any(|id| id == flag)
     }
 
     /// Resolves the configuration again for a reload.
@@ -227,26 +191,19 @@ impl ServeArgs {
 
 /// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
-    let resolved = args.resolve();
-    let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
-    logging::install(resolved.as_ref().ok().and_then(|it| it.config.log.as_deref()), format == "json");
-    if !matches!(format.as_str(), "" | "text" | "json") {
-        tracing::warn!(format, "KATOMIC_LOG_FORMAT must be text or json; logging as text");
-    }
-    let Resolved { config, unknown, bootstrap, sources } = match resolved {
-        Ok(resolved) => resolved,
-        Err(error) => {
+    let mut resolved = sources::resolve(args);
+    start_logging(resolved.config.log.as_deref());
+    if !resolved.findings.problems.is_empty() {
+        for error in resolved.all_problems() {
             tracing::error!(target: logging::FATAL, %error, "bad configuration");
-            return ExitCode::from(2);
         }
-    };
-    warn_of_unused(ignored, &unknown);
-    if !bootstrap.kept.is_empty() {
-        let properties = bootstrap.kept.join(", ");
-        tracing::warn!(properties, "these values of an earlier .bootstrap.yaml stay; --set overrides them");
+        return ExitCode::from(2);
     }
-    let args = args.clone();
-    match crate::server::run_from(config, Box::new(move || args.read_again()), sources, &|dir| bootstrap.save(dir)) {
+    warn_of_unused(ignored, &resolved);
+    let (args, sources, config) = (args.clone(), std::mem::take(&mut resolved.sources), resolved.config.clone());
+    match crate::server::run_from(config, Box::new(move || args.read_again()), sources, &|dir: &Path| {
+        resolved.save(dir)
+    }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(target: logging::FATAL, %error, "the node stopped");
@@ -255,8 +212,16 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
     }
 }
 
+fn start_logging(filter: Option<&str>) {
+    let format = std::env::var("KATOMIC_LOG_FORMAT").unwrap_or_default().trim().to_ascii_lowercase();
+    logging::install(filter, format == "json");
+    if !matches!(format.as_str(), "" | "text" | "json") {
+        tracing::warn!(format, "KATOMIC_LOG_FORMAT must be text or json; logging as text");
+    }
+}
+
 /// Warns of the flags, properties and variables that were given and have no effect.
-fn warn_of_unused(flags: &[String], unknown_properties: &[String]) {
+fn warn_of_unused(flags: &[String], resolved: &Resolved) {
     let is_service =
         |flag: &&str| ["pandaproxy", "schema-registry", "schema_registry"].iter().any(|of| flag.contains(of));
     let (services, others): (Vec<&str>, Vec<&str>) = flags.iter().map(String::as_str).partition(is_service);
@@ -267,10 +232,18 @@ fn warn_of_unused(flags: &[String], unknown_properties: &[String]) {
     if !others.is_empty() {
         tracing::warn!(flags = others.join(" "), "accepted and ignored: these flags tune Redpanda's own process");
     }
-    for name in unknown_properties {
+    for name in &resolved.findings.unknown {
         tracing::warn!(error = %Settings::unknown(name), "ignored an unknown property");
     }
-    for (variable, instead) in variables::unread(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())) {
+    for (setting, reason) in &resolved.findings.warnings {
+        tracing::warn!(setting, reason, "check this setting");
+    }
+    if !resolved.bootstrap.kept.is_empty() {
+        let properties = resolved.bootstrap.kept.join(", ");
+        tracing::warn!(properties, "these values of an earlier .bootstrap.yaml stay; --set overrides them");
+    }
+    let names = variables::all().into_keys().filter(|name| !(resolved.follows_variables && name.starts_with("KAFKA_")));
+    for (variable, instead) in variables::unread(names) {
         tracing::warn!(variable, instead, "this environment variable is not read");
     }
 }

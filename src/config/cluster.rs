@@ -37,6 +37,11 @@ pub(crate) fn changeable() -> impl Iterator<Item = &'static str> {
     OF_FIRST_RELEASE.into_iter().chain(LATER).chain(inherited().map(|(_, broker_name)| broker_name))
 }
 
+/// Returns the names of all of Kafka's broker settings, and of all of Redpanda's properties.
+pub(crate) fn known_names() -> impl Iterator<Item = &'static str> {
+    include_str!("known_names.txt").lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace)
+}
+
 /// Validates the new value of a setting under Katomic's name, and returns the value to store.
 ///
 /// A name whose promise already holds is stored too, so that it can be read back. `is_upgraded` says whether the
@@ -67,7 +72,7 @@ pub(crate) fn read(name: &str, value: &str, is_upgraded: bool) -> Result<String,
     match names::meaning(BROKER_NAMES, name) {
         // Even `false` would be wrong if the node has it turned on.
         Some(names::Meaning::Security) => Err(refused(names::SECURITY)),
-        Some(_) if ["secret", "password", "license"].iter().any(|word| name.contains(word)) => {
+        Some(_) if ["secret", "password", "passphrase", "license"].iter().any(|word| name.contains(word)) => {
             Err(refused("Katomic has no use for this secret, and does not store it"))
         }
         Some(meaning) => match meaning.accepts(value).map_err(|reason| refused(&reason))? {

@@ -36,6 +36,11 @@ pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
     })
 }
 
+/// Returns whether a file's name ends in one of these extensions, in any letter case.
+pub(crate) fn has_extension(path: &Path, any: &[&str]) -> bool {
+    path.extension().is_some_and(|end| any.iter().any(|known| end.eq_ignore_ascii_case(known)))
+}
+
 /// Replaces lists and fractions by their text, which is how settings take them.
 fn flatten(value: &mut toml::Value) {
     let text = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -47,18 +52,20 @@ fn flatten(value: &mut toml::Value) {
     }
 }
 
-fn from_toml(text: &str) -> Result<Choices, String> {
+/// Parses a TOML file. `unknown` gets a message for each key that is left out.
+fn parse_toml(text: &str, unknown: &mut Vec<String>) -> Result<Choices, String> {
     // The parser's own text quotes the line, which may hold a secret.
     let mut table: toml::Table = toml::from_str(text).map_err(|error: toml::de::Error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         format!("TOML parse error at line {}: {}", before.split('\n').count(), error.message())
     })?;
-    if let Some(key) = table.keys().find(|key| !KEYS.split_whitespace().any(|known| known == *key)) {
-        return Err(match names::nearest(key, KEYS.split_whitespace()) {
-            Some(near) => format!("unknown field `{key}`; did you mean `{near}`?"),
-            None => format!("unknown field `{key}`; settings belong under [set]"),
-        });
-    }
+    let explain = |key: &String| match names::nearest(key, KEYS.split_whitespace()) {
+        Some(near) => format!("unknown field `{key}`; did you mean `{near}`?"),
+        None => format!("unknown field `{key}`; settings belong under [set]"),
+    };
+    let is_known = |key: &str| KEYS.split_whitespace().any(|known| known == key);
+    unknown.extend(table.keys().filter(|key| !is_known(key)).map(explain));
+    table.retain(|key, _| is_known(key));
     table.iter_mut().for_each(|(_, value)| flatten(value));
     table.try_into().map_err(|error: toml::de::Error| error.to_string())
 }
@@ -74,15 +81,25 @@ impl Choices {
     /// # Errors
     /// If it cannot be read, is not TOML, or has an unknown key.
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        let mut problems = Vec::new();
+        let choices = Self::read(path, &mut problems)?;
+        ConfigError::of_all(problems).map_or(Ok(choices), Err)
+    }
+
+    /// Reads a file, and adds its unknown keys to `problems`.
+    pub(crate) fn read(path: &Path, problems: &mut Vec<ConfigError>) -> Result<Self, ConfigError> {
         let failed = |reason: String| ConfigError::File { path: path.into(), reason };
         let text = read_text(path).map_err(|error| failed(error.to_string()))?;
-        if path.extension().is_some_and(|end| end.eq_ignore_ascii_case("properties")) {
+        if has_extension(path, &["properties"]) {
             let mut set = kafka_file::parse(&text);
             // Kafka reads an empty value as none.
             set.retain(|_, value| *value != SettingValue::Text(String::new()));
             return Ok(Self { set, ..Self::default() });
         }
-        from_toml(&text).map_err(failed)
+        let mut unknown = Vec::new();
+        let choices = parse_toml(&text, &mut unknown).map_err(failed);
+        problems.extend(unknown.into_iter().map(failed));
+        choices
     }
 }
 
@@ -90,6 +107,12 @@ impl Choices {
 mod tests {
     use super::*;
     use crate::config::{Config, Mode};
+
+    fn from_toml(text: &str) -> Result<Choices, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        Choices::from_file(file.path()).map_err(|error| error.to_string())
+    }
 
     #[test]
     fn toml_takes_lists_fractions_and_any_spelling_of_a_mode() {

@@ -1,13 +1,25 @@
 //! Reads Kafka's `server.properties`, and turns its names for a node's identity and addresses into flags.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::Address;
 use super::{Choices, ConfigError, SettingValue};
 
-/// Splits a file in the syntax of Java's `Properties` into names and values. A later value replaces an earlier one.
+/// Returns the values of a file. As in Java, a later value replaces an earlier one.
 pub(super) fn parse(text: &str) -> BTreeMap<String, SettingValue> {
-    let (mut all, mut lines) = (BTreeMap::new(), text.lines().map(str::trim));
+    pairs(text).into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect()
+}
+
+/// Returns the names to which a file gives different values.
+pub(crate) fn repeated(text: &str) -> BTreeSet<String> {
+    let last = parse(text);
+    let is_replaced = |(name, value): &(String, String)| last[name] != SettingValue::Text(value.clone());
+    pairs(text).into_iter().filter(is_replaced).map(|(name, _)| name).collect()
+}
+
+/// Splits a file in the syntax of Java's `Properties` into names and values.
+fn pairs(text: &str) -> Vec<(String, String)> {
+    let (mut all, mut lines) = (Vec::new(), text.lines().flat_map(|line| line.split('\r')).map(str::trim));
     while let Some(line) = lines.next() {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
@@ -21,12 +33,12 @@ pub(super) fn parse(text: &str) -> BTreeMap<String, SettingValue> {
         let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
         let rest = rest.trim_start();
         let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
-        all.insert(name.to_owned(), SettingValue::Text(unescaped(value)));
+        all.push((unescaped(name), unescaped(value)));
     }
     all
 }
 
-fn unescaped(value: &str) -> String {
+pub(super) fn unescaped(value: &str) -> String {
     let (mut out, mut letters) = (String::new(), value.chars());
     while let Some(letter) = letters.next() {
         out.extend(match (letter == '\\').then(|| letters.next()) {
@@ -73,16 +85,21 @@ fn host_name() -> String {
 
 impl Choices {
     /// Returns this source with Kafka's names for flags moved from `set` to their fields. A field that is given stays.
-    ///
-    /// # Errors
-    /// If one of those settings has an invalid value.
-    pub(super) fn with_kafka_names(&self) -> Result<Self, ConfigError> {
+    pub(crate) fn with_kafka_names(&self, problems: &mut Vec<ConfigError>) -> Self {
         let mut set = BTreeMap::new();
-        for (key, value) in &self.set {
-            value.each(key, &mut |key, value| {
-                set.insert(key.trim().to_ascii_lowercase(), value.to_owned());
-                Ok(())
-            })?;
+        for (key, value) in self.set.iter().flat_map(|(key, value)| value.pairs(key)) {
+            if set.insert(key.trim().to_ascii_lowercase(), value.clone()).is_some_and(|other| other != value) {
+                problems.push(ConfigError::twice(&key, "another spelling of it"));
+            }
+        }
+        if let [Some(node), Some(broker)] =
+            ["node.id", "broker.id"].map(|name| set.get(name)?.trim().parse::<u64>().ok())
+            && node != broker
+        {
+            problems.push(ConfigError::twice("node.id", "broker.id"));
+        }
+        if let Some(name) = set.get("controller.listener.names").and_then(|all| items(all).next()).map(str::to_owned) {
+            set.entry("katomic.rpc.listener.name".to_owned()).or_insert(name);
         }
         let mut own = self.clone();
         let mut take = |names: &[&str]| {
@@ -90,10 +107,12 @@ impl Choices {
             given.into_iter().map(|value| value.trim().to_owned()).find(|value| !value.is_empty() && value != "-1")
         };
         let id = take(&["node.id", "broker.id"]);
-        let id = id.map(|id| id.parse().map_err(|_| ConfigError::bad("node.id", &id, "a whole number"))).transpose()?;
+        let id = id.and_then(|id| {
+            id.parse().map_err(|_| problems.push(ConfigError::bad("node.id", &id, "a whole number"))).ok()
+        });
         let dirs = take(&["log.dirs", "log.dir"]).unwrap_or_default();
         if items(&dirs).count() > 1 {
-            return Err(ConfigError::bad("log.dirs", &dirs, "one directory"));
+            problems.push(ConfigError::bad("log.dirs", &dirs, "one directory"));
         }
         own.node_id = own.node_id.or(id);
         own.data_dir = own.data_dir.or(items(&dirs).next().map(Into::into));
@@ -113,7 +132,7 @@ impl Choices {
             set.insert("zookeeper.connect.unused".to_owned(), hosts);
         }
         own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
-        Ok(own)
+        own
     }
 
     /// Takes the clients' listeners as Kafka listeners, and the controller's as the port between nodes.

@@ -10,7 +10,7 @@ pub(crate) mod boolean;
 pub(crate) mod cluster;
 pub(crate) mod escape;
 pub(crate) mod file;
-mod kafka_file;
+pub(crate) mod kafka_file;
 pub mod limits;
 pub mod listeners;
 pub(crate) mod log_throttle;
@@ -18,6 +18,7 @@ pub mod logging;
 #[cfg(test)]
 mod reference;
 pub mod reload;
+mod resolve;
 pub(crate) mod retention;
 pub(crate) mod security;
 pub mod settings;
@@ -30,9 +31,6 @@ use serde::Deserialize;
 use address::Address;
 use listeners::Listener;
 use settings::Settings;
-
-/// The default port for connections between nodes.
-const RPC_PORT: u16 = 33145;
 
 /// Selects a set of defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -98,6 +96,28 @@ impl ConfigError {
     pub fn bad(key: &str, value: &str, expected: &str) -> Self {
         ConfigError::BadValue { key: key.into(), value: value.into(), expected: expected.into() }
     }
+
+    /// Returns one error that names all these problems, if there are any.
+    pub(crate) fn of_all(problems: Vec<Self>) -> Option<Self> {
+        let mut problems = Self::distinct(problems);
+        if problems.len() <= 1 {
+            return problems.pop();
+        }
+        let reason = problems.iter().map(Self::to_string).collect::<Vec<_>>().join(" | ");
+        Some(Self::File { path: format!("{} problems", problems.len()).into(), reason })
+    }
+
+    /// Returns the problems without repetitions.
+    pub(crate) fn distinct(mut problems: Vec<Self>) -> Vec<Self> {
+        let mut seen = std::collections::BTreeSet::new();
+        problems.retain(|problem| seen.insert(format!("{problem:?}")));
+        problems
+    }
+
+    /// Returns the error for two settings that mean the same and differ. The values may be secrets.
+    pub(crate) fn twice(key: &str, other: &str) -> Self {
+        Self::bad(key, "…", &format!("given once, but {other} sets it to another value"))
+    }
 }
 
 /// One source of configuration. Field names are the keys of the TOML file.
@@ -149,16 +169,17 @@ pub enum SettingValue {
 }
 
 impl SettingValue {
-    /// Calls `set` with the full name and the value of each setting in it.
-    fn each(&self, name: &str, set: &mut impl FnMut(&str, &str) -> Result<(), ConfigError>) -> Result<(), ConfigError> {
-        match self {
-            SettingValue::Number(number) => set(name, &number.to_string()),
-            SettingValue::Flag(flag) => set(name, &flag.to_string()),
-            SettingValue::Text(text) => set(name, text),
+    /// Returns the full name and the value of each setting in it.
+    pub(crate) fn pairs(&self, name: &str) -> Vec<(String, String)> {
+        let text = match self {
+            SettingValue::Number(number) => number.to_string(),
+            SettingValue::Flag(flag) => flag.to_string(),
+            SettingValue::Text(text) => text.clone(),
             SettingValue::Table(table) => {
-                table.iter().try_for_each(|(part, value)| value.each(&format!("{name}.{part}"), set))
+                return table.iter().flat_map(|(part, value)| value.pairs(&format!("{name}.{part}"))).collect();
             }
-        }
+        };
+        vec![(name.to_owned(), text)]
     }
 }
 
@@ -203,67 +224,18 @@ impl Config {
     /// Merges the sources over the defaults. Later sources take precedence.
     ///
     /// # Errors
-    /// The first invalid value.
+    /// If a value is invalid. Several problems are named together.
     pub fn resolve(sources: &[Choices]) -> Result<Self, ConfigError> {
-        fn last<T: Clone>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> Option<T> {
-            sources.iter().rev().find_map(|source| field(source).clone())
-        }
-        let address = |key: &str, given: Option<String>, default: &str| {
-            let port = Address::parse(default).ok().map(|usual| usual.port);
-            Address::parse_or(given.as_deref().unwrap_or(default), port)
-                .map_err(|expected| ConfigError::bad(key, given.as_deref().unwrap_or(default), expected))
-        };
-        let sources = &sources.iter().map(Choices::with_kafka_names).collect::<Result<Vec<_>, _>>()?;
-        let mode = last(sources, |s| &s.mode).unwrap_or_default();
-        let settings = settings(mode, sources)?;
-        let seeds = seeds(&last(sources, |s| &s.seeds).unwrap_or_default())?;
-        if seeds.is_empty() && settings.others.needs_seeds {
-            return Err(ConfigError::bad("seeds", "", "given, because empty_seed_starts_cluster is false"));
-        }
-        settings.store.check(!seeds.is_empty())?;
-        let rpc_given = sources.iter().any(|source| source.rpc_addr.is_some());
-        let node_id = last(sources, |s| &s.node_id).unwrap_or(0);
-        if i32::try_from(node_id).is_err() {
-            // Clients see it as a broker id of 32 bits.
-            return Err(ConfigError::bad("node_id", &node_id.to_string(), &format!("at most {}", i32::MAX)));
-        }
-        let listening = last(sources, |s| &s.kafka_addr);
-        let advertised = last(sources, |s| &s.advertise_kafka_addr).unwrap_or_default();
-        let listeners = Listener::all(listening.as_deref().unwrap_or("127.0.0.1:9092"), &advertised, mode)?;
-        let rpc_addr = address("rpc_addr", last(sources, |s| &s.rpc_addr), "127.0.0.1:33145")?;
-        let advertise_rpc_addr = match last(sources, |s| &s.advertise_rpc_addr) {
-            Some(given) => address("advertise_rpc_addr", Some(given), &rpc_addr.to_string())?,
-            None => rpc_addr.clone(),
-        };
-        if !seeds.is_empty() && advertise_rpc_addr.is_unspecified() {
-            let expected = "an address that other nodes can connect to; 0.0.0.0 is none";
-            return Err(ConfigError::bad("advertise_rpc_addr", &advertise_rpc_addr.to_string(), expected));
-        }
-        let config = Self {
-            data_dir: data_dir(sources),
-            node_id,
-            is_node_id_given: sources.iter().any(|source| source.node_id.is_some()),
-            is_redpanda_start: false,
-            listeners,
-            rpc_addr,
-            listens_for_peers: rpc_given || !seeds.is_empty(),
-            advertise_rpc_addr,
-            admin_addr: address("admin_addr", last(sources, |s| &s.admin_addr), "127.0.0.1:9644")?,
-            seeds,
-            rack: last(sources, |s| &s.rack),
-            mode,
-            unsafe_bypass_fsync: last(sources, |s| &s.unsafe_bypass_fsync).unwrap_or(false),
-            log: logging::checked(last(sources, |s| &s.log))?,
-            settings,
-            overridden: overridden(sources),
-        };
-        security::Security::of(&config)?;
-        Ok(config)
+        let (config, problems) = Self::examine(sources);
+        ConfigError::of_all(problems).map_or(Ok(config), Err)
     }
 
-    /// Returns the data directory that the sources name, whether or not the rest is complete.
-    pub(crate) fn data_dir_of(sources: &[Choices]) -> Result<PathBuf, ConfigError> {
-        Ok(data_dir(&sources.iter().map(Choices::with_kafka_names).collect::<Result<Vec<_>, _>>()?))
+    /// Returns whether the seeds name another node than this one.
+    pub(crate) fn has_other_seeds(&self) -> bool {
+        let own = &self.advertise_rpc_addr;
+        self.seeds.iter().any(|seed| {
+            seed != own && !(seed.is_loopback() && own.is_loopback() && seed.port == own.port && self.seeds.len() == 1)
+        })
     }
 
     /// Returns the number of threads that serve clients. A single node leaves one core to the log writer, which every
@@ -338,51 +310,6 @@ impl Config {
         ];
         same.into_iter().filter(|(_, same)| !same).map(|(key, _)| key).collect()
     }
-}
-
-fn data_dir(sources: &[Choices]) -> PathBuf {
-    sources.iter().rev().find_map(|source| source.data_dir.clone()).unwrap_or_else(|| PathBuf::from("katomic-data"))
-}
-
-/// Applies the settings of all sources, in order, to the defaults.
-fn settings(mode: Mode, sources: &[Choices]) -> Result<Settings, ConfigError> {
-    let mut settings = Settings::for_mode(mode);
-    for (key, value) in sources.iter().flat_map(|source| &source.set) {
-        value.each(key, &mut |key, value| settings.set(key, value))?;
-    }
-    settings.limit_message_bytes();
-    settings.check()?;
-    Ok(settings)
-}
-
-/// Returns the keys for which two sources give different values.
-fn overridden(sources: &[Choices]) -> Vec<&'static str> {
-    fn twice<T: PartialEq>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> bool {
-        let mut given = sources.iter().rev().filter_map(|source| field(source).as_ref());
-        given.next().is_some_and(|last| given.any(|other| other != last))
-    }
-    let keys = [
-        ("data_dir", twice(sources, |s| &s.data_dir)),
-        ("node_id", twice(sources, |s| &s.node_id)),
-        ("kafka_addr", twice(sources, |s| &s.kafka_addr)),
-        ("advertise_kafka_addr", twice(sources, |s| &s.advertise_kafka_addr)),
-        ("rpc_addr", twice(sources, |s| &s.rpc_addr)),
-        ("advertise_rpc_addr", twice(sources, |s| &s.advertise_rpc_addr)),
-        ("admin_addr", twice(sources, |s| &s.admin_addr)),
-        ("seeds", twice(sources, |s| &s.seeds)),
-        ("rack", twice(sources, |s| &s.rack)),
-        ("mode", twice(sources, |s| &s.mode)),
-        ("unsafe_bypass_fsync", twice(sources, |s| &s.unsafe_bypass_fsync)),
-        ("log", twice(sources, |s| &s.log)),
-    ];
-    keys.into_iter().filter(|(_, twice)| *twice).map(|(key, _)| key).collect()
-}
-
-/// Parses a comma-separated list of addresses.
-fn seeds(list: &str) -> Result<Vec<Address>, ConfigError> {
-    let parse =
-        |seed| Address::parse_or(seed, Some(RPC_PORT)).map_err(|expected| ConfigError::bad("seeds", seed, expected));
-    list.split(',').map(str::trim).filter(|seed| !seed.is_empty()).map(parse).collect()
 }
 
 #[cfg(test)]

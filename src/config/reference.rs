@@ -123,6 +123,9 @@ fn names_table(title: &str, table: &[Row]) -> String {
             Meaning::Holds(reason) => format!("Accepted: {reason}."),
             Meaning::Needs(values, reason) => format!("Refused{}: {reason}.", unless(values)),
             Meaning::Prefers(values, reason) => format!("Not followed, with a warning{}: {reason}.", unless(values)),
+            Meaning::NeedsInProduction(values, reason) => {
+                format!("Refused in production mode, and otherwise a warning{}: {reason}.", unless(values))
+            }
             Meaning::Security => "Followed as in [security-settings.md](security-settings.md), or else refused unless \
                                   turned off."
                 .to_owned(),
@@ -149,8 +152,7 @@ fn the_reference_is_up_to_date() {
 
 #[test]
 fn every_name_of_kafka_and_redpanda_has_a_meaning() {
-    let lines = include_str!("known_names.txt").lines().filter(|line| !line.starts_with('#'));
-    let all: Vec<&str> = lines.flat_map(str::split_whitespace).collect();
+    let all: Vec<&str> = super::cluster::known_names().collect();
     let is_known = |name: &str| Settings::is_known(name) || names::meaning(BROKER_NAMES, name).is_some();
     let missing: Vec<_> = all.iter().filter(|name| !is_known(name)).collect();
     assert!(all.len() > 800 && missing.is_empty(), "src/types/settings/names/broker.rs lacks {missing:?}");

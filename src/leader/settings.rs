@@ -12,6 +12,7 @@ use crate::config::settings::{Settings, bytes};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
 use crate::state::configs::{Configs, LEADER_DEFAULT};
+use crate::state::security::rules::Rules;
 use crate::types::Now;
 use crate::types::acl::Policy;
 
@@ -67,8 +68,9 @@ pub struct LeaderSettings {
 
 impl LeaderSettings {
     /// Returns these settings, overridden by those that were set for the whole cluster.
-    fn under(&self, cluster: &Configs) -> Self {
-        let mut own = self.clone();
+    fn under(&self, cluster: &Configs, staging: &StagingSettings) -> Self {
+        let rules = Rules { policy: self.policy.clone(), super_users: staging.super_users.clone(), ..Rules::default() };
+        let mut own = Self { policy: rules.under(cluster).policy, ..self.clone() };
         for (name, field) in [
             ("transaction.max.timeout.ms", &mut own.transaction_max_timeout_ms),
             ("group.min.session.timeout.ms", &mut own.group_min_session_timeout_ms),
@@ -118,7 +120,7 @@ impl Leader {
     /// Applies the cluster-wide settings. While leading, also proposes this node's defaults for topic settings, if the
     /// replicated state has others.
     pub(crate) fn follow_cluster(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
-        self.use_settings(self.node_settings.under(machine.configs()));
+        self.use_settings(self.node_settings.under(machine.configs(), &self.staging));
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
         let mut changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
@@ -176,6 +178,7 @@ impl From<&Settings> for StagingSettings {
             auto: settings.txn_staging == "auto",
             logged_id_prefixes: prefixes.map(str::to_owned).collect(),
             txn_bytes_max: bytes(settings.txn_bytes_max),
+            super_users: settings.security.super_users(),
         }
     }
 }

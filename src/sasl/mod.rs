@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::config::log_throttle::LogThrottle;
+use crate::config::security::Secret;
 
 /// The longest part of a claimed user name that is logged, in bytes.
 const LOGGED_NAME_BYTES_MAX: usize = 256;
@@ -29,6 +30,11 @@ pub(crate) fn parse_plain(message: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>)
     }
     let user = std::str::from_utf8(user).map_err(|_| "the user name is not UTF-8")?;
     Ok((user.to_owned(), Zeroizing::new(password.to_vec())))
+}
+
+/// Returns whether a password is that of a JAAS configuration, in a time that does not depend on how much matches.
+pub(crate) fn is_listed_password(listed: &Secret, password: &[u8]) -> bool {
+    blake3::hash(listed.0.as_bytes()) == blake3::hash(password) && !password.is_empty()
 }
 
 const OTHER_IDENTITY: &str = "the authorization id differs from the user name";

@@ -6,20 +6,24 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{DecodingKey, Validation};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
+use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
 use parking_lot::Mutex;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::{OTHER_IDENTITY, scram};
-use crate::config::security::{KeySource, OAuthSettings};
+use crate::config::security::{Dialect, KeySource, OAuthSettings};
 use crate::tls::client::ClientFiles;
 
 /// The shortest time between two fetches, because anyone can send a token that names an unknown key.
 const FETCH_EVERY_MIN: Duration = Duration::from_secs(5);
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
+const REDIRECTS_MAX: u32 = 5;
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const TOKEN_BYTES_MAX: usize = 64 << 10;
 const MALFORMED: &str = "the OAUTHBEARER message is malformed";
@@ -42,8 +46,62 @@ pub(crate) struct Accepted {
 
 /// The issuer's name and public keys.
 struct Keys {
-    issuer: String,
-    keys: Vec<(Option<String>, DecodingKey)>,
+    issuer: Option<String>,
+    keys: Vec<(Option<String>, Key)>,
+}
+
+enum Key {
+    Usual(DecodingKey),
+    /// A point for ES512, which `jsonwebtoken` lacks.
+    P521(Vec<u8>),
+}
+
+impl Key {
+    fn of(key: &Value) -> Option<Self> {
+        if key["crv"] == "P-521" {
+            let coordinate = |name| {
+                let bytes = BASE64.decode(key.get(name)?.as_str()?).ok()?;
+                Some([vec![0; 66_usize.checked_sub(bytes.len())?], bytes].concat())
+            };
+            return Some(Self::P521([vec![4], coordinate("x")?, coordinate("y")?].concat()));
+        }
+        // A shared secret in a published set would let everyone sign.
+        let is_public = |key: &Jwk| !matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
+        DecodingKey::from_jwk(&serde_json::from_value(key.clone()).ok().filter(is_public)?).ok().map(Self::Usual)
+    }
+
+    /// Returns a token's claims, or `None` if this key is not for its algorithm.
+    fn decode(
+        &self,
+        token: &str,
+        algorithm: &Value,
+        mut rules: Validation,
+    ) -> Option<jsonwebtoken::errors::Result<Value>> {
+        let decoded = match self {
+            Self::Usual(key) => {
+                let header = jsonwebtoken::decode_header(token).ok().filter(|it| key.family() == it.alg.family())?;
+                rules.algorithms = vec![header.alg];
+                jsonwebtoken::decode(token, key, &rules)
+            }
+            Self::P521(point) => {
+                let (signed, signature) = token.rsplit_once('.').filter(|_| algorithm == "ES512")?;
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
+                if key.verify(signed.as_bytes(), &BASE64.decode(signature).ok()?).is_err() {
+                    return Some(Err(ErrorKind::InvalidSignature.into()));
+                }
+                // The library checks claims only behind a signature that it knows, so they are signed again for it.
+                let again =
+                    jsonwebtoken::encode(&Header::default(), &part(token, 1)?, &EncodingKey::from_secret(point).ok()?);
+                jsonwebtoken::decode(again.ok()?, &DecodingKey::from_secret(point).ok()?, &rules)
+            }
+        };
+        Some(decoded.map(|token| token.claims))
+    }
+}
+
+/// Returns the header or the claims of a token, unverified.
+fn part(token: &str, at: usize) -> Option<Value> {
+    serde_json::from_slice(&BASE64.decode(token.split('.').nth(at)?).ok()?).ok()
 }
 
 /// Validates the tokens of one issuer.
@@ -68,28 +126,29 @@ impl Validator {
     pub async fn validate(self: &Arc<Self>, message: &[u8]) -> Result<Accepted, TokenError> {
         use TokenError::Invalid;
         let (acts_as, token) = parse(message).ok_or(Invalid(MALFORMED))?;
-        let header =
-            jsonwebtoken::decode_header(token.as_bytes()).map_err(|_| Invalid("the token is no signed JWT"))?;
-        let keys = self.keys_for(header.kid.as_ref()).await.ok_or(TokenError::NoKeys)?;
-        let named = |(id, _): &&(Option<String>, DecodingKey)| *id == header.kid || header.kid.is_none();
-        let key = keys.keys.iter().filter(named).find(|(_, key)| key.family() == header.alg.family());
-        let (_, key) = key.ok_or(Invalid("the issuer has no such key"))?;
-        let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[&keys.issuer]);
+        let header = part(&token, 0).ok_or(Invalid("the token is no signed JWT"))?;
+        let id = header["kid"].as_str().map(str::to_owned);
+        let keys = self.keys_for(id.as_ref()).await.ok_or(TokenError::NoKeys)?;
+        let (iss, validate_aud) = (keys.issuer.clone().map(|it| [it].into()), !self.settings.audiences.is_empty());
+        let mut validation = Validation { iss, validate_aud, ..Validation::default() };
         validation.set_audience(&self.settings.audiences);
+        let required = [Some("exp"), keys.issuer.as_ref().map(|_| "iss"), validation.validate_aud.then_some("aud")];
+        validation.set_required_spec_claims(&required.into_iter().flatten().collect::<Vec<_>>());
         (validation.leeway, validation.validate_nbf) = (self.settings.clock_skew_seconds, true);
-        let claims = jsonwebtoken::decode::<Value>(token.as_bytes(), key, &validation);
-        let claims = claims.map_err(|error| Invalid(reason(error.kind())))?.claims;
+        let mut named = keys.keys.iter().filter(|(known, _)| *known == id || id.is_none());
+        let claims = named.find_map(|(_, key)| key.decode(&token, &header["alg"], validation.clone()));
+        let claims = claims.ok_or(Invalid("the issuer has no such key"))?.map_err(|it| Invalid(reason(it.kind())))?;
         let claim = &self.settings.claim;
         let user = claims.get(claim).unwrap_or_else(|| claim.split('.').fold(&claims, |value, part| &value[part]));
         let user = user.as_str().filter(|user| !user.trim().is_empty()).ok_or(Invalid("the token names no user"))?;
+        let user =
+            self.settings.mapping.user(user, Dialect::Redpanda).ok_or(Invalid("no rule maps the token's user"))?;
         if acts_as.is_some_and(|acts_as| acts_as != user) {
             return Err(Invalid(OTHER_IDENTITY));
         }
         let end = (claims["exp"].as_f64().unwrap_or(0.0) as u64).saturating_add(validation.leeway);
         let lifetime = Duration::from_secs(end.saturating_sub(jsonwebtoken::get_current_timestamp()).max(1));
-        Ok(Accepted { user: user.to_owned(), lifetime })
+        Ok(Accepted { user, lifetime })
     }
 
     /// Returns the keys, after fetching them if they are old or lack this one.
@@ -140,13 +199,19 @@ fn reason(error: &ErrorKind) -> &'static str {
 
 fn agent(settings: &OAuthSettings) -> Result<ureq::Agent, String> {
     let tls = ClientFiles { truststore: settings.truststore.as_deref(), identity: None }.for_http()?;
-    // A redirect could lead from HTTPS to HTTP.
-    Ok(ureq::Agent::config_builder().tls_config(tls).max_redirects(0).timeout_global(Some(FETCH_WITHIN)).build().into())
+    Ok(ureq::Agent::config_builder()
+        .tls_config(tls)
+        .max_redirects(REDIRECTS_MAX)
+        .timeout_global(Some(FETCH_WITHIN))
+        .build()
+        .into())
 }
 
 fn get(settings: &OAuthSettings, url: &str) -> Result<Value, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{url}: {error}");
-    let mut response = agent(settings)?.get(url).call().map_err(|error| failed(&error))?;
+    // No redirect may lead from HTTPS to HTTP.
+    let request = agent(settings)?.get(url).config().https_only(url.starts_with("https://")).build();
+    let mut response = request.call().map_err(|error| failed(&error))?;
     let body = response.body_mut().with_config().limit(DOCUMENT_BYTES_MAX).read_to_vec();
     serde_json::from_slice(&body.map_err(|error| failed(&error))?).map_err(|error| failed(&error))
 }
@@ -163,22 +228,19 @@ fn fetch(settings: &OAuthSettings) -> Result<Keys, String> {
         KeySource::Url(url) => get(settings, url)?,
         KeySource::Discovery(url) => {
             let document = get(settings, url)?;
-            issuer = issuer.or_else(|| document["issuer"].as_str().map(str::to_owned));
+            let named = issuer.or_else(|| document["issuer"].as_str().map(str::to_owned));
+            issuer = Some(named.ok_or("the discovery document names no issuer")?);
             let is_as_safe = |keys: &&str| keys.starts_with("https://") || url.starts_with("http://");
             let keys = document["jwks_uri"].as_str().filter(is_as_safe);
             get(settings, keys.ok_or_else(|| format!("{url} names no https: jwks_uri"))?)?
         }
     };
-    // A shared secret in a published set would let everyone sign.
-    let signs = |key: &Jwk| {
-        !matches!(key.algorithm, AlgorithmParameters::OctetKey(_))
-            && key.common.public_key_use.as_ref().is_none_or(|usage| *usage == PublicKeyUse::Signature)
-    };
-    let known = set["keys"].as_array().into_iter().flatten().filter_map(|key| serde_json::from_value(key.clone()).ok());
-    let usable = |key: Jwk| Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?));
-    let keys: Vec<_> = known.filter(signs).filter_map(usable).collect();
+    let signing =
+        set["keys"].as_array().into_iter().flatten().filter(|key| key["use"].is_null() || key["use"] == "sig");
+    let keys: Vec<_> =
+        signing.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), Key::of(key)?))).collect();
     if keys.is_empty() {
         return Err("the key set has no public key for signatures".to_owned());
     }
-    Ok(Keys { issuer: issuer.ok_or("the discovery document names no issuer")?, keys })
+    Ok(Keys { issuer, keys })
 }

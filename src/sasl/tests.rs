@@ -96,6 +96,7 @@ fn validator(keys: KeySource, issuer: Option<&str>) -> Arc<Validator> {
         issuer: issuer.map(str::to_owned),
         audiences: vec!["katomic".into()],
         claim: "user.name".into(),
+        mapping: Default::default(),
         clock_skew_seconds: 30,
     };
     Arc::new(Validator::new(settings).unwrap())
@@ -152,4 +153,36 @@ async fn keys_are_fetched_when_needed_and_outlive_their_issuer() {
     assert!(validator.validate(&old).await.is_ok() && validator.validate(&new).await.is_ok());
     issuer.join().unwrap();
     assert!(validator.validate(&new).await.is_ok() && validator.validate(&old).await.is_err());
+}
+
+#[tokio::test]
+async fn an_es512_key_behind_a_redirect_verifies_tokens() {
+    use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    let encode = |bytes: &[u8]| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes);
+    let [key, other] = [(); 2].map(|()| EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap());
+    let (x, y) = key.public_key().as_ref()[1..].split_at(66);
+    let keys = json!({ "keys": [{ "kty": "EC", "crv": "P-521", "x": encode(x), "y": encode(y) }] });
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let validator = validator(KeySource::Url(format!("http://{}", listener.local_addr().unwrap())), Some("issuer"));
+    std::thread::spawn(move || {
+        for (head, body) in
+            [("302 Found\r\nLocation: /keys\r\nContent-Length: 0", String::new()), ("200 OK", keys.to_string())]
+        {
+            let mut stream = listener.accept().unwrap().0;
+            assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
+            stream.write_all(format!("HTTP/1.1 {head}\r\nConnection: close\r\n\r\n{body}").as_bytes()).unwrap();
+        }
+    });
+    for (key, algorithm, exp, is_valid) in [
+        (&key, "ES512", u32::MAX, true),
+        (&other, "ES512", u32::MAX, false),
+        (&key, "ES512", 1, false),
+        (&key, "HS256", u32::MAX, false),
+    ] {
+        let claims = json!({ "iss": "issuer", "aud": "katomic", "exp": exp, "user": { "name": "ann" } });
+        let signed = [json!({ "alg": algorithm }), claims].map(|part| encode(part.to_string().as_bytes())).join(".");
+        let signature = key.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap();
+        let message = format!("n,,\x01auth=Bearer {signed}.{}\x01\x01", encode(signature.as_ref()));
+        assert_eq!(validator.validate(message.as_bytes()).await.is_ok(), is_valid, "{algorithm} {exp}");
+    }
 }

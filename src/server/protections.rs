@@ -21,6 +21,8 @@ const ALL: [(&str, &[&str], &str, &str); 3] = [
     ("admin-login", &["admin_api_require_auth"], "katomic.admin.require.auth", "false"),
 ];
 
+const CERTIFICATE_WITH_SASL: &str = "certificate-with-sasl";
+
 /// Where a configuration came from.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
@@ -36,7 +38,7 @@ pub(super) struct Protections {
     own: Vec<String>,
     /// Those that it lacks without saying so, each with the flag that would say it.
     unsaid: Vec<(&'static str, String)>,
-    has_files: bool,
+    is_recorded: bool,
 }
 
 fn prefix() -> String {
@@ -62,7 +64,21 @@ impl Protections {
                 unsaid.push((name, format!("--set {setting}={off}")));
             }
         }
-        Self { own, unsaid, has_files: sources.has_files }
+        // Only a new node follows Kafka in this, so it must learn that the others do not.
+        let mut with_sasl = security.listeners.iter().filter(|it| it.sasl.is_some()).flat_map(|it| &it.tls);
+        let needs_both = with_sasl.any(|tls| tls.needs_certificate());
+        if needs_both {
+            own.push(CERTIFICATE_WITH_SASL.to_owned());
+        } else if let Some((listener, _)) =
+            config.listeners.iter().zip(&security.listeners).find(|it| it.1.waives_certificates)
+        {
+            let name = listener.name.to_ascii_lowercase();
+            unsaid.push((
+                CERTIFICATE_WITH_SASL,
+                format!("--set listener.name.{name}.ssl.client.auth=none (or required)"),
+            ));
+        }
+        Self { own, unsaid, is_recorded: sources.has_files || needs_both }
     }
 
     /// Fails if this node lacks a protection that the state asks of it.
@@ -106,7 +122,7 @@ impl Protections {
             tokio::time::sleep(RETRY_EVERY).await;
         }
         let is_in_use =
-            (self.has_files && !own.is_empty()) || log.read(|it| !it.configs().values_below(&prefix()).is_empty());
+            (self.is_recorded && !own.is_empty()) || log.read(|it| !it.configs().values_below(&prefix()).is_empty());
         let change =
             ConfigChange { resource: ConfigResource::Broker, name: format!("{}{node}", prefix()), value: Some(own) };
         while is_in_use && read() != change.value && log.change_configs(vec![change.clone()]).await.is_err() {

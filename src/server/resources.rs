@@ -8,6 +8,9 @@ use crate::segments::Segments;
 
 /// A container's limit can change while it runs.
 const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// The allocator keeps freed memory for a second, which is some 200 MiB under overload. Up to this limit, that matters.
+const SCARCE_MEMORY: u64 = 1 << 30;
+const RETURNS_PER_CHECK: u32 = 50;
 
 /// Lowers the connection and segment limits to fit the limit on open files. Clients get half, and cached segments and
 /// segments that are still being read an eighth each. The rest is for the log, peers and short-lived files.
@@ -26,7 +29,7 @@ pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
 }
 
 /// Keeps the records that wait for a slow disk within an eighth of the memory. Requests, responses and recent batches
-/// need the rest. Ends with the runtime.
+/// need the rest. Where memory is scarce, also returns freed memory to the system early. Ends with the runtime.
 pub(super) async fn fit_memory(segments: Segments, unwritten_max: usize) {
     let mut current = unwritten_max;
     while let Some(limit) = memory_limit() {
@@ -35,6 +38,14 @@ pub(super) async fn fit_memory(segments: Segments, unwritten_max: usize) {
             tracing::info!(limit, bytes, "fitted katomic.segment.unwritten.bytes.max to the memory limit");
             segments.limit_unwritten(bytes);
         }
-        tokio::time::sleep(MEMORY_CHECK_EVERY).await;
+        if limit > SCARCE_MEMORY {
+            tokio::time::sleep(MEMORY_CHECK_EVERY).await;
+            continue;
+        }
+        for _ in 0..RETURNS_PER_CHECK {
+            // SAFETY: It takes no pointer, and any thread may call it at any time.
+            let _ = tokio::task::spawn_blocking(|| unsafe { libmimalloc_sys::mi_collect(true) }).await;
+            tokio::time::sleep(MEMORY_CHECK_EVERY / RETURNS_PER_CHECK).await;
+        }
     }
 }

@@ -12,9 +12,10 @@ use crate::admin::AdminSecurity;
 use crate::api::security::Guard;
 use crate::api::security::login::Authenticator;
 use crate::config::Config;
-use crate::config::security::{Security, TlsSettings};
+use crate::config::security::{SaslSettings, Security, TlsSettings};
 use crate::log::Log;
 use crate::sasl::scram;
+use crate::state::security::rules::Rules;
 use crate::state::security::{NAME_BYTES_MAX, SecurityChange, UserChange};
 use crate::tls::{PeerTransport, Tls};
 use crate::types::acl::ScramHash;
@@ -41,33 +42,79 @@ pub(super) struct Opened {
     first_user: Option<UserChange>,
 }
 
+/// Returns a value, or else adds its error to `problems`. Listeners often share a file.
+fn noted<T>(result: Result<T, String>, problems: &mut Vec<String>) -> Option<T> {
+    result.map_err(|problem| problems.extend((!problems.contains(&problem)).then_some(problem))).ok()
+}
+
+/// Returns what is wrong with the files that valid security settings name.
+pub(crate) fn check_files(config: &Config) -> Vec<String> {
+    Security::of(config).ok().and_then(|_| Opened::open(config, &Sources::default()).err()).unwrap_or_default()
+}
+
+/// Keeps the machine's other users out of the files that this process creates from now on. The group keeps its rights,
+/// because nodes may share a mount.
+pub(crate) fn close_new_files() {
+    use rustix::fs::Mode;
+    rustix::process::umask(rustix::process::umask(Mode::WGRP | Mode::RWXO) | Mode::RWXO);
+}
+
+/// Closes the data directory and new files to the machine's other users. They hold credentials and records.
+pub(super) fn restrict(data_dir: &Path) {
+    close_new_files();
+    if let Err(error) = std::fs::set_permissions(data_dir, std::fs::Permissions::from_mode(0o700)) {
+        tracing::warn!(%error, "cannot close the data directory to other users");
+    }
+}
+
 impl Opened {
     /// Reads and checks all files, so that a mistake stops the start.
-    pub fn open(config: &Config, sources: &Sources) -> Result<Self, String> {
-        let settings = Security::of(config).map_err(|error| error.to_string())?;
+    pub fn open(config: &Config, sources: &Sources) -> Result<Self, Vec<String>> {
+        let settings = Security::of(config).map_err(|error| vec![error.to_string()])?;
         let variable = std::env::var_os(FIRST_USER).map(|value| Zeroizing::new(value.to_string_lossy().into_owned()));
-        let first_user =
-            variable.filter(|value| !value.trim().is_empty()).map(|value| first_user(&value)).transpose()?;
+        let mut problems = Vec::new();
+        let variable = variable.filter(|value| !value.trim().is_empty());
+        let first_user = variable.and_then(|value| noted(first_user(&value), &mut problems));
         let (mut certificates, expects_first_user) = (Vec::new(), first_user.is_some());
-        let mut open = |tls: &TlsSettings| {
-            let opened = Arc::new(Tls::open(tls.clone())?);
-            certificates.push(opened.clone());
-            Ok::<_, String>(opened)
+        let mut open = |tls: Option<&TlsSettings>, problems: &mut Vec<String>| {
+            noted(Tls::open(tls?.clone()), problems).map(Arc::new).inspect(|opened| certificates.push(opened.clone()))
         };
         let mut listeners = Vec::new();
         for listener in &settings.listeners {
-            let sasl = listener.sasl.clone().map(|sasl| Authenticator::new(sasl, expects_first_user).map(Arc::new));
-            listeners.push((listener.tls.as_ref().map(&mut open).transpose()?, sasl.transpose()?));
+            let sasl = listener.sasl.clone().or((!listener.is_exempt).then(SaslSettings::default));
+            let sasl = sasl.and_then(|sasl| noted(Authenticator::new(sasl, expects_first_user), &mut problems));
+            listeners.push((open(listener.tls.as_ref(), &mut problems), sasl.map(Arc::new)));
         }
+        let own = Rules {
+            needs_admin_login: settings.admin_requires_auth,
+            policy: settings.policy.clone(),
+            super_users: settings.super_users.clone(),
+            ..Rules::default()
+        };
+        let with_sasl = || settings.listeners.iter().flat_map(|listener| &listener.sasl);
         let admin = AdminSecurity {
-            tls: settings.admin_tls.as_ref().map(&mut open).transpose()?,
-            requires_auth: settings.admin_requires_auth,
-            super_users: Arc::new(settings.super_users.clone()),
+            tls: open(settings.admin_tls.as_ref(), &mut problems),
+            own: own.clone(),
+            mechanisms: with_sasl().flat_map(|sasl| sasl.mechanisms.clone()).collect(),
+            are_mechanisms_fixed: with_sasl().any(|sasl| !sasl.has_default_mechanisms),
+            plain_users: with_sasl().flat_map(|sasl| sasl.plain_users.clone()).collect(),
+            takes_clients: settings.admin_takes_clients,
+            are_users_open: settings.are_users_open,
             expects_first_user,
         };
-        let peers = settings.peers.as_ref().map(|peers| PeerTransport::new(peers, open(&peers.tls)?)).transpose()?;
+        let peers = settings.peers.as_ref();
+        let peers =
+            peers.and_then(|it| noted(PeerTransport::new(it, open(Some(&it.tls), &mut problems)?), &mut problems));
+        match peers.as_ref().and_then(PeerTransport::defect) {
+            Some(defect) if config.has_other_seeds() => problems.push(defect),
+            Some(defect) => tracing::warn!(defect, "no node can join this one"),
+            None => {}
+        }
+        if !problems.is_empty() {
+            return Err(problems);
+        }
         let fused_prefix = config.settings.outbox_fused_enabled.then(|| config.settings.outbox_fused_prefix.clone());
-        let guard = Guard { policy: settings.policy.clone(), relays_as_peer: settings.is_on(), fused_prefix };
+        let guard = Guard { own, relays_as_peer: settings.is_on(), fused_prefix, ..Guard::default() };
         let (peers, protections) = (peers.unwrap_or_default(), Protections::of(config, &settings, sources));
         Ok(Self { settings, listeners, admin, peers, guard, protections, certificates, first_user })
     }
@@ -86,13 +133,9 @@ impl Opened {
         }
     }
 
-    /// Closes the data directory of a secured node to the machine's other users. It holds credentials and records.
-    pub fn restrict(&self, data_dir: &Path) {
-        if (self.settings.is_on() || self.first_user.is_some())
-            && let Err(error) = std::fs::set_permissions(data_dir, std::fs::Permissions::from_mode(0o700))
-        {
-            tracing::warn!(%error, "cannot close the data directory to other users");
-        }
+    /// Returns whether the node has anything to protect.
+    pub fn is_on(&self) -> bool {
+        self.settings.is_on() || self.settings.admin_requires_auth || self.first_user.is_some()
     }
 
     /// Proposes the first user, and ends when the cluster has had a user.

@@ -26,6 +26,9 @@ use super::walk::steps::Plan;
 use super::walk::{self, Batch, Cluster, Contents, Health, MACHINES, NodeSettings, Partition, pairs};
 use super::world::{PROBE, Setup, Staging, World, address, settings};
 
+/// What the keys of the security settings that change at run time begin with.
+const RULES: &str = "katomic.leader.default.security.";
+
 const WITHIN_MS: u64 = 60_000;
 
 struct Simulated {
@@ -212,6 +215,16 @@ impl Cluster for Simulated {
         };
         self.ask(&Request::AlterConfigs(pairs(settings).map(change).collect()));
         true
+    }
+
+    fn set_acls(&mut self, is_on: bool) {
+        self.set(None, &format!("{RULES}superusers=ANONYMOUS {RULES}kafka_enable_authorization={is_on}"));
+    }
+
+    fn has_acls(&mut self) -> bool {
+        self.at_leader(|log| {
+            log.read(|it| it.configs().get(&format!("{RULES}kafka_enable_authorization")) == Some("true"))
+        })
     }
 
     fn set_mounted(&mut self, is_mounted: bool) {

@@ -5,6 +5,8 @@ mod any_host;
 pub(crate) mod client;
 mod files;
 mod peers;
+mod stores;
+mod subject;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -13,16 +15,16 @@ use std::sync::Arc;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::{Mutex, RwLock};
-use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::config::log_throttle::LogThrottle;
 use crate::config::security::TlsSettings;
-use crate::types::acl::USER_PREFIX;
 use files::{Contents, Loaded};
 pub(crate) use peers::PeerTransport;
+use subject::Subject;
+pub(crate) use subject::warn_of_second_name;
 
 /// The read half of a connection that may or may not use TLS.
 pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Sync + Unpin>;
@@ -88,18 +90,18 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let acceptor = TlsAcceptor::from(self.loaded.read().server.clone());
-        let stream = acceptor.accept(stream).await?;
-        let principal = self.principal(stream.get_ref().1.peer_certificates())?;
-        Ok((stream, principal))
+        let stream = self.acceptor().accept(stream).await?;
+        let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() else { return Ok((stream, None)) };
+        let subject = Subject::of(certificate)?;
+        let principal = subject.principal(&self.settings, &self.settings.mapping).ok_or_else(|| {
+            let subject = subject.written(self.settings.subject_format);
+            io::Error::other(format!("no principal mapping rule matches {subject:?}"))
+        })?;
+        Ok((stream, Some(principal)))
     }
 
-    fn principal(&self, chain: Option<&[CertificateDer<'_>]>) -> io::Result<Option<String>> {
-        let Some(certificate) = chain.and_then(<[_]>::first) else { return Ok(None) };
-        let subject = files::subject(certificate, self.settings.legacy_subjects).map_err(io::Error::other)?;
-        let user = self.settings.mapping.user(&subject);
-        let user = user.ok_or_else(|| io::Error::other(format!("no principal mapping rule matches {subject:?}")))?;
-        Ok(Some(format!("{USER_PREFIX}{user}")))
+    fn acceptor(&self) -> TlsAcceptor {
+        TlsAcceptor::from(self.loaded.read().server.clone())
     }
 
     /// Counts and logs a failed handshake. A connection that is just closed is none: port checks do that.
@@ -123,6 +125,8 @@ pub(crate) fn explain(error: &dyn std::fmt::Display) -> String {
         format!("{text}: the certificate is X.509 version 1; issue it again with an extension, such as subjectAltName")
     } else if text.contains("CaUsedAsEndEntity") {
         format!("{text}: the certificate is that of an authority; issue one with basicConstraints=CA:FALSE")
+    } else if text.contains("InvalidPurpose") || text.contains("extended key usage") {
+        format!("{text}: a node's certificate needs the extendedKeyUsage serverAuth, and a client's clientAuth")
     } else {
         text
     }

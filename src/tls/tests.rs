@@ -6,7 +6,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedN
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::config::security::{PeerSettings, PeerTls, Security};
+use crate::config::security::{PeerSettings, PeerTls, Security, SubjectFormat};
 use crate::config::{Choices, Config, SettingValue};
 
 /// A certificate authority with its files.
@@ -120,7 +120,7 @@ async fn neighbouring_steps_work_together() {
 async fn without_a_list_only_the_nodes_own_subject_is_a_peer() {
     let authority = Authority::new();
     let settings = |name| authority.settings(&authority.issue(name), "require");
-    let node = transport(&PeerSettings { principals: Default::default(), ..settings("node") });
+    let node = transport(&PeerSettings { principals: Default::default(), admits_self: true, ..settings("node") });
     assert!(reaches(&authority.node(PeerTls::Require), &node).await);
     assert!(!reaches(&transport(&settings("client")), &node).await);
 }
@@ -145,16 +145,30 @@ fn changed_files_are_used_unless_they_are_invalid() {
     let authority = Authority::new();
     let path = authority.issue("node");
     let tls = Tls::open(authority.settings(&path, "use").tls).unwrap();
-    let subject = |legacy| files::subject(&tls.loaded.read().certificate, legacy).unwrap();
-    assert_eq!([subject(false), subject(true)], ["CN=node,O=Test", "O=Test,CN=node"]);
+    let subject = |format| Subject::of(&tls.loaded.read().chain[0]).unwrap().written(format);
+    assert_eq!([subject(SubjectFormat::Java), subject(SubjectFormat::Legacy)], ["CN=node,O=Test", "O=Test,CN=node"]);
     let (old, new) = (std::fs::read_to_string(&path).unwrap(), std::fs::read_to_string(authority.issue("b")).unwrap());
     let key_at = |pem: &str| pem.find("-----BEGIN PRIVATE").unwrap();
     for invalid in ["garbage".to_owned(), format!("{}{}", &new[..key_at(&new)], &old[key_at(&old)..])] {
         std::fs::write(&path, invalid).unwrap();
         tls.refresh();
-        assert_eq!(subject(false), "CN=node,O=Test");
+        assert_eq!(subject(SubjectFormat::Java), "CN=node,O=Test");
     }
     std::fs::write(&path, format!("\u{feff}{}", new.replace('\n', "\r\n"))).unwrap();
     tls.refresh();
-    assert_eq!(subject(false), "CN=b,O=Test");
+    assert_eq!(subject(SubjectFormat::Java), "CN=b,O=Test");
+}
+
+#[test]
+fn subjects_are_written_as_java_and_openssl_recorded() {
+    use base64::Engine;
+    for line in include_str!("samples/subjects.txt").lines() {
+        let [java, openssl, certificate] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let subject =
+            Subject::of(&base64::engine::general_purpose::STANDARD.decode(certificate).unwrap().into()).unwrap();
+        assert_eq!(
+            [SubjectFormat::Java, SubjectFormat::OpenSsl].map(|format| subject.written(format)),
+            [java, openssl]
+        );
+    }
 }

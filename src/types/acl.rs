@@ -18,6 +18,20 @@ pub const WILDCARD: &str = "*";
 /// The name of the cluster as a resource.
 pub const CLUSTER: &str = "kafka-cluster";
 
+/// Stands between the two names of a certificate: as Kafka or Redpanda spells it, and as Katomic 0.1 did. No name
+/// contains it.
+pub(crate) const SECOND_NAME: char = '\0';
+
+/// Returns the one or two names of a principal. A right of either counts, and a deny of either wins.
+pub(crate) fn names(principal: &str) -> impl DoubleEndedIterator<Item = &str> {
+    principal.split(SECOND_NAME)
+}
+
+/// Returns whether a list has one of the principal's names.
+pub(crate) fn is_among(principal: &str, list: &BTreeSet<String>) -> bool {
+    names(principal).any(|name| list.contains(name))
+}
+
 /// Declares an enum whose variants have codes in Kafka's protocol, and names.
 macro_rules! coded {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $code:literal $text:literal),* $(,)? }) => {

@@ -153,11 +153,12 @@ fn settings_that_contradict_tiering_are_refused() {
         (&tiered, "redpanda.remote.readreplica", "bucket"),
         (&tiered, "redpanda.remote.delete", "false"),
         (&compacted, "remote.storage.enable", "true"),
-        (&compacted, "redpanda.remote.write", "true"),
     ] {
         assert_eq!(set(&broker, topic, name, value), E::InvalidConfig.code(), "{name}");
     }
     assert_eq!(set(&broker, &tiered, "local.retention.ms", "30m"), 0);
+    broker.topic_with(1, &[("cleanup.policy", "compact,delete"), ("redpanda.remote.write", "true")]);
+    assert!(broker.log().contains("stays local"), "{}", broker.log());
 }
 
 #[test]

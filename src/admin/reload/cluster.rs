@@ -5,28 +5,40 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::security;
 use crate::admin::AdminState;
-use crate::admin::cluster::refused;
+use crate::admin::auth::Visitor;
+use crate::admin::cluster::{log, refused};
+use crate::admin::limits::compute;
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::config::settings::Settings;
 use crate::log::Log;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::configs::Configs;
+use crate::state::security::rules::{PROPERTIES, key};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 use crate::types::settings::{boolean, broker_setting};
 
 /// How long a follower waits to apply a change that the leader has committed.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+/// How long the other nodes may take to learn of a commit: the longest time between two heartbeats.
+const LEARNED_WITHIN: Duration = Duration::from_millis(250);
+/// The names in one request. Redpanda has fewer properties.
+const NAMES_MAX: usize = 1_000;
+/// The refused names after which the rest of a request is not looked at.
+const ERRORS_MAX: usize = 50;
 
-type Failure = (StatusCode, Json<Value>);
+type Changes = BTreeMap<String, Option<String>>;
+pub(super) type Failure = (StatusCode, Json<Value>);
 
 /// The query of either method.
 #[derive(Deserialize)]
@@ -44,19 +56,16 @@ struct Patch {
     remove: Option<Vec<String>>,
 }
 
-fn log(state: &AdminState) -> Result<&Log, Failure> {
-    let starting = || refused(StatusCode::SERVICE_UNAVAILABLE, "this node is still starting");
-    state.rooms.get().map(|modules| &modules.log).ok_or_else(starting)
-}
-
 /// Returns a stored value as a JSON number or boolean if it is one, and otherwise as a string.
 fn typed(text: &str) -> Value {
     let parsed = serde_json::from_str::<Value>(text).ok().filter(|value| value.is_number() || value.is_boolean());
     parsed.unwrap_or_else(|| text.into())
 }
 
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     match value {
+        // rpk has rounded the greatest number up.
+        Value::Number(number) if number.as_f64() == Some(i64::MAX as f64) => i64::MAX.to_string(),
         Value::String(text) => text.clone(),
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
         other => other.to_string(),
@@ -94,59 +103,105 @@ fn shown_name(own: &str) -> &str {
     row.and_then(|(names, _)| names.split_whitespace().next()).unwrap_or(own)
 }
 
+/// Returns the values that were set for the cluster, or all that can be.
+pub(super) fn values(
+    state: &AdminState,
+    visitor: &Visitor,
+    with_defaults: bool,
+) -> Result<Map<String, Value>, Failure> {
+    let configs = log(state)?.read(|machine| machine.configs().clone());
+    let (settings, rules) = (cluster::overridden(state.reload.settings(), configs.iter()), visitor.rules());
+    let mut all: Vec<&str> = configs.iter().map(|(name, _)| name).collect();
+    // The coarser units are left out: `log_retention_ms` shows their effect.
+    let is_coarse = |name: &str| matches!(name, "log.retention.hours" | "log.retention.minutes");
+    all.extend(cluster::changeable().filter(|name| with_defaults && !is_coarse(name)).map(|name| -> &str { name }));
+    let one = |name: &str| Some((name.to_owned(), value_of(name, &settings, &configs).ok()?));
+    let of_security = PROPERTIES.into_iter().filter(|name| with_defaults || configs.get(&key(name)).is_some());
+    let of_security = of_security.map(|name| (name.to_owned(), security::value(name, &rules, visitor)));
+    Ok(all.into_iter().map(shown_name).filter_map(one).chain(of_security).collect())
+}
+
 /// `GET /v1/cluster_config`
 pub(super) async fn get(
     State(state): State<AdminState>,
+    Extension(visitor): Extension<Visitor>,
     Query(options): Query<Options>,
 ) -> Result<Json<Value>, Failure> {
-    let configs = log(&state)?.read(|machine| machine.configs().clone());
-    let settings = cluster::overridden(state.reload.settings(), configs.iter());
-    if let Some(key) = options.key {
-        let value = value_of(&names::normalized(&key), &settings, &configs);
-        return Ok(Json(json!({ key: value.map_err(|why| refused(StatusCode::BAD_REQUEST, &why))? })));
-    }
-    let mut all: Vec<&str> = configs.iter().map(|(name, _)| name).collect();
-    if options.include_defaults.as_deref().and_then(boolean) != Some(false) {
-        // The coarser units are left out: `log_retention_ms` shows their effect.
-        let is_coarse = |name: &str| matches!(name, "log.retention.hours" | "log.retention.minutes");
-        all.extend(cluster::changeable().filter(|name| !is_coarse(name)).map(|name| -> &str { name }));
-    }
-    let one = |name: &str| Some((name.to_owned(), value_of(name, &settings, &configs).ok()?));
-    Ok(Json(Value::Object(all.into_iter().map(shown_name).filter_map(one).collect())))
+    let with_defaults = options.include_defaults.as_deref().and_then(boolean) != Some(false);
+    let Some(given) = options.key else { return Ok(Json(values(&state, &visitor, with_defaults)?.into())) };
+    let (name, configs) = (names::normalized(&given), log(&state)?.read(|machine| machine.configs().clone()));
+    let value = match PROPERTIES.contains(&name.as_str()) {
+        true => Ok(security::value(&name, &visitor.rules(), &visitor)),
+        false => value_of(&name, &cluster::overridden(state.reload.settings(), configs.iter()), &configs),
+    };
+    Ok(Json(json!({ given: value.map_err(|why| refused(StatusCode::BAD_REQUEST, &why))? })))
 }
 
-/// Returns the new value of each setting that a patch names, or else the reason for each name that is refused.
-fn validate(patch: Patch, is_upgraded: bool) -> Result<BTreeMap<String, Option<String>>, Map<String, Value>> {
-    let (mut changes, mut errors) = (BTreeMap::new(), Map::new());
-    let removed = patch.remove.into_iter().flatten().map(|name| (name, None));
-    for (given, value) in removed.chain(patch.upsert.into_iter().flatten().map(|(name, value)| (name, Some(value)))) {
-        let (name, text) = names::renamed(BROKER_NAMES, &given, &value.as_ref().map(text).unwrap_or_default());
-        let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
-        let new = match value {
-            Some(_) if !Settings::is_reset(&name, &text) => cluster::read(&name, &text, is_upgraded).map(Some),
-            _ if is_known => Ok(None),
-            _ => Err(Settings::unknown(&name).to_string()),
-        };
-        match new {
-            Ok(new) => drop(changes.insert(name, new)),
-            Err(reason) => drop(errors.insert(given, reason.into())),
+/// Returns the key and the new value of one setting of a patch.
+fn read(
+    given: &str,
+    value: Option<Value>,
+    level: FeatureLevel,
+    visitor: &Visitor,
+) -> Result<(String, Option<String>), String> {
+    let (name, text) = names::renamed(BROKER_NAMES, given, &value.as_ref().map(text).unwrap_or_default());
+    if PROPERTIES.contains(&name.as_str()) {
+        let new = security::read(&name, &value.unwrap_or_default(), visitor)?;
+        if new.is_some() && level < FeatureLevel::TIERED_OFFSETS {
+            return Err(
+                "it needs feature level 2, because an older node would ignore it: upgrade every node".to_owned()
+            );
+        }
+        return Ok((key(&name), new));
+    }
+    let new = match value {
+        Some(_) if !Settings::is_reset(&name, &text) => {
+            Some(cluster::read(&name, &text, level >= FeatureLevel::RESTARTS)?)
+        }
+        _ if Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some() => None,
+        _ => return Err(Settings::unknown(&name).to_string()),
+    };
+    Ok((name, new))
+}
+
+/// Returns the new value of each setting that a body names, or else the reason for each name that is refused.
+fn validate(body: &[u8], level: FeatureLevel, visitor: &Visitor) -> Result<Changes, Failure> {
+    let bad = |why: &str| refused(StatusCode::BAD_REQUEST, why);
+    let Patch { upsert, remove } =
+        serde_json::from_slice(body).map_err(|_| bad("expected JSON with the object upsert or the list remove"))?;
+    let (upsert, remove) = (upsert.unwrap_or_default(), remove.unwrap_or_default());
+    if upsert.len() + remove.len() > NAMES_MAX {
+        return Err(bad(&format!("a request may name {NAMES_MAX} settings")));
+    }
+    let (mut changes, mut errors) = (Changes::new(), Map::new());
+    let removed = remove.into_iter().map(|name| (name, None));
+    for (given, value) in removed.chain(upsert.into_iter().map(|(name, value)| (name, Some(value)))) {
+        let result =
+            read(&given, value, level, visitor).and_then(|(name, new)| match changes.insert(name, new.clone()) {
+                Some(other) if other.is_some() && other != new => {
+                    Err("the request also sets it by another name".to_owned())
+                }
+                _ => Ok(()),
+            });
+        errors.extend(result.err().map(|reason| (given, reason.into())));
+        if errors.len() == ERRORS_MAX {
+            break;
         }
     }
-    if errors.is_empty() { Ok(changes) } else { Err(errors) }
+    if errors.is_empty() { Ok(changes) } else { Err((StatusCode::BAD_REQUEST, Json(errors.into()))) }
 }
 
 /// `PUT /v1/cluster_config`. Changes all settings of the request or none, and responds once this node has the change.
 pub(super) async fn put(
     State(state): State<AdminState>,
+    Extension(visitor): Extension<Visitor>,
     Query(options): Query<Options>,
     body: Bytes,
-) -> Result<Json<Value>, Failure> {
+) -> Result<Response, Failure> {
     let (log, bad) = (log(&state)?, |why: &str| refused(StatusCode::BAD_REQUEST, why));
-    let patch =
-        serde_json::from_slice(&body).map_err(|_| bad("expected JSON with the object upsert or the list remove"))?;
-    let (configs, level) = log.read(|machine| (machine.configs().clone(), machine.feature_level()));
-    let changes = validate(patch, level >= FeatureLevel::RESTARTS);
-    let changes = changes.map_err(|errors| (StatusCode::BAD_REQUEST, Json(errors.into())))?;
+    let (level, client) = (log.read(|machine| machine.feature_level()), visitor.clone());
+    let changes = compute(move || validate(&body, level, &client)).await??;
+    let configs = log.read(|machine| machine.configs().clone());
     let kept = configs.iter().filter(|(name, _)| !changes.contains_key(*name));
     let new = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
     let (wanted, of_node): (Vec<_>, _) = (kept.chain(new).collect(), state.reload.settings().all());
@@ -155,13 +210,19 @@ pub(super) async fn put(
     }
     let of_node = of_node.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     cluster::check_together(of_node.chain(wanted)).map_err(|error| bad(&error.to_string()))?;
+    if let Some(refusal) = security::refusal(&changes, &configs, &visitor).await {
+        return Ok(refusal);
+    }
     if options.dry_run.as_deref().and_then(boolean) != Some(true) && !changes.is_empty() {
         change(log, &changes).await?;
+        if visitor.rules() != visitor.settings.own.under(&configs) && log.status().members.len() > 1 {
+            tokio::time::sleep(LEARNED_WITHIN).await;
+        }
     }
-    Ok(Json(json!({ "config_version": log.status().applied.map_or(0, |index| index.0) })))
+    Ok(Json(json!({ "config_version": log.status().applied.map_or(0, |index| index.0) })).into_response())
 }
 
-async fn change(log: &Log, changes: &BTreeMap<String, Option<String>>) -> Result<(), Failure> {
+async fn change(log: &Log, changes: &Changes) -> Result<(), Failure> {
     tracing::info!(?changes, "the admin API changes cluster-wide settings");
     let one = |(name, value): (&String, &Option<String>)| ConfigChange {
         resource: ConfigResource::Broker,

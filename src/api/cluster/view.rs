@@ -260,7 +260,9 @@ impl View {
             let voters = status.members.iter().filter(|member| member.voter);
             voters.filter(wanted).map(|member| id(member.node_id)).collect()
         };
-        let (replicas, in_sync) = (voters(None), voters(Some(true)));
+        let (mut replicas, in_sync) = (voters(None), voters(Some(true)));
+        // The first replica is the preferred leader, and monitors report any other leader.
+        replicas.sort_by_key(|replica| Some(*replica) != leader.map(id));
         // Like Kafka, omit a node that is down: sarama keeps using a coordinator for as long as it is listed. A new
         // leader that has not heard from a quorum yet lists all nodes, or clients would know only one.
         let heard = in_sync.len() > replicas.len() / 2;
@@ -374,7 +376,7 @@ mod tests {
         let named = |view: &View| view.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>();
         assert_eq!(named(&view), [1, 2, 4, 5], "a learner is a broker too, a node that is gone is none");
         assert_eq!((view.leader, view.leader_epoch), (BrokerId(2), 5));
-        assert_eq!(view.replicas, ids(&[1, 2, 3, 4]));
+        assert_eq!(view.replicas, ids(&[2, 1, 3, 4]), "the leader comes first");
         assert_eq!(view.in_sync, ids(&[1, 2, 4]), "the leader always is");
         assert_eq!(view.offline, ids(&[3]));
         status.members.iter_mut().for_each(|member| member.in_sync = false);

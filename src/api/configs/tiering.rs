@@ -39,7 +39,7 @@ pub(in crate::api) fn check(name: &str, wanted: &Values, machine: &Machine, of_n
     if !is_node_on && is_new(&is_by_kafka) {
         return Err(format!("Tiered storage is off on this broker ({NODE_SETTING}), so no topic can be tiered."));
     }
-    if (is_node_on || is_by_kafka(&new)) && is_new(&|topic| asks(topic) && topic.settings.compact) {
+    if is_new(&|topic| is_by_kafka(topic) && topic.settings.compact) {
         return Err("A compacted topic cannot be tiered: cleanup.policy must be delete or empty.".to_owned());
     }
     if is_new(&|topic| topic.settings.compact) && old.is_some_and(|old| machine.archive().was_tiered(old.id)) {
@@ -69,6 +69,12 @@ pub(in crate::api) fn check(name: &str, wanted: &Values, machine: &Machine, of_n
         let conflict = |topic: &Topic| check_local(topic, RetentionLimits::by(node, machine, topic)).err();
         let known = old.filter(|old| is_by_kafka(old)).and_then(|old| conflict(old));
         return conflict(&new).filter(|conflict| Some(conflict) != known.as_ref()).map_or(Ok(()), Err);
+    }
+    if is_node_on
+        && is_new(&|topic| asks(topic) && topic.settings.compact)
+        && let Some(left_out) = WITHOUT_EFFECT.allow()
+    {
+        tracing::warn!(topic = name, left_out, "a compacted topic asks for tiered storage, and stays local");
     }
     if !is_node_on
         && is_new(&asks)
@@ -123,7 +129,6 @@ mod tests {
             (false, "", "katomic.restore.state=7", "needs feature level 2"),
             (true, ON, "cleanup.policy=compact,delete", "A compacted topic cannot be tiered"),
             (false, ON, "cleanup.policy=compact", "A compacted topic cannot be tiered"),
-            (true, "cleanup.policy=compact", "redpanda.storage.mode=tiered", "A compacted topic cannot be tiered"),
             (true, "redpanda.remote.delete=false", "redpanda.remote.write=true", "deletes its objects"),
             (true, ON, "local.retention.ms=7200001", "from 0 to retention.ms, which is 7200000"),
             (true, "local.retention.ms=-1", ON, "from 0 to retention.ms"),
@@ -140,6 +145,8 @@ mod tests {
         let of_redpanda = "redpanda.remote.write=true redpanda.remote.delete=false cleanup.policy=compact";
         for (is_node_on, old, more) in [
             (false, "", of_redpanda),
+            (true, "cleanup.policy=compact", "redpanda.storage.mode=tiered"),
+            (true, "", "cleanup.policy=compact,delete redpanda.remote.write=true"),
             (true, of_redpanda, "retention.ms=5"),
             (false, ON, "retention.ms=5"),
             (true, "remote.storage.enable=true local.retention.ms=9000000", "segment.ms=5"),

@@ -111,11 +111,12 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         view: (version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders())
             .then(|| call.api.cluster.view()),
     };
+    let allowed = super::security::throttle::fetch_bytes_max(call.api, call.caller);
     let mut fetch = Fetch {
         partitions: Vec::new(),
         wait_max: Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into()),
-        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
-        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX),
+        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(allowed),
+        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed),
         // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
         may_be_ahead: reads_here,
     };

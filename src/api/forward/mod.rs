@@ -87,6 +87,9 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
             }
             break;
         }
+        if api.lacks_login(&api.rules()) {
+            return None;
+        }
         // Handle it here: either this node leads by now, or the handler answers as a follower.
         let own = row.serve(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
         finished(own).await

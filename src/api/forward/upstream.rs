@@ -37,7 +37,7 @@ static FORWARDS: Semaphore = Semaphore::const_new(FORWARDED_REQUESTS_MAX);
 impl crate::api::Api {
     /// Returns the log if requests are relayed over its peer port.
     pub(super) fn peer_route(&self) -> Option<&Log> {
-        self.guard.relays_as_peer.then_some(&self.log)
+        (self.guard.relays_as_peer || self.rules().is_on()).then_some(&self.log)
     }
 }
 

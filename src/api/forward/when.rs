@@ -43,5 +43,5 @@ pub fn names_no_broker(_: &Api, version: i16, mut body: Bytes) -> bool {
 
 /// Returns whether there is an authorizer. Without one, every node refuses the ACL APIs itself.
 pub fn has_authorizer(api: &Api, _: i16, _: Bytes) -> bool {
-    api.guard.policy.is_some()
+    api.rules().policy.is_some()
 }

@@ -10,7 +10,8 @@ use crate::api::errors::told;
 use crate::api::{Api, Call, Caller};
 use crate::config::log_throttle::LogThrottle;
 use crate::state::security::{NAME_BYTES_MAX, Security, Who};
-use crate::types::acl::{CLUSTER, Operation, Policy, ResourceType};
+use crate::tls::warn_of_second_name;
+use crate::types::acl::{CLUSTER, Operation, Policy, ResourceType, SECOND_NAME, names};
 
 /// A resource, by type and name.
 pub(in crate::api) type Resource<'a> = (ResourceType, &'a str);
@@ -35,7 +36,14 @@ pub(in crate::api) struct Access {
 impl Call<'_> {
     /// Returns the client's rights, or `None` if it may do everything. Do not call it inside `Log::read`.
     pub(in crate::api) fn access(&self, key: ApiKey) -> Option<Access> {
-        let policy = self.api.guard.policy.as_ref().filter(|of| !of.super_users.contains(&*self.caller.principal))?;
+        let (rules, principal) = (self.api.rules(), &*self.caller.principal);
+        let policy = rules.policy.as_ref()?;
+        if rules.is_superuser(principal) {
+            if principal.split_once(SECOND_NAME).is_some_and(|(first, _)| !rules.is_superuser(first)) {
+                warn_of_second_name(principal, "super.users");
+            }
+            return None;
+        }
         let (security, caller) = (Api::security(self.api), Arc::clone(self.caller));
         Some(Access { policy: policy.clone(), security, caller, key, version: self.version })
     }
@@ -48,7 +56,13 @@ impl Access {
 
     /// Returns whether the ACLs allow the operation. Use it where a denial only leads to a second question.
     pub fn has(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.security.acls.allows(&self.policy, self.who(), operation, resource)
+        let allows =
+            |principal| self.security.acls.allows(&self.policy, Who { principal, ..self.who() }, operation, resource);
+        let (principal, verdict) = (&self.caller.principal, allows(&self.caller.principal));
+        if principal.split_once(SECOND_NAME).is_some_and(|(first, _)| allows(first) != verdict) {
+            warn_of_second_name(principal, "an ACL");
+        }
+        verdict
     }
 
     /// Returns whether the ACLs allow the operation on at least one resource of this type.
@@ -71,6 +85,7 @@ impl Access {
         counter!("katomic_acl_denials_total", "resource" => kind, "operation" => operation).increment(1);
         if let Some(left_out) = THROTTLE.allow() {
             let (Who { principal, host }, api) = (self.who(), self.key);
+            let principal = names(principal).next();
             let name = &resource.1[..resource.1.floor_char_boundary(NAME_BYTES_MAX)];
             tracing::warn!(
                 principal,

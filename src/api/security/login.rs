@@ -27,10 +27,13 @@ use crate::sasl::scram::{self, Challenge, ClientFirst, WRONG_PASSWORD};
 use crate::sasl::{self, parse_plain};
 use crate::state::security::Security;
 use crate::types::LogIndex;
-use crate::types::acl::{ScramHash, USER_PREFIX};
+use crate::types::acl::{SECOND_NAME, ScramHash, USER_PREFIX};
 
 /// How long a failed login waits for its response, which slows down guessing.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// Why a connection from before that is closed.
+pub(in crate::api) const TURNED_ON: &str = "logins were turned on for the cluster";
 
 /// The SASL side of one listener.
 pub(crate) struct Authenticator {
@@ -46,15 +49,21 @@ impl Authenticator {
         let tokens = settings.oauth.clone().map(Validator::new).transpose()?.map(Arc::new);
         Ok(Self { settings, tokens, expects_first_user })
     }
+
+    /// Returns the mechanisms. `cluster_takes_plain` counts unless the listener's settings name them.
+    fn mechanisms(&self, cluster_takes_plain: bool) -> impl Iterator<Item = Mechanism> {
+        let added = (cluster_takes_plain && self.settings.has_default_mechanisms).then_some(Mechanism::Plain);
+        self.settings.mechanisms.iter().copied().chain(added)
+    }
 }
 
 /// What a login is checked against.
 pub(super) struct Directory {
     pub security: Arc<Security>,
-    /// Whether this node would know of every user. If not, a failure closes the connection and the client retries.
+    /// Whether this node would know of every user. If not, the connection is closed and the client retries.
     pub is_current: bool,
-    /// The cluster's id, which seeds the salts of unknown users.
-    pub cluster_id: String,
+    /// The secret from which the salts of unknown users are derived.
+    pub seed: String,
 }
 
 #[derive(Default)]
@@ -71,7 +80,7 @@ enum Step {
 /// Who has proved to be at the other end.
 struct Identity {
     user: String,
-    /// The entry that created the user. `None` for a token.
+    /// The entry that created the user. `None` for a token, or a user of a JAAS configuration.
     created: Option<LogIndex>,
     /// How long the proof holds, if it expires.
     lifetime: Option<Duration>,
@@ -171,10 +180,10 @@ impl Login {
     }
 
     /// Handles SaslHandshake.
-    pub(super) fn choose(&self, name: &str, is_raw: bool) -> Result<(), E> {
+    pub(super) fn choose(&self, name: &str, is_raw: bool, cluster_takes_plain: bool) -> Result<(), E> {
         let mut state = self.state.lock();
         let was_idle = matches!(std::mem::replace(&mut state.step, Step::Failed), Step::Idle);
-        let mut enabled = self.authenticator.settings.mechanisms.iter().copied();
+        let mut enabled = self.authenticator.mechanisms(cluster_takes_plain);
         let mechanism = enabled.find(|mechanism| mechanism.name() == name).ok_or(E::UnsupportedSaslMechanism)?;
         if !was_idle || state.session.as_ref().is_some_and(|session| is_raw || session.mechanism != mechanism) {
             return Err(E::IllegalSaslState);
@@ -198,13 +207,13 @@ impl Login {
         };
         let (step, this) = (std::mem::replace(&mut state.step, Step::Checking), self.clone());
         Some(async move {
-            let checked = this.check(step, &token, &directory).await;
             let is_certain = directory.is_current || mechanism == Mechanism::OAuthBearer;
+            let checked = if is_certain { this.check(step, &token, &directory).await } else { Err(None) };
             match checked.and_then(|(reply, next)| this.advance(mechanism, next).map(|lasts| (reply, lasts))) {
                 Ok((reply, lasts)) => Progress::Reply(reply.into(), lasts),
                 Err(failure) => {
                     this.state.lock().step = Step::Failed;
-                    let Some((user, reason)) = failure.filter(|_| is_certain) else { return Progress::Unknown };
+                    let Some((user, reason)) = failure else { return Progress::Unknown };
                     sasl::report_failure(mechanism.name(), &user, &host, reason);
                     tokio::time::sleep(FAILURE_DELAY).await;
                     Progress::Refused
@@ -225,7 +234,7 @@ impl Login {
             Step::Chosen(Mechanism::Scram(hash)) => {
                 let first = ClientFirst::parse(token).map_err(nameless)?;
                 let user = known.security.users.get(&first.user);
-                let decoy = scram::decoy(hash, &known.cluster_id, &first.user);
+                let decoy = scram::decoy(hash, &known.seed, &first.user);
                 let credential = user.and_then(|user| user.credentials.get(&hash)).cloned().unwrap_or(decoy);
                 let challenge = Box::new(first.challenge(hash, credential, &scram::nonce()));
                 Ok((challenge.message.clone(), Err(Step::Challenged(hash, challenge, user.map(|user| user.created)))))
@@ -238,6 +247,19 @@ impl Login {
                     Ok(_) if current != Some(&challenge.credential) => Err(Some((user, WRONG_PASSWORD))),
                     Ok(reply) => Ok((reply, Ok(Identity { user, created, lifetime: None }))),
                     Err(reason) => Err(Some((user, reason))),
+                }
+            }
+            Step::Chosen(Mechanism::Plain) if !self.authenticator.settings.plain_users.is_empty() => {
+                let (user, password) = parse_plain(token).map_err(nameless)?;
+                match self
+                    .authenticator
+                    .settings
+                    .plain_users
+                    .get(&user)
+                    .filter(|it| sasl::is_listed_password(it, &password))
+                {
+                    Some(_) => Ok((String::new(), Ok(Identity { user, created: None, lifetime: None }))),
+                    None => Err(Some((user, WRONG_PASSWORD))),
                 }
             }
             Step::Chosen(Mechanism::Plain) => {
@@ -277,6 +299,9 @@ impl Login {
                 return Ok(None);
             }
         };
+        if user.contains(SECOND_NAME) {
+            return Err(Some((user, "the user name has a NUL character")));
+        }
         let principal: Arc<str> = format!("{USER_PREFIX}{user}").into();
         if state.session.as_ref().is_some_and(|session| session.principal != principal) {
             return Err(Some((user, "a connection cannot log in again as another user")));

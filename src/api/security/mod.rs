@@ -17,14 +17,16 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use metrics::describe_counter;
+use parking_lot::RwLock;
 
 use super::context::answered;
 use super::topics::faults::{Fault, fault};
-use super::{Call, Encoded, Reply, errors};
+use super::{Api, Call, Encoded, Reply, errors};
 use crate::leader::request::{Request, Response};
+use crate::state::configs::Configs;
+use crate::state::security::rules::Rules;
 use crate::state::security::{Security, SecurityChange};
 use crate::types::Refusal;
-use crate::types::acl::Policy;
 
 /// The most bytes of one change. It is half of the largest entry.
 const CHANGE_BYTES_MAX: usize = 8 << 20;
@@ -32,12 +34,38 @@ const CHANGE_BYTES_MAX: usize = 8 << 20;
 /// What the handlers know of the node's security settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guard {
-    /// Present if ACLs are checked.
-    pub policy: Option<Arc<Policy>>,
+    pub own: Rules,
+    /// Those together with the cluster's, and the settings that they were derived from.
+    pub derived: Arc<RwLock<Option<Derived>>>,
     /// Requests are forwarded over the peer port, together with their principal.
     pub relays_as_peer: bool,
     /// The prefix of the client ids of fused outbox workers, if that mode is on.
     pub fused_prefix: Option<String>,
+}
+
+type Derived = (Configs, Arc<Rules>);
+
+impl Api {
+    /// Returns who must log in, and who is a superuser, as this node has applied it.
+    pub(super) fn rules(&self) -> Arc<Rules> {
+        self.log.read(|machine| {
+            let (guard, configs) = (&self.guard, machine.configs());
+            let known = guard.derived.read().as_ref().filter(|(of, _)| of.is_same(configs)).map(|it| it.1.clone());
+            known.unwrap_or_else(|| {
+                guard.derived.write().insert((configs.clone(), guard.own.under(configs).into())).1.clone()
+            })
+        })
+    }
+
+    /// Returns whether no ACL can limit this client.
+    pub(super) fn has_fixed_rights(&self, caller: &super::Caller) -> bool {
+        !self.rules().enforces_acls() || self.guard.own.is_superuser(&caller.principal)
+    }
+
+    /// Returns whether logins were turned on after this connection was accepted without one.
+    pub(super) fn lacks_login(&self, rules: &Rules) -> bool {
+        rules.needs_login && self.login.is_none() && self.standby.is_some()
+    }
 }
 
 impl Call<'_> {

@@ -19,7 +19,7 @@ use super::rules::joined;
 use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode};
 use crate::state::security::{Entity, QuotaKind, Quotas};
 use crate::types::TopicId;
-use crate::types::acl::USER_PREFIX;
+use crate::types::acl::SECOND_NAME;
 
 /// A client that was idle may use this much of its quota at once.
 const BURST: Duration = Duration::from_secs(1);
@@ -29,6 +29,8 @@ const DEBT_MAX: Duration = Duration::from_secs(3_600);
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 /// The longest delay of a response. It is far below the clients' request timeouts.
 const DELAY_MAX: Duration = Duration::from_secs(5);
+/// As in Kafka, a fetch returns the quota of this many seconds at most, or one batch.
+const FETCH_SECONDS_MAX: f64 = 10.0;
 /// The most debts that are kept. Further clients share one debt for each kind of quota.
 const DEBTS_MAX: usize = 20_000;
 
@@ -110,11 +112,17 @@ pub(in crate::api) fn call(
         ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => Some(QuotaKind::Mutation),
         _ => None,
     };
-    let (user, client_id) = (caller.principal.strip_prefix(USER_PREFIX).unwrap_or_default(), frame.client_id());
-    let find = |kind| quotas.of(kind, user, client_id).map(|(entity, rate)| (kind, entity, rate));
+    let find = |kind| {
+        quotas.of_principal(kind, &caller.principal, frame.client_id()).map(|(entity, rate)| (kind, entity, rate))
+    };
     let applied: Vec<Applied> = own_kind.into_iter().chain([QuotaKind::Request]).filter_map(find).collect();
     if applied.is_empty() {
         return api.route(caller, frame);
+    }
+    if let Some((first, _)) = caller.principal.split_once(SECOND_NAME)
+        && applied.iter().any(|it| quotas.of_principal(it.0, first, frame.client_id()).is_none_or(|own| own.0 != it.1))
+    {
+        crate::tls::warn_of_second_name(&caller.principal, "a quota");
     }
     let (throttle, bytes) = (api.throttle.clone(), frame.bytes.len());
     let partitions = if applied[0].0 == QuotaKind::Mutation { mutations(api, key, &frame).unwrap_or(0) } else { 0 };
@@ -147,6 +155,14 @@ pub(in crate::api) fn call(
         with_throttle_time(encoded, (key, version), header_bytes, pause.as_millis() as i32)
     });
     Ok(Called { reply, ..called })
+}
+
+/// Returns the most bytes that a client's quota lets one fetch return.
+pub(in crate::api) fn fetch_bytes_max(api: &Api, caller: &Caller) -> usize {
+    let security = Some(api.security()).filter(|security| !security.quotas.entities.is_empty());
+    let quota =
+        security.and_then(|it| it.quotas.of_principal(QuotaKind::Consume, &caller.principal, &caller.client_id));
+    quota.map_or(usize::MAX, |(_, rate)| (rate * FETCH_SECONDS_MAX) as usize)
 }
 
 /// Returns how many partitions a request asks to create or to delete.

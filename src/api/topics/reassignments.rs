@@ -46,7 +46,9 @@ pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&response, call.version));
     }
     let status = call.api.cluster.status();
-    let voters: Vec<u64> = status.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect();
+    let mut voters: Vec<u64> =
+        status.members.iter().filter(|member| member.voter).map(|member| member.node_id).collect();
+    voters.sort_by_key(|id| Some(*id) != status.leader);
     Ok(Reply::now(&call.api.log.read(|machine| answered(request, machine, &voters)), call.version))
 }
 
@@ -95,7 +97,8 @@ fn check(partition: &ReassignablePartition, known: Option<usize>, voters: &[u64]
         return refuse(E::InvalidReplicaAssignment, message);
     }
     let same = replicas.iter().map(|BrokerId(id)| u64::try_from(*id).ok()).eq(voters.iter().copied().map(Some));
-    if !same {
+    // Metadata lists the leader first. A saved plan may have the order of the ids.
+    if !(same || replicas.is_sorted() && replicas.len() == voters.len()) {
         let message = format!("Every voter has every partition, so the replicas stay {voters:?}.");
         return refuse(E::InvalidReplicaAssignment, message);
     }

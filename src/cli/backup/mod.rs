@@ -67,6 +67,7 @@ pub(super) struct ListArgs {
 
 /// Runs the command.
 pub(super) fn run(command: &BackupCommand) -> ExitCode {
+    crate::server::security::close_new_files();
     match command {
         BackupCommand::Backup { action: Action::List(args) } => end(list(&args.source), args.json),
         BackupCommand::Backup { action: Action::Verify(args) } => end(restore::verify(args), args.json),

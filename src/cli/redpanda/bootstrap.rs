@@ -3,8 +3,7 @@
 //! Without the file, all of them stay in effect. A changed file is followed, except where it would shorten retention or
 //! drop a protection.
 
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 
 use serde_json::{Map, Value};
@@ -12,6 +11,7 @@ use serde_json::{Map, Value};
 use super::properties::{Properties, text};
 use crate::config::settings::Settings;
 use crate::config::{ConfigError, Mode, boolean, retention};
+use crate::server::upkeep;
 
 const FILE: &str = "bootstrap.json";
 const PROTECTIONS: [&str; 3] = ["enable_sasl", "kafka_enable_authorization", "admin_api_require_auth"];
@@ -29,7 +29,7 @@ impl Bootstrap {
     /// Combines the properties of the file with those of earlier starts.
     pub fn read(of_file: Properties, data_dir: &Path) -> Result<Self, ConfigError> {
         let path = data_dir.join(FILE);
-        let read = path.is_file().then(|| Ok(serde_json::from_slice(&std::fs::read(&path)?)?)).transpose();
+        let read = upkeep::load(&path);
         let earlier: Map<String, Value> =
             read.map_err(|error: io::Error| ConfigError::File { path, reason: error.to_string() })?.unwrap_or_default();
         let (is_missing, mut now, mut kept) = (of_file.0.is_empty(), of_file.0, Vec::new());
@@ -48,15 +48,7 @@ impl Bootstrap {
 
     /// Stores the properties durably. They may include the keys of the store.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
-        if self.is_saved {
-            return Ok(());
-        }
-        let next = data_dir.join(format!("{FILE}.next"));
-        let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&next)?;
-        file.write_all(&serde_json::to_vec_pretty(&self.properties.0)?)?;
-        file.sync_all()?;
-        std::fs::rename(next, data_dir.join(FILE))?;
-        std::fs::File::open(data_dir)?.sync_all()
+        if self.is_saved { Ok(()) } else { upkeep::save(&data_dir.join(FILE), &self.properties.0) }
     }
 }
 

@@ -4,7 +4,7 @@ use clap::Parser;
 
 use super::*;
 use crate::cli::{Cli, Command};
-use crate::config::security::Security;
+use crate::config::security::{Security, SubjectFormat};
 use crate::config::{Config, ConfigError};
 
 /// What runs for such a line in the image, whose environment says `dev-container`, and what was left out.
@@ -113,8 +113,8 @@ fn who_asks_for_a_closed_door_does_not_get_an_open_one() {
         ("redpanda.kafka_api[0].authentication_method=mtls_identity", "authentication_method"),
         ("redpanda.admin_api_require_auth=true", "super.users"),
         ("redpanda.enable_sasl=maybe", "true or false"),
-        ("redpanda.sasl_kerberos_keytab=/k", "sasl_kerberos_keytab"),
-        ("redpanda.audit_enabled=true", "audit_enabled"),
+        ("redpanda.enable_sals=true", "did you mean enable_sasl?"),
+        ("redpanda.audit_enabled=true --mode=production", "audit_enabled"),
         ("redpanda.log_retention_m=-1", "did you mean log_retention_ms?"),
         ("redpanda.iceberg_enabled=true", "Iceberg"),
         ("redpanda.empty_seed_starts_cluster=false", "seeds"),
@@ -185,7 +185,7 @@ rpk:
     let security = start(yaml, &[]).unwrap();
     let [inside, outside] = &security.listeners[..] else { panic!("there are two") };
     assert!(inside.tls.is_none() && inside.sasl.as_ref().unwrap().mechanisms.len() == 2);
-    assert!(outside.sasl.is_none() && outside.tls.as_ref().unwrap().legacy_subjects);
+    assert!(outside.sasl.is_none() && outside.tls.as_ref().unwrap().subject_format == SubjectFormat::Legacy);
     assert!(security.policy.unwrap().super_users.contains("User:admin"));
     assert!(start("", &[]).unwrap().listeners[0].sasl.is_none());
     assert!(start(yaml, &["--kafka-addr", "127.0.0.1:9092"]).unwrap_err().contains("not inside"));

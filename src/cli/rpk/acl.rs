@@ -1,13 +1,11 @@
 //! `rpk security acl`, on `katomic acl`.
 
-use std::io::{BufRead, Read};
-
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::Flags;
 use super::print::{Format, Reply, plain, table};
-use crate::cli::output::write_stderr;
+use super::{Flags, NOT_DELETED, confirm, list};
+use crate::cli::output::warn;
 use crate::cli::security::acl::{AclCommand, Selection, rows};
 use crate::cli::security::named;
 use crate::types::acl::{Operation, PatternType};
@@ -15,7 +13,6 @@ use crate::types::acl::{Operation, PatternType};
 const HEAD: &str = "PRINCIPAL HOST RESOURCE-TYPE RESOURCE-NAME RESOURCE-PATTERN-TYPE OPERATION PERMISSION ERROR";
 const FIELDS: [&str; 7] =
     ["principal", "host", "resource_type", "resource_name", "resource_pattern_type", "operation", "permission"];
-const ANSWER_BYTES_MAX: u64 = 64;
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -44,29 +41,29 @@ pub(super) enum Command {
 
 #[derive(Args)]
 pub(super) struct Filter {
-    /// Principals to allow, such as User:ann or ann.
-    #[arg(long, value_delimiter = ',')]
+    /// Principals to allow, such as User:ann or ann. One with commas needs double quotes: '"User:O=a,CN=b"'.
+    #[arg(long)]
     allow_principal: Vec<String>,
     /// The hosts from which they are allowed [default: all]
-    #[arg(long, value_delimiter = ',', requires = "allow_principal")]
+    #[arg(long, requires = "allow_principal")]
     allow_host: Vec<String>,
     /// Principals to deny.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long)]
     deny_principal: Vec<String>,
     /// The hosts from which they are denied [default: all]
-    #[arg(long, value_delimiter = ',', requires = "deny_principal")]
+    #[arg(long, requires = "deny_principal")]
     deny_host: Vec<String>,
     /// Operations, such as all, read, write or describe_configs.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long)]
     operation: Vec<String>,
     /// Topics; * is every topic.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long)]
     topic: Vec<String>,
     /// Consumer groups.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long)]
     group: Vec<String>,
     /// Transactional ids.
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long)]
     transactional_id: Vec<String>,
     /// The cluster.
     #[arg(long)]
@@ -82,28 +79,30 @@ impl Filter {
         let is_named = |word: &&String| !word.eq_ignore_ascii_case("any");
         let operation =
             |word: &String| named(word, Operation::ALL, Operation::name).map_err(|why| format!("{word}: {why}"));
-        let operation = self.operation.iter().filter(is_named).map(operation).collect::<Result<Vec<_>, _>>()?;
+        let operation = list(&self.operation)?.iter().filter(is_named).map(operation).collect::<Result<Vec<_>, _>>()?;
         let pattern = Some(&self.resource_pattern_type).filter(is_named).map(|word| {
             named(word, PatternType::ALL, PatternType::name)
                 .map_err(|why| format!("--resource-pattern-type: {why}, any"))
         });
         let resource_pattern_type = pattern.transpose()?;
-        let selection = |allow: &[String], deny: &[String], host: &[String]| Selection {
-            allow_principal: allow.to_vec(),
-            deny_principal: deny.to_vec(),
-            host: host.to_vec(),
-            operation: operation.clone(),
-            topic: self.topic.clone(),
-            group: self.group.clone(),
-            transactional_id: self.transactional_id.clone(),
-            cluster: self.cluster,
-            resource_pattern_type,
+        let selection = |allow: &[String], deny: &[String], host: &[String]| {
+            Ok(Selection {
+                allow_principal: principals(allow)?,
+                deny_principal: principals(deny)?,
+                host: list(host)?,
+                operation: operation.clone(),
+                topic: list(&self.topic)?,
+                group: list(&self.group)?,
+                transactional_id: list(&self.transactional_id)?,
+                cluster: self.cluster,
+                resource_pattern_type,
+            })
         };
         let denied = (!self.deny_principal.is_empty()).then(|| selection(&[], &self.deny_principal, &self.deny_host));
         let allowed = (!self.allow_principal.is_empty() || denied.is_none())
             .then(|| selection(&self.allow_principal, &[], &self.allow_host));
         // Denials come first, so that no client is let in between the two requests.
-        Ok(denied.into_iter().chain(allowed).collect())
+        denied.into_iter().chain(allowed).collect()
     }
 
     /// Runs a command on each selection, and returns the ACLs as values of [`FIELDS`].
@@ -120,6 +119,14 @@ impl Filter {
         };
         Ok(acls.iter().flatten().map(fields).collect())
     }
+}
+
+fn principals(values: &[String]) -> Result<Vec<String>, String> {
+    let is_part = |item: &str| item.contains('=') && !item.trim().starts_with("User:");
+    for value in values.iter().filter(|value| !value.contains('"') && value.split(',').skip(1).any(is_part)) {
+        warn(&format!("{value} is taken as several principals; for one subject, write '\"{value}\"'"));
+    }
+    list(values)
 }
 
 fn text(acls: &[[String; 7]]) -> String {
@@ -139,7 +146,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         Command::Delete { filter, dry: true, .. } => text(&filter.each(list)?),
         Command::Delete { filter, no_confirm, .. } => {
             if !no_confirm {
-                confirm(&text(&filter.each(list)?))?;
+                confirm(&format!("{}\nDelete these ACLs?", text(&filter.each(list)?)), NOT_DELETED)?;
             }
             // As in rpk, it is no error if nothing matches.
             let delete = |selection: Selection| match list(selection.clone())?.is_empty() {
@@ -150,12 +157,4 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         }
     };
     Ok(text.into())
-}
-
-fn confirm(matches: &str) -> Result<(), String> {
-    write_stderr(&format!("{matches}\nDelete these ACLs? [y/N] "));
-    let mut answer = String::new();
-    std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer).map_err(|error| error.to_string())?;
-    let is_yes = matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes");
-    is_yes.then_some(()).ok_or("nothing was deleted; --no-confirm deletes without asking".to_owned())
 }

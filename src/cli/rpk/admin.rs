@@ -21,8 +21,19 @@ impl Admin {
         flags.admin().map(Self)
     }
 
+    /// Narrows the addresses to one, which is given as an address or by its place in the list.
+    pub fn only(self, host: Option<String>) -> Result<Self, String> {
+        let Some(host) = host else { return Ok(self) };
+        let found = host.parse().map_or(Some(&host), |at: usize| self.0.get(at));
+        Ok(Self(vec![found.ok_or(format!("--host {host}: there are {} admin addresses", self.0.len()))?.clone()]))
+    }
+
     pub fn get(&self, path: &str) -> Result<Value, String> {
         self.request("GET", path, None)
+    }
+
+    pub fn list(&self, path: &str) -> Result<Vec<Value>, String> {
+        serde_json::from_value(self.get(path)?).map_err(|_| format!("the answer to {path} is not a list"))
     }
 
     /// Returns the body of a successful response. Every request of rpk's commands may safely be repeated.

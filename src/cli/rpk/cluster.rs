@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::admin::Admin;
 use super::print::{Format, Reply, plain, section, sections, table};
-use super::{Flags, cluster_config, topic};
+use super::{Flags, brokers, cluster_config, partitions, quotas, topic, txn};
 use crate::cli::client::Client;
 use crate::cli::output::write_stdout;
 use crate::config::escape;
@@ -26,6 +26,21 @@ pub(super) enum Command {
     /// Shows and changes the settings of the whole cluster.
     #[command(subcommand)]
     Config(cluster_config::Command),
+    /// Keeps a node from leading while it is restarted.
+    #[command(subcommand)]
+    Maintenance(brokers::Maintenance),
+    /// Lists partitions.
+    #[command(subcommand)]
+    Partitions(partitions::Command),
+    /// Shows the sizes of partitions.
+    #[command(subcommand)]
+    Logdirs(partitions::LogDirs),
+    /// Shows and changes client quotas.
+    #[command(subcommand, alias = "quota")]
+    Quotas(quotas::Command),
+    /// Shows transactions and producers.
+    #[command(subcommand, alias = "transaction")]
+    Txn(txn::Command),
 }
 
 #[derive(Args)]
@@ -62,6 +77,11 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
     match command {
         Command::Health(args) => health(&Admin::new(flags)?, &args),
         Command::Info(args) => info(&flags.kafka()?, &args).map(Reply::from),
+        Command::Maintenance(command) => brokers::maintenance(&Admin::new(flags)?, &command).map(Reply::from),
+        Command::Partitions(command) => partitions::run(&Admin::new(flags)?, command).map(Reply::from),
+        Command::Logdirs(command) => partitions::log_dirs(&flags.kafka()?, command),
+        Command::Quotas(command) => quotas::run(&mut Client::leader(&flags.kafka()?)?, command).map(Reply::from),
+        Command::Txn(command) => txn::run(&mut Client::leader(&flags.kafka()?)?, command).map(Reply::from),
         Command::Config(command) => cluster_config::run(&Admin::new(flags)?, command).map(Reply::from),
     }
 }

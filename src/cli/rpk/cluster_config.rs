@@ -77,7 +77,7 @@ fn get(admin: &Admin, key: &str) -> Result<Value, String> {
 }
 
 fn status(admin: &Admin) -> Result<Vec<Value>, String> {
-    Ok(admin.get(&format!("{PATH}/status"))?.as_array().cloned().unwrap_or_default())
+    admin.list(&format!("{PATH}/status"))
 }
 
 fn properties(admin: &Admin, include_defaults: bool) -> Result<Map<String, Value>, String> {

@@ -8,13 +8,13 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, GroupId,
 };
 use kafka_protocol::protocol::Decodable;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::offsets::{Delete, Seek};
 use super::print::{Format, Reply, plain, statuses, table};
-use super::{Flags, matching, records};
+use super::{Flags, matching};
 use crate::cli::client::{Client, EARLIEST, offsets, text};
-use crate::cli::group::{self, ResetArgs};
-use crate::cli::records::position::Position;
+use crate::cli::group;
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -30,19 +30,9 @@ pub(super) enum Command {
     /// Shows the state of groups, their offsets and their lag.
     Describe(Describe),
     /// Moves the offsets of a group without members.
-    Seek {
-        /// The group.
-        group: String,
-        /// start, end, or a time since 1970 in seconds, milliseconds or nanoseconds.
-        #[arg(long, value_parser = position)]
-        to: Position,
-        /// Only in these topics [default: all in which it has offsets]
-        #[arg(long, value_delimiter = ',')]
-        topics: Vec<String>,
-        /// Allow topics in which the group has no offsets yet.
-        #[arg(long)]
-        allow_new_topics: bool,
-    },
+    Seek(Seek),
+    /// Deletes the offsets of a group in topics that none of its members reads.
+    OffsetDelete(Delete),
     /// Deletes groups without members.
     Delete {
         /// The groups.
@@ -67,18 +57,6 @@ pub(super) struct Describe {
     print_commits: bool,
 }
 
-fn position(typed: &str) -> Result<Position, String> {
-    const NANOSECOND_DIGITS: usize = 19;
-    match typed {
-        "start" | "end" => Position::parse(typed),
-        _ if typed.len() == NANOSECOND_DIGITS => {
-            typed.parse().map(|ns: i64| Position::Time(ns / 1_000_000)).map_err(|error| error.to_string())
-        }
-        _ => Position::parse(&records::in_milliseconds(&format!("@{typed}")))
-            .map_err(|_| "expected start, end, or a time since 1970".to_owned()),
-    }
-}
-
 pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
     let client = &mut Client::leader(&flags.kafka()?)?;
     let text = match command {
@@ -98,25 +76,15 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
             };
             names.iter().map(|name| describe(client, name, &args)).collect::<Result<Vec<_>, _>>()?.join("\n")
         }
-        Command::Seek { group, to, topics, allow_new_topics } => {
-            let known = group::committed(client, &group)?;
-            let is_new = |topic: &&String| known.keys().all(|(known, _)| known != *topic);
-            if let Some(new) = topics.iter().find(is_new).filter(|_| !allow_new_topics) {
-                return Err(format!("group {group} has no offsets in {new}; --allow-new-topics adds them"));
-            }
-            let (all_topics, create) = (topics.is_empty(), allow_new_topics);
-            let args = ResetArgs { group, topic: topics, all_topics, partition: Vec::new(), to, create, execute: true };
-            let row =
-                |of: Value| json!([of["topic"], of["partition"], of["before"].as_i64().unwrap_or(-1), of["after"]]);
-            table("TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET", group::reset(client, &args)?.into_iter().map(row))
-        }
+        Command::Seek(args) => args.run(client)?,
+        Command::OffsetDelete(args) => return args.run(client),
         Command::Delete { groups } => return Ok(statuses("GROUP", &groups, |name| group::delete_one(client, name))),
     };
     Ok(text.into())
 }
 
 /// Returns the id of the node that coordinates every group.
-fn coordinator(client: &mut Client) -> Result<i32, String> {
+pub(super) fn coordinator(client: &mut Client) -> Result<i32, String> {
     Ok(client.metadata(Some(Vec::new()))?.controller_id.0)
 }
 

@@ -5,18 +5,24 @@
 
 mod acl;
 mod admin;
+mod brokers;
 mod cluster;
 mod cluster_config;
 mod group;
 mod node_config;
+mod offsets;
+mod partitions;
 mod print;
 mod profile;
+mod profiles;
+mod quotas;
 mod records;
 mod topic;
+mod txn;
 mod user;
-mod yaml;
 
 use std::ffi::OsString;
+use std::io::{BufRead, Read};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -24,6 +30,7 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::output::{Output, end, write_stderr};
+use super::yaml;
 use profile::Flags;
 pub(super) use profile::note_listeners;
 
@@ -39,7 +46,7 @@ struct Rpk {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Starts a node, and edits its redpanda.yaml.
+    /// Starts a node, edits its redpanda.yaml, and decommissions nodes.
     #[command(subcommand)]
     Redpanda(node_config::Command),
     /// Shows the cluster's health and brokers, and changes its settings.
@@ -57,6 +64,9 @@ enum Command {
     /// The older name of `security acl` and `security user`.
     #[command(subcommand)]
     Acl(OlderSecurity),
+    /// Manages the profiles in rpk.yaml, which hold the addresses and the login of each cluster.
+    #[command(subcommand)]
+    Profile(profiles::Command),
     /// Prints Katomic's version.
     Version,
 }
@@ -112,6 +122,7 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
         Command::Security(Security::Acl(command)) | Command::Acl(OlderSecurity::Acl(command)) => {
             acl::run(&flags, command)
         }
+        Command::Profile(command) => profiles::run(&flags.profiles(), command).map(Into::into),
         Command::Version => Ok(format!("rpk (Katomic) {}\n", env!("CARGO_PKG_VERSION")).into()),
     };
     match result {
@@ -172,3 +183,33 @@ fn matching(patterns: &[String], names: impl Iterator<Item = String>) -> Result<
     let set = regex::RegexSet::new(patterns.iter().map(whole)).map_err(|error| error.to_string())?;
     Ok(names.filter(|name| set.is_match(name)).collect())
 }
+
+/// Splits the values of a flag into their items. Each is a line of CSV, so double quotes protect a comma.
+fn list(values: &[String]) -> Result<Vec<String>, String> {
+    let mut items = Vec::new();
+    for value in values {
+        if value.is_empty() || value.matches('"').count() % 2 == 1 {
+            return Err(format!("`{value}` is empty, or has a quote that is not closed"));
+        }
+        for line in csv::ReaderBuilder::new().has_headers(false).from_reader(value.as_bytes()).records() {
+            for item in &line.map_err(|error| format!("{value}: {error}"))? {
+                if item.contains('"') && !value.contains(&format!("\"{}\"", item.replace('"', "\"\""))) {
+                    return Err(format!("{value}: quotes go around a whole item, as in '\"User:O=a,CN=b\"'"));
+                }
+                items.push(item.to_owned());
+            }
+        }
+    }
+    Ok(items)
+}
+
+/// Asks a question, and fails with `otherwise` unless the answer is yes.
+fn confirm(question: &str, otherwise: &str) -> Result<(), String> {
+    const ANSWER_BYTES_MAX: u64 = 64;
+    write_stderr(&format!("{question} [y/N] "));
+    let mut answer = String::new();
+    std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer).map_err(|error| error.to_string())?;
+    matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes").then_some(()).ok_or(otherwise.to_owned())
+}
+
+const NOT_DELETED: &str = "nothing was deleted; --no-confirm deletes without asking";

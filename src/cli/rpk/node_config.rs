@@ -6,14 +6,13 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::print::Reply;
-use super::{Flags, assignments, yaml};
+use super::yaml::{self, place};
+use super::{Flags, assignments, brokers};
 use crate::config::address::Address;
 
 const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
 const ADMIN_PORT: u16 = 9644;
-/// The most parts of a key, which bounds the nesting of the file.
-const KEY_PARTS_MAX: usize = 16;
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -22,6 +21,9 @@ pub(super) enum Command {
     /// Edits redpanda.yaml. The file loses its comments.
     #[command(subcommand)]
     Config(Edit),
+    /// Lists and decommissions nodes, and changes their log levels.
+    #[command(subcommand)]
+    Admin(brokers::Command),
     /// Changes nothing, because Katomic needs no tuning of the machine.
     Tune {
         /// The tuners, or all.
@@ -68,6 +70,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
     let edit = match command {
         Command::Start => return Err("put the flags after `rpk redpanda start`".to_owned()),
         Command::Tune { .. } => return Ok("Nothing was tuned: Katomic has no tuners.\n".to_owned().into()),
+        Command::Admin(command) => return brokers::run(flags, command).map(Reply::from),
         Command::Config(edit) => edit,
     };
     let mut file = Value::from(yaml::read(flags.file())?.unwrap_or_default());
@@ -81,36 +84,6 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
     }
     yaml::write(flags.file(), file.as_object().cloned().unwrap_or_default())?;
     Ok(String::new().into())
-}
-
-/// Finds or creates the place of a key such as `a.b[1].c`. As in rpk, a list stands for its first item, and a single
-/// value for a list of one.
-fn place<'a>(mut place: &'a mut Value, key: &str) -> Result<&'a mut Value, String> {
-    let parts: Vec<&str> = key.split(['.', '[', ']']).filter(|part| !part.is_empty()).collect();
-    if !(1..=KEY_PARTS_MAX).contains(&parts.len()) || parts[0].parse::<usize>().is_ok() {
-        return Err(format!("`{key}` is no key; an example is redpanda.kafka_api[0].port"));
-    }
-    for part in parts {
-        let index = part.parse::<usize>().ok();
-        if index.is_some() || place.is_array() {
-            let mut list = match place.take() {
-                Value::Null => Vec::new(),
-                Value::Array(list) => list,
-                one => vec![one],
-            };
-            let (at, len) = (index.unwrap_or(0), list.len());
-            list.extend((at == len).then_some(Value::Null));
-            *place = list.into();
-            place = place.get_mut(at).ok_or(format!("{key}: the list has {len} items, so the next is [{len}]"))?;
-        }
-        if index.is_none() {
-            if !place.is_object() && !place.is_null() {
-                return Err(format!("{key}: the value before `{part}` is not a mapping"));
-            }
-            place = &mut place[part];
-        }
-    }
-    Ok(place)
 }
 
 fn endpoint(text: &str, port: u16) -> Result<Value, String> {

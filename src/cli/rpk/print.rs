@@ -34,6 +34,14 @@ enum Kind {
 }
 
 impl Format {
+    /// Returns a [`table`], or its rows as objects with these space-separated fields.
+    pub fn table(self, head: &str, fields: &str, rows: Vec<Value>) -> String {
+        let object =
+            |row: &Value| fields.split(' ').zip(row.as_array().cloned().unwrap_or_default()).collect::<Value>();
+        let data = rows.iter().map(object).collect();
+        self.choose(table(head, rows), &data)
+    }
+
     /// Returns `text`, or `data` in the format that the flag names.
     pub fn choose(self, text: String, data: &Value) -> String {
         match self.format {

@@ -1,7 +1,8 @@
 //! Finds the addresses and the login for a command, as rpk does.
 //!
 //! Each source is reduced to `-X` options. From weakest to strongest they are the `rpk` section of `redpanda.yaml`,
-//! variables, flags such as `--brokers`, and `-X`. If none names an address, this machine's own listener is used.
+//! the current profile, variables, flags such as `--brokers`, and `-X`. If none names an address, this machine's own
+//! listener is used.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,6 +12,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args};
 use serde_json::Value;
 
 use super::print::plain;
+use super::profiles::Selection;
 use super::{key_and_value, yaml};
 use crate::cli::login;
 use crate::cli::output::write_stderr;
@@ -56,9 +58,12 @@ const OPTIONS: &[(&str, &str, &str)] = &[
 #[derive(Args)]
 #[command(next_help_heading = "Addresses and login")]
 pub(super) struct Flags {
-    /// The redpanda.yaml to read or edit [default: /etc/redpanda/redpanda.yaml]
+    /// The redpanda.yaml or rpk.yaml to read or edit [default: /etc/redpanda/redpanda.yaml]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The profile to use [default: the current one]
+    #[arg(long, global = true, env = "RPK_PROFILE", value_name = "NAME")]
+    profile: Option<String>,
     /// The values of `-X`.
     #[arg(skip)]
     options: Vec<(String, String)>,
@@ -164,6 +169,10 @@ impl Flags {
         self.config.as_deref().unwrap_or(Path::new(REDPANDA_YAML))
     }
 
+    pub fn profiles(&self) -> Selection<'_> {
+        Selection { file: self.config.as_deref(), name: self.profile.as_deref().filter(|name| !name.is_empty()) }
+    }
+
     /// Installs the login for the Kafka port, and returns its addresses, separated by commas.
     pub fn kafka(&self) -> Result<String, String> {
         Ok(self.install(&KAFKA)?.join(","))
@@ -179,7 +188,10 @@ impl Flags {
             (None, Some(path)) => return Err(format!("{}: no such file", path.display())),
             (all, _) => all.unwrap_or_default(),
         });
-        let mut options = self.options(&file["rpk"])?;
+        let mut options = self.options(&self.profiles().over(&file["rpk"])?)?;
+        if self.profiles().needs_address()? && port.options.iter().all(|key| !options.contains_key(*key)) {
+            return Err("no address is given, and rpk.yaml has globals.no_default_cluster".to_owned());
+        }
         let addresses = port.addresses(&options, &file["redpanda"])?;
         if self.verbose {
             write_stderr(&format!("katomic: {}={}\n", port.options[0], addresses.join(",")));

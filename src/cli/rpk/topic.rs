@@ -6,7 +6,7 @@ use kafka_protocol::messages::MetadataResponse;
 use serde_json::{Value, json};
 
 use super::print::{Format, Reply, check, plain, sections, statuses, table};
-use super::{Flags, key_and_value, matching, records};
+use super::{Flags, key_and_value, matching, offsets, records};
 use crate::cli::client::Client;
 use crate::cli::topic::{self, NewTopic};
 
@@ -68,6 +68,9 @@ pub(super) enum Command {
         #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
         num: i32,
     },
+    /// Deletes the records before an offset.
+    #[command(alias = "trim")]
+    TrimPrefix(offsets::Trim),
     /// Writes each line of standard input as a record.
     Produce(records::Produce),
     /// Prints records, and waits for further ones unless --num or --offset sets an end.
@@ -174,6 +177,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
                 topic::grow(&mut client, name, count.saturating_add(num))
             }))
         }
+        Command::TrimPrefix(args) => args.run(&mut Client::leader(at)?),
         Command::Produce(args) => records::produce(at, &args).map(|()| String::new().into()),
         Command::Consume(args) => records::consume(at, &args).map(|()| String::new().into()),
     }

@@ -1,7 +1,7 @@
 //! `katomic user`, `katomic acl` and `katomic quota`. They use Kafka's APIs, so the ACLs decide who may run them.
 
 pub(super) mod acl;
-mod quota;
+pub(super) mod quota;
 mod user;
 
 use std::process::ExitCode;

@@ -44,7 +44,7 @@ pub(in crate::cli) struct Entity {
     client_id_prefix: Option<String>,
 }
 
-fn parse_quota(pair: &str) -> Result<(String, f64), &'static str> {
+pub(in crate::cli) fn parse_quota(pair: &str) -> Result<(String, f64), &'static str> {
     let (name, value) = pair.split_once('=').ok_or("expected QUOTA=VALUE")?;
     Ok((name.trim().to_owned(), value.trim().replace('_', "").parse().map_err(|_| "the value must be a number")?))
 }

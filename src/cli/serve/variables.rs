@@ -1,12 +1,80 @@
 //! Finds environment variables that look like configuration, but that a node does not read.
 
+use std::collections::BTreeMap;
+
 use clap::CommandFactory;
 
+use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::settings::Settings;
+use crate::config::{Config, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 
+/// Says whether to `follow` the variables of Kafka's images, or to `ignore` all that ask for a protection.
+pub(super) const CHOICE: &str = "KATOMIC_KAFKA_VARIABLES";
 /// Variables without a flag.
-const WITHOUT_FLAG: [&str; 2] = ["KATOMIC_LOG_FORMAT", "RP_BOOTSTRAP_USER"];
+const WITHOUT_FLAG: [&str; 3] = ["KATOMIC_LOG_FORMAT", "RP_BOOTSTRAP_USER", CHOICE];
+const PREFIXES: [&str; 5] = ["KATOMIC_", "KAFKA_CFG_", "KAFKA_", "REDPANDA_", "RP_"];
+
+/// Values by name. None is empty.
+pub(super) type Variables = BTreeMap<String, String>;
+
+/// Returns the variables of this process.
+pub(super) fn all() -> Variables {
+    let all = std::env::vars_os()
+        .filter_map(|(name, it)| Some((name.into_string().ok()?, it.to_string_lossy().trim().to_owned())));
+    all.filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// Returns the variables that ask for a protection which a configuration lacks.
+pub(super) fn unmet(variables: &Variables, config: &Config) -> Vec<String> {
+    let (security, _) = Security::examine(config);
+    let are_peers_closed =
+        !config.listens_for_peers || security.peers.as_ref().is_some_and(|it| it.step == PeerTls::Require);
+    // A setting by this name has decided it, and the node warns if that leaves the port open.
+    let are_peers_settled = are_peers_closed || config.settings.security.has("katomic.rpc.tls");
+    let gives = |name: &str, protocol: &str| {
+        let (name, protocol) = (name.trim(), protocol.trim().trim_matches(['"', '\'']).to_ascii_uppercase());
+        let (tls, sasl) =
+            (["SSL", "SASL_SSL"].contains(&&*protocol), ["SASL_PLAINTEXT", "SASL_SSL"].contains(&&*protocol));
+        let has = |it: &ListenerSettings| it.tls.is_some() >= tls && it.sasl.is_some() >= sasl;
+        match config.listeners.iter().position(|listener| listener.name.eq_ignore_ascii_case(name)) {
+            _ if !tls && !sasl => true,
+            Some(at) => has(&security.listeners[at]),
+            None if name.eq_ignore_ascii_case("controller") => are_peers_settled,
+            None => security.listeners.iter().any(has),
+        }
+    };
+    let is_met = |name: &str, value: &str| {
+        let entries =
+            || value.trim_matches(['"', '\'']).split(',').map(|entry| entry.split_once(':').unwrap_or(("", entry)));
+        let is_used =
+            |name: &str| config.listeners.iter().any(|listener| listener.name.eq_ignore_ascii_case(name.trim()));
+        match name {
+            _ if boolean::parse(value) == Some(false) => true,
+            // Such maps often have each protocol under its own name, whether or not there is such a listener.
+            "LISTENER_SECURITY_PROTOCOL_MAP" => {
+                entries().all(|(name, it)| (name.trim() == it.trim() && !is_used(name)) || gives(name, it))
+            }
+            "LISTENERS" | "ADVERTISED_LISTENERS" => entries().all(|(name, _)| gives(name, name)),
+            "SECURITY_INTER_BROKER_PROTOCOL" => gives("controller", value),
+            "RPC_TLS" => are_peers_settled,
+            "ENABLE_SASL" => gives("", "SASL_PLAINTEXT"),
+            "AUTHORIZER_CLASS_NAME" | "KAFKA_ENABLE_AUTHORIZATION" | "ENABLE_AUTHORIZATION" => {
+                security.policy.is_some()
+            }
+            "ADMIN_REQUIRE_AUTH" | "ADMIN_API_REQUIRE_AUTH" => security.admin_requires_auth,
+            _ if name.ends_with("SSL_CLIENT_AUTH") && value.eq_ignore_ascii_case("required") => {
+                let mut all = security.listeners.iter().flat_map(|listener| &listener.tls);
+                all.any(TlsSettings::needs_certificate) || (name.contains("_CONTROLLER_") && are_peers_settled)
+            }
+            _ => true,
+        }
+    };
+    let is_unmet = |(name, value): &(&String, &String)| {
+        PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).is_some_and(|rest| !is_met(rest, value))
+    };
+    variables.iter().filter(is_unmet).map(|(name, _)| name.clone()).collect()
+}
 
 /// Returns each such variable with what to write instead.
 pub(super) fn unread(variables: impl Iterator<Item = String>) -> Vec<(String, String)> {
@@ -21,8 +89,7 @@ pub(super) fn unread(variables: impl Iterator<Item = String>) -> Vec<(String, St
 }
 
 fn instead_of(variable: &str, read: &[&str]) -> Option<String> {
-    let prefixes = ["KATOMIC_", "KAFKA_CFG_", "KAFKA_", "REDPANDA_", "RP_"];
-    let rest = prefixes.iter().find_map(|prefix| variable.strip_prefix(prefix))?.to_ascii_lowercase();
+    let rest = PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix))?.to_ascii_lowercase();
     let dotted = rest.replace('_', ".");
     let as_setting = |name: &String| match names::meaning(BROKER_NAMES, name) {
         _ if Settings::is_known(name) => Some(format!("KATOMIC_SET={name}=…")),

@@ -1,11 +1,15 @@
-//! The security settings (`docs/security.md`). They are validated together, and a setting that cannot be followed or
-//! has no effect stops the start.
+//! The security settings (`docs/security.md`). They are validated together, and a protection that is asked for and
+//! cannot be given stops the start.
 
 mod given;
-mod listener;
+pub(crate) mod jaas;
+mod java_pattern;
 mod mapping;
+mod peers;
+mod sasl;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +17,13 @@ use std::sync::Arc;
 
 use super::{Config, ConfigError, Mode};
 use crate::types::acl::{Policy, USER_PREFIX};
-pub(crate) use given::Given;
 use given::Reader;
-pub(crate) use listener::{ClientAuth, KeySource, Mechanism, OAuthSettings, SaslSettings, TlsSettings};
+pub(crate) use given::{Given, Secret, of_listener};
+pub(crate) use mapping::{Dialect, Mapping};
+pub(crate) use peers::{PeerSettings, PeerTls};
+pub(crate) use sasl::{KeySource, Mechanism, OAuthSettings, SaslSettings};
+use tls::CLIENT_AUTH;
+pub(crate) use tls::{ClientAuth, SubjectFormat, TlsSettings};
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 /// The name, in settings, of a Kafka listener that has none.
@@ -32,43 +40,29 @@ const PROTOCOLS: [(&str, (bool, bool)); 4] = [
 ];
 
 /// The names of the one authorizer.
-const AUTHORIZERS: [(&str, ()); 3] = [
+const AUTHORIZERS: [(&str, ()); 5] = [
     ("StandardAuthorizer", ()),
     ("org.apache.kafka.metadata.authorizer.StandardAuthorizer", ()),
     ("kafka.security.authorizer.AclAuthorizer", ()),
+    ("kafka.security.auth.SimpleAclAuthorizer", ()),
+    ("SimpleAclAuthorizer", ()),
 ];
-
-/// `katomic.rpc.tls`: how far the connections between nodes use TLS. Neighbouring steps work together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum PeerTls {
-    /// Accepts both kinds of connection, and connects without TLS.
-    Accept,
-    /// Accepts both kinds, and connects with TLS.
-    Use,
-    /// Only TLS.
-    Require,
-}
-
-/// The security of the peer port.
-#[derive(Clone, Debug)]
-pub(crate) struct PeerSettings {
-    pub step: PeerTls,
-    pub tls: TlsSettings,
-    /// The principals of the nodes' certificates. If it is empty, only this node's own is admitted.
-    pub principals: BTreeSet<String>,
-}
 
 /// The security of one Kafka listener.
 #[derive(Clone, Debug)]
 pub(crate) struct ListenerSettings {
     pub tls: Option<TlsSettings>,
     pub sasl: Option<SaslSettings>,
+    /// It needs no SASL when that is turned on at run time.
+    pub is_exempt: bool,
+    /// It has SASL, and leaves `ssl.client.auth` to the listeners without.
+    pub waives_certificates: bool,
 }
 
 impl ListenerSettings {
     /// Returns whether every client must prove who it is.
     pub fn authenticates(&self) -> bool {
-        self.sasl.is_some() || self.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+        self.sasl.is_some() || self.tls.as_ref().is_some_and(TlsSettings::needs_certificate)
     }
 }
 
@@ -79,45 +73,90 @@ pub(crate) struct Security {
     pub listeners: Vec<ListenerSettings>,
     pub admin_tls: Option<TlsSettings>,
     pub admin_requires_auth: bool,
+    /// The admin port asks for certificates because the Kafka listeners do, so every client has one.
+    pub admin_takes_clients: bool,
+    /// `katomic.admin.users.open`.
+    pub are_users_open: bool,
     pub peers: Option<PeerSettings>,
+    /// The peer port cannot be protected as asked, and the node needs none.
+    pub closes_peer_port: bool,
     /// Present if ACLs are checked.
     pub policy: Option<Arc<Policy>>,
     pub super_users: BTreeSet<String>,
     pub connections_per_ip_max: Option<u64>,
     pub connections_per_second_max: Option<u64>,
+    /// Settings, each with what the operator should know about it.
+    pub warnings: BTreeSet<(String, String)>,
 }
 
 impl Security {
     /// Validates the security settings of a configuration. Reads no files.
     pub fn of(config: &Config) -> Result<Self, ConfigError> {
-        let used = RefCell::default();
-        let from = Reader::new(&config.settings.security, &used);
+        let (security, problems) = Self::examine(config);
+        ConfigError::of_all(problems).map_or(Ok(security), Err)
+    }
+
+    /// Returns the settings as far as they are valid, and all problems.
+    pub fn examine(config: &Config) -> (Self, Vec<ConfigError>) {
+        let findings = RefCell::default();
+        let from = Reader::new(&config.settings.security, &findings);
         let name = |name: &str| if name.is_empty() { UNNAMED.to_owned() } else { name.to_ascii_lowercase() };
         let names: Vec<String> = config.listeners.iter().map(|listener| name(&listener.name)).collect();
-        let map = protocol_map(from, &names)?;
-        let listeners = names.iter().map(|name| listener(from.on(name), &map)).collect::<Result<_, _>>()?;
+        let controller = name(from.text("katomic.rpc.listener.name").unwrap_or("controller"));
+        let controller = if names.contains(&controller) { RPC } else { &controller };
+        let map = protocol_map(from, &names, controller);
+        let has_ssl = names.iter().any(|name| protocol(&map, name) == Some((true, false)));
+        let inherits = from.flag_or("katomic.sasl.inherits.client.auth", true) || !has_ssl;
+        let listeners: Vec<_> = names.iter().map(|name| listener(from.on(name), &map, inherits)).collect();
         // A Kafka listener may be named `admin` too. The entry is then its own.
-        let admin_tls = match map.get(ADMIN).filter(|_| !names.iter().any(|name| name == ADMIN)) {
-            None | Some((false, false)) => None,
-            Some((true, false)) => Some(TlsSettings::read(from.on(ADMIN), None)?),
-            Some((_, true)) => return Err(from.bad(PROTOCOL_MAP, "PLAINTEXT or SSL for admin")),
-        };
-        let security = Self {
+        let uses = map.get(ADMIN).filter(|_| !names.iter().any(|name| name == ADMIN)).copied();
+        let (admin_tls, admin_takes_clients) = admin(from.on(ADMIN), uses.unwrap_or_default(), &listeners);
+        let (peers, closes_peer_port) = peers::read(from, config, &map, controller);
+        let mut security = Self {
             listeners,
             admin_tls,
-            admin_requires_auth: from.flag("katomic.admin.require.auth")?,
-            peers: peers(from.on(RPC))?,
-            policy: policy(from)?,
-            super_users: principals(from, "super.users")?,
-            connections_per_ip_max: from.number("max.connections.per.ip", 1)?,
-            connections_per_second_max: from.number("max.connection.creation.rate", 1)?,
+            admin_requires_auth: from.flag("katomic.admin.require.auth"),
+            admin_takes_clients,
+            are_users_open: from.flag("katomic.admin.users.open"),
+            peers,
+            closes_peer_port,
+            policy: policy(from),
+            super_users: config.settings.security.super_users(),
+            connections_per_ip_max: from.number("max.connections.per.ip", 1),
+            connections_per_second_max: from.number("max.connection.creation.rate", 1),
+            warnings: BTreeSet::new(),
         };
-        if security.admin_requires_auth && security.super_users.is_empty() {
-            return Err(from.bad("super.users", "set, because katomic.admin.require.auth admits only superusers"));
+        security.check_superusers(from);
+        security.check_ports(config, from);
+        let all = names.iter().map(String::as_str).chain([controller].into_iter().filter(|it| map.contains_key(*it)));
+        let secured = all.filter(|name| protocol(&map, name).is_some_and(|uses| uses != (false, false)));
+        // It is a setting of clients, which Kafka's brokers ignore.
+        let expected = from.one_of("security.protocol", &PROTOCOLS);
+        if expected != (false, false) && names.iter().all(|name| protocol(&map, name) != Some(expected)) {
+            from.refuse("security.protocol", &format!("given in {PROTOCOL_MAP}"));
         }
-        security.check_ports(config, from)?;
-        from.check_all_used()?;
-        Ok(security)
+        from.check_all_used(&secured.collect::<Vec<_>>());
+        let findings = findings.take();
+        security.warnings = findings.warnings;
+        (security, findings.problems)
+    }
+
+    fn check_superusers(&self, from: Reader<'_>) {
+        // Without an authorizer, Kafka starts whatever the list is.
+        if self.policy.is_some() || self.admin_requires_auth || !self.is_on() {
+            principals(from, "super.users");
+        } else if from.list("super.users", ';').any(|name| !self.super_users.contains(name)) {
+            from.warn("super.users", "only items such as User:ann count, with semicolons between them");
+        }
+        if self.admin_requires_auth && from.text("super.users").is_none() {
+            from.refuse("super.users", "set, because katomic.admin.require.auth admits only superusers");
+        }
+        if self.admin_requires_auth && self.admin_tls.is_none() {
+            from.warn("katomic.admin.require.auth", "the admin port has no TLS, so passwords reach it unencrypted");
+        }
+        if self.are_users_open && self.is_on() && !self.admin_requires_auth {
+            from.warn("katomic.admin.users.open", "anyone who reaches the admin port can change users and superusers");
+        }
     }
 
     /// Returns whether clients have an identity or rights, or their traffic is encrypted. Requests are then forwarded
@@ -128,36 +167,37 @@ impl Security {
 
     /// Returns the admin and peer ports that strangers can use from other machines, with their addresses.
     fn open_ports(&self, config: &Config) -> Vec<(&'static str, String)> {
-        let by_certificate = self.admin_tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+        let by_certificate = self.admin_tls.as_ref().is_some_and(TlsSettings::needs_certificate);
         let peers_closed = self.peers.as_ref().is_some_and(|peers| peers.step == PeerTls::Require);
         let ports = [
             (ADMIN, &config.admin_addr, self.admin_requires_auth || by_certificate),
-            (RPC, &config.rpc_addr, peers_closed || !config.listens_for_peers),
+            (RPC, &config.rpc_addr, peers_closed || self.closes_peer_port || !config.listens_for_peers),
         ];
         let open = ports.into_iter().filter(|(_, address, closed)| !closed && !address.is_loopback());
         open.map(|(name, address, _)| (name, address.to_string())).collect()
     }
 
     /// Refuses ACLs in production while another port lets strangers bypass them.
-    fn check_ports(&self, config: &Config, from: Reader<'_>) -> Result<(), ConfigError> {
+    fn check_ports(&self, config: &Config, from: Reader<'_>) {
         const NAME: &str = "katomic.unsecured.ports";
-        let named = from.list(NAME, ',').map(|word| from.choose(NAME, word, &[(ADMIN, ADMIN), (RPC, RPC)]));
-        let named = named.collect::<Result<Vec<_>, _>>()?;
-        let enforces = self.policy.as_ref().is_some_and(|policy| !policy.audit);
-        match self.open_ports(config).into_iter().find(|(port, _)| !named.contains(port)) {
-            Some((port, address)) if enforces && config.mode == Mode::Production => {
-                let remedy = if port == ADMIN { "katomic.admin.require.auth=true" } else { "katomic.rpc.tls=require" };
-                let expected = format!(
-                    "a list with {port}, or else set {remedy}: whoever reaches {address} can get around the ACLs"
-                );
-                Err(from.bad(NAME, &expected))
-            }
-            Some(_) | None => Ok(()),
+        let named = from.list(NAME, ',').filter_map(|word| from.choose(NAME, word, &[(ADMIN, ADMIN), (RPC, RPC)]));
+        let named: Vec<_> = named.collect();
+        let enforces = self.policy.as_ref().is_some_and(|policy| !policy.audit) && config.mode == Mode::Production;
+        for (port, address) in self.open_ports(config).into_iter().filter(|(port, _)| enforces && !named.contains(port))
+        {
+            let remedy = if port == ADMIN { "katomic.admin.require.auth=true" } else { "katomic.rpc.tls=require" };
+            let expected = format!(
+                "a list with {port}, or else set {remedy}: anyone who reaches {address} can get around the ACLs"
+            );
+            from.refuse(NAME, &expected);
         }
     }
 
-    /// Warns about the ports that need no login and listen beyond loopback.
+    /// Warns about the ports that need no login and listen beyond loopback, and about settings that may mislead.
     pub fn warn_of_open_ports(&self, config: &Config) {
+        for (setting, reason) in &self.warnings {
+            tracing::warn!(setting, reason, "check this security setting");
+        }
         let listeners = config.listeners.iter().zip(&self.listeners);
         let kafka =
             listeners.filter(|(listener, security)| !security.authenticates() && !listener.address.is_loopback());
@@ -179,73 +219,97 @@ impl Security {
 impl Given {
     /// Returns the authorizer's policy, if there is an authorizer. The settings must have been validated.
     pub(crate) fn policy(&self) -> Option<Arc<Policy>> {
-        policy(Reader::new(self, &RefCell::default())).ok().flatten()
+        policy(Reader::new(self, &RefCell::default()))
+    }
+
+    /// Returns the valid items of `super.users`.
+    pub(crate) fn super_users(&self) -> BTreeSet<String> {
+        principals(Reader::new(self, &RefCell::default()), "super.users")
     }
 }
 
 /// Whether TLS and SASL are used, by listener name. The empty name stands for all other Kafka listeners.
 type ProtocolMap = BTreeMap<String, (bool, bool)>;
 
-fn protocol_map(from: Reader<'_>, names: &[String]) -> Result<ProtocolMap, ConfigError> {
+fn protocol_map(from: Reader<'_>, names: &[String], controller: &str) -> ProtocolMap {
     let mut map = ProtocolMap::new();
     for entry in from.list(PROTOCOL_MAP, ',') {
         let (name, protocol) = entry.split_once(':').unwrap_or(("", entry));
-        let (name, uses) = (name.trim().to_ascii_lowercase(), from.choose(PROTOCOL_MAP, protocol.trim(), &PROTOCOLS)?);
-        // Kafka's files also map each protocol to itself, and list a controller listener without security.
+        let uses = from.choose(PROTOCOL_MAP, protocol.trim(), &PROTOCOLS).unwrap_or_default();
+        let name = name.trim().to_ascii_lowercase();
+        // Kafka's files also map each protocol to itself, and list listeners without security that they do not have.
         let is_idle = name.eq_ignore_ascii_case(protocol.trim()) || uses == (false, false);
-        if !(name.is_empty() || name == ADMIN || names.contains(&name) || is_idle) {
+        if !(["", ADMIN, controller].contains(&name.as_str()) || names.contains(&name) || is_idle) {
             let expected = format!("about the listeners of --kafka-addr ({}) or admin, not {name}", names.join(", "));
-            return Err(from.bad(PROTOCOL_MAP, &expected));
+            from.refuse(PROTOCOL_MAP, &expected);
         }
         if map.insert(name, uses).is_some_and(|earlier| earlier != uses) {
-            return Err(from.bad(PROTOCOL_MAP, "a list with one protocol for each listener"));
+            from.refuse(PROTOCOL_MAP, "a list with one protocol for each listener");
         }
     }
-    Ok(map)
+    map
 }
 
-fn listener(from: Reader<'_>, map: &ProtocolMap) -> Result<ListenerSettings, ConfigError> {
-    // As in Kafka, a listener that is named after a protocol uses it.
-    let by_name = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(from.listener)).map(|(_, uses)| uses);
-    let (tls, sasl) = match map.get(from.listener).or(map.get("")).or(by_name) {
-        Some(uses) => *uses,
-        None if map.keys().all(|name| name == ADMIN) => (false, false),
-        None => return Err(from.bad(PROTOCOL_MAP, &format!("a list that includes the listener {}", from.listener))),
-    };
-    Ok(ListenerSettings {
-        tls: tls.then(|| TlsSettings::read(from, None)).transpose()?,
-        sasl: sasl.then(|| SaslSettings::read(from, tls)).transpose()?,
-    })
+/// Returns whether a Kafka listener uses TLS and SASL. As in Kafka, one that is named after a protocol uses it.
+fn protocol(map: &ProtocolMap, listener: &str) -> Option<(bool, bool)> {
+    let by_name = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(listener)).map(|(_, uses)| uses);
+    let unlisted = map.keys().all(|name| name == ADMIN).then_some(&(false, false));
+    map.get(listener).or(map.get("")).or(by_name).or(unlisted).copied()
 }
 
-fn peers(from: Reader<'_>) -> Result<Option<PeerSettings>, ConfigError> {
-    use PeerTls::{Accept, Require, Use};
-    let steps = [("off", None), ("accept", Some(Accept)), ("use", Some(Use)), ("require", Some(Require))];
-    let Some(step) = from.one_of("katomic.rpc.tls", &steps)? else { return Ok(None) };
-    let is_own = from.text("katomic.rpc.principals").is_some_and(|text| text.eq_ignore_ascii_case("self"));
-    let principals = if is_own { BTreeSet::new() } else { principals(from, "katomic.rpc.principals")? };
-    if principals.is_empty() && !is_own {
-        let expected = "self, or the subjects of the nodes' certificates, such as User:CN=a;User:CN=b";
-        return Err(from.bad("katomic.rpc.principals", expected));
+/// Reads one Kafka listener. `inherits` says whether one with SASL takes the `ssl.client.auth` of all listeners.
+fn listener(from: Reader<'_>, map: &ProtocolMap, inherits: bool) -> ListenerSettings {
+    let name = from.listener;
+    let expected = format!("a list that includes the listener {name}");
+    let (tls, sasl) = from.need(protocol(map, name), PROTOCOL_MAP, &expected).unwrap_or_default();
+    let asked = if tls { ClientAuth::read(from) } else { ClientAuth::None };
+    let is_unclear = sasl && asked != ClientAuth::None && !from.is_own(CLIENT_AUTH);
+    if is_unclear {
+        let effect = if inherits { "unlike in Kafka, it applies" } else { "as in Kafka, it does not apply" };
+        let reason = format!("{effect} to the SASL listener {name}; listener.name.{name}.{CLIENT_AUTH} decides that");
+        from.warn(CLIENT_AUTH, &reason);
     }
-    Ok(Some(PeerSettings { step, tls: TlsSettings::read(from, Some(ClientAuth::Required))?, principals }))
+    let waives_certificates = is_unclear && !inherits;
+    ListenerSettings {
+        tls: tls.then(|| TlsSettings::read(from, if waives_certificates { ClientAuth::None } else { asked })),
+        sasl: sasl.then(|| SaslSettings::read(from, tls)),
+        is_exempt: from.flag_or("katomic.sasl.exempt", asked == ClientAuth::Required),
+        waives_certificates,
+    }
 }
 
-fn policy(from: Reader<'_>) -> Result<Option<Arc<Policy>>, ConfigError> {
-    let Some(name) = from.text("authorizer.class.name") else { return Ok(None) };
-    from.choose("authorizer.class.name", name, &AUTHORIZERS)?;
-    Ok(Some(Arc::new(Policy {
-        super_users: principals(from, "super.users")?,
-        allows_without_acl: from.flag("allow.everyone.if.no.acl.found")?,
-        audit: from.flag("katomic.acl.audit")?,
-    })))
+/// Reads the admin port's TLS, and [`Security::admin_takes_clients`].
+fn admin(from: Reader<'_>, (tls, sasl): (bool, bool), listeners: &[ListenerSettings]) -> (Option<TlsSettings>, bool) {
+    if sasl {
+        from.refuse(PROTOCOL_MAP, "PLAINTEXT or SSL for admin");
+    }
+    let tls = tls.then(|| TlsSettings::read(from, ClientAuth::read(from)));
+    let Some(own) = tls.as_ref().filter(|tls| tls.needs_certificate()) else { return (tls, false) };
+    let is_own =
+        [CLIENT_AUTH, "ssl.truststore.location", "ssl.truststore.certificates"].iter().any(|it| from.is_own(it));
+    let mut of_clients = listeners.iter().flat_map(|it| &it.tls).filter(|it| it.client_auth != ClientAuth::None);
+    if is_own && !from.flag("katomic.admin.require.auth") && of_clients.any(|it| it.truststore == own.truststore) {
+        let reason = "the admin port trusts the authority of Kafka's clients, so each of them can administer the \
+                      cluster; give it another, or set katomic.admin.require.auth=true";
+        from.warn("listener.name.admin.ssl.truststore.location", reason);
+    }
+    (tls, !is_own)
+}
+
+fn policy(from: Reader<'_>) -> Option<Arc<Policy>> {
+    from.choose("authorizer.class.name", from.text("authorizer.class.name")?, &AUTHORIZERS);
+    Some(Arc::new(Policy {
+        super_users: principals(from, "super.users"),
+        allows_without_acl: from.flag("allow.everyone.if.no.acl.found"),
+        audit: from.flag("katomic.acl.audit"),
+    }))
 }
 
 /// Reads principals. Semicolons separate them, because a certificate's subject contains commas.
-fn principals(from: Reader<'_>, name: &str) -> Result<BTreeSet<String>, ConfigError> {
-    let principal = |text: &str| match text.strip_prefix(USER_PREFIX) {
-        Some(user) if !user.is_empty() && !user.contains(USER_PREFIX) => Ok(text.to_owned()),
-        _ => Err(from.bad(name, "a list such as User:ann;User:bob")),
+fn principals(from: Reader<'_>, name: &str) -> BTreeSet<String> {
+    let principal = |text: &str| {
+        let user = text.strip_prefix(USER_PREFIX).filter(|user| !user.is_empty() && !user.contains(USER_PREFIX));
+        from.need(user.map(|_| text.to_owned()), name, "a list such as User:ann;User:bob")
     };
-    from.list(name, ';').map(principal).collect()
+    from.list(name, ';').filter_map(principal).collect()
 }

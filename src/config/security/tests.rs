@@ -38,11 +38,11 @@ fn a_setting_that_would_protect_nothing_stops_the_start() {
         ("ssl.keystore.location=a.pem", "ssl.keystore.location"),
         ("sasl.enabled.mechanisms=PLAIN", "sasl.enabled.mechanisms"),
         ("katomic.acl.audit=true", "katomic.acl.audit"),
-        ("ssl.keystore.password=secret", "no such security setting"),
+        ("ssl.keystore.password=secret", "it has no effect"),
         ("listener.security.protocol.map=inside:SASL_PLAINTEXT", "includes the listener outside"),
         ("listener.security.protocol.map=PLAINTEXT,outsde:SASL_PLAINTEXT", "not outsde"),
         ("listener.security.protocol.map=SSL", "ssl.keystore.location"),
-        ("listener.security.protocol.map=SSL ssl.keystore.location=a ssl.keystore.type=JKS", "PEM"),
+        ("listener.security.protocol.map=SSL ssl.keystore.location=a ssl.keystore.type=PKCS11", "PEM"),
         ("listener.security.protocol.map=SSL ssl.keystore.location=a ssl.client.auth=required", "truststore"),
         ("listener.security.protocol.map=SSL ssl.keystore.location=a listener.name.x.ssl.client.auth=required", ".x."),
         ("listener.security.protocol.map=SASL_PLAINTEXT sasl.enabled.mechanisms=PLAIN", "unencrypted"),
@@ -78,4 +78,53 @@ fn the_manual_describes_every_setting() {
     for name in given::OF_LISTENERS.iter().chain(given::OF_NODE) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
     }
+}
+
+const TLS: &str = "ssl.keystore.location=a ssl.truststore.location=b";
+
+fn warns(security: &Security, setting: &str) -> bool {
+    security.warnings.iter().any(|(name, _)| name == setting)
+}
+
+#[test]
+fn kafkas_names_are_accepted_unless_that_would_weaken_the_protection() {
+    let with = |more: &str| on(TWO, &format!("listener.security.protocol.map=SASL_SSL {TLS} {more}"));
+    let (package, own) = ("org.apache.kafka.common.security", "listener.name.inside.oauthbearer.sasl");
+    let security = with(&format!(
+        "ssl.protocol=TLS ssl.endpoint.identification.algorithm=https ssl.enabled.protocols=TLSv1.2,TLSv1.1,TLSv1 \
+         sasl.mechanism.inter.broker.protocol=PLAIN authorizer.class.name=kafka.security.auth.SimpleAclAuthorizer \
+         principal.builder.class={package}.authenticator.DefaultKafkaPrincipalBuilder \
+         listener.name.inside.sasl.enabled.mechanisms=OAUTHBEARER {own}.oauthbearer.jwks.endpoint.url=file:k \
+         {own}.oauthbearer.expected.issuer=i {own}.oauthbearer.expected.audience=a \
+         {own}.server.callback.handler.class={package}.oauthbearer.OAuthBearerValidatorCallbackHandler"
+    ))
+    .unwrap();
+    let ListenerSettings { tls: Some(tls), sasl: Some(sasl), .. } = &security.listeners[0] else { panic!("SASL_SSL") };
+    assert!(tls.tls12 && !tls.tls13 && security.policy.is_some() && warns(&security, "ssl.enabled.protocols"));
+    assert_eq!(sasl.oauth.as_ref().unwrap().keys, KeySource::File("k".into()));
+    let bad = ["principal.builder.class", "sasl.server.callback.handler.class", "sasl.jaas.config", "ssl.client.auth"];
+    let error = with(&bad.map(|name| format!("{name}=com.example.Own")).join(" ")).unwrap_err();
+    assert!(bad.iter().all(|name| error.contains(name)), "{error}");
+}
+
+#[test]
+fn kafkas_settings_for_traffic_between_brokers_give_tls_or_a_warning() {
+    let in_cluster = |settings: &str| {
+        let choices = Choices { kafka_addr: Some(TWO.into()), seeds: Some("a,b".into()), ..Choices::default() };
+        resolve(choices, &format!("{TLS} listener.security.protocol.map={settings}"))
+    };
+    for settings in ["SSL,CONTROLLER:SSL", "SSL security.inter.broker.protocol=SSL"] {
+        assert_eq!(in_cluster(settings).unwrap().peers.unwrap().step, PeerTls::Require);
+    }
+    assert!(in_cluster("SSL,CONTROLLER:SASL_PLAINTEXT").unwrap_err().contains("katomic.rpc.tls"));
+    assert!(warns(&in_cluster("SSL inter.broker.listener.name=INSIDE").unwrap(), "inter.broker.listener.name"));
+}
+
+#[test]
+fn tokens_and_admin_passwords_without_tls_get_a_warning() {
+    let settings = "listener.security.protocol.map=SASL_PLAINTEXT sasl.enabled.mechanisms=OAUTHBEARER \
+                    sasl.oauthbearer.jwks.endpoint.url=file:k sasl.oauthbearer.expected.issuer=i \
+                    sasl.oauthbearer.expected.audience=a katomic.admin.require.auth=true super.users=User:a";
+    let security = on(TWO, settings).unwrap();
+    assert!(warns(&security, "sasl.enabled.mechanisms") && warns(&security, "katomic.admin.require.auth"));
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
-use crate::config::security::Given;
+use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, boolean};
-use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
+use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
 use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, inherited, topic_setting, whole_number};
 
 /// What was given under such names.
@@ -48,11 +48,28 @@ impl Settings {
             self.others.needs_seeds = !starts;
             return Ok(());
         }
-        let meaning = names::meaning(BROKER_NAMES, name).ok_or_else(|| Self::unknown(name))?;
+        let for_all = of_listener(name).and_then(|(_, name)| names::meaning(BROKER_NAMES, name));
+        let meaning = for_all.or_else(|| names::meaning(BROKER_NAMES, name)).ok_or_else(|| Self::unknown(name))?;
         // The value is left out of the error, because it may be a secret.
         let refused = |reason| ConfigError::bad(name, "…", &format!("left out: {reason}"));
+        let refused = |reason: String| match names::nearest(name, Given::names()) {
+            Some(near) => refused(format!("{reason}; did you mean {near}?")),
+            None => refused(reason),
+        };
         self.others.unfollowed.insert(name.to_owned(), meaning.accepts(value).map_err(refused)?);
         Ok(())
+    }
+
+    /// Returns the settings that cause a warning in development, and stop the start in production.
+    pub(in crate::config) fn needed_in_production(&self) -> impl Iterator<Item = ConfigError> {
+        self.others.unfollowed.iter().filter_map(|(name, accepted)| {
+            match (names::meaning(BROKER_NAMES, name), accepted) {
+                (Some(Meaning::NeedsInProduction(..)), Accepted::NoEffect(reason)) => {
+                    Some(ConfigError::bad(name, "…", &format!("left out in production mode: {reason}")))
+                }
+                _ => None,
+            }
+        })
     }
 
     /// Returns whether a normalized name is that of a setting which Katomic follows.
@@ -155,6 +172,7 @@ mod tests {
         for (name, value, own, stored) in [
             ("Transaction.Max.Timeout.MS ", " 1h", "transaction.max.timeout.ms", "3600000"),
             ("redpanda.delete_retention_ms", "-1", "log.retention.ms", "-1"),
+            ("kafka_nodelete_topics", "['a',b]", "katomic.delete.topic.protected", "a,b"),
             ("retention_bytes", "null", "log.retention.bytes", "-1"),
             ("log.retention.bytes", "10GB", "log.retention.bytes", "10000000000"),
             ("auto_create_topics_enabled", "False", "auto.create.topics.enable", "false"),
@@ -174,7 +192,7 @@ mod tests {
             ("retention.ms", "1", "did you mean log.retention.ms?"),
             ("log.cleaner.enable", "false", "compacted topics are always compacted"),
             ("log.cleanup.policy", "burn", "must be one of: compact, delete"),
-            ("ssl.keystore.password", "hunter2", "no such security setting"),
+            ("ssl.keystore.pasword", "hunter2", "did you mean ssl.keystore.password?"),
         ] {
             let error = set(name, value).expect_err(name);
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");

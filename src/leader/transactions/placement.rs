@@ -44,11 +44,18 @@ pub struct StagingSettings {
     pub logged_id_prefixes: Vec<String>,
     /// `katomic.txn.bytes.max`: the size limit of one transaction.
     pub txn_bytes_max: usize,
+    /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
+    pub(crate) super_users: std::collections::BTreeSet<String>,
 }
 
 impl Default for StagingSettings {
     fn default() -> Self {
-        Self { auto: false, logged_id_prefixes: Vec::new(), txn_bytes_max: limits::TXN_BYTES_DEFAULT }
+        Self {
+            auto: false,
+            logged_id_prefixes: Vec::new(),
+            txn_bytes_max: limits::TXN_BYTES_DEFAULT,
+            super_users: [].into(),
+        }
     }
 }
 

@@ -24,6 +24,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// How long a follower that has waited for a leader waits on for that leader's first commit.
 const FIRST_COMMIT_WITHIN: Duration = Duration::from_millis(300);
 
+/// How long a node's state counts as current after it was last in sync. It outlasts an election.
+const CURRENT_FOR: Duration = Duration::from_secs(5);
+
 impl Membership {
     /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
     /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
@@ -41,6 +44,7 @@ impl Membership {
             }
             tokio::time::sleep(LEADER_POLL).await;
         }
+        self.peers.elections().note_in_sync();
         self.caught_up.send_replace(true);
     }
 }
@@ -50,6 +54,12 @@ impl Log {
     /// conclude that a topic does not exist.
     pub fn is_caught_up(&self) -> bool {
         *self.node.membership.caught_up.borrow() || self.serving().is_some()
+    }
+
+    /// Returns whether this node may decide by its users, ACLs and logins, because it has followed a leader lately.
+    pub(crate) fn is_current(&self) -> bool {
+        let peers = &self.node.peers;
+        self.serving().is_some() || (self.is_caught_up() && peers.elections().was_in_sync_within(CURRENT_FOR))
     }
 
     /// Returns at once if this node knows a membership, and otherwise waits until it has caught up. A node with an

@@ -278,6 +278,11 @@ impl Peers {
         self.purge_index.store(index, Ordering::Relaxed);
     }
 
+    /// Returns whether a leader has lately reported this node as an in-sync voter.
+    pub(super) fn follows_closely(&self) -> bool {
+        self.last_heard.lock().in_sync(self.identity.node_id).contains(&self.identity.node_id)
+    }
+
     /// Returns whether a leader was heard within `time`.
     pub fn heard_within(&self, time: Duration) -> bool {
         self.last_heard.lock().at.is_some_and(|at| at.elapsed() < time)

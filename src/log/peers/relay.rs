@@ -30,7 +30,8 @@ pub(crate) struct Relayed {
 pub(super) async fn accept(mut reader: FrameReader<ReadHalf>, mut writer: WriteHalf, peers: &Peers) -> io::Result<()> {
     let first = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
     expect(&first, message::RELAY)?;
-    let ((principal, host), _) = message::decode(first.body).map_err(io::Error::other)?;
+    let ((name, host), both_names) = message::decode(first.body).map_err(io::Error::other)?;
+    let principal = String::from_utf8(both_names.into()).ok().filter(|both| !both.is_empty()).unwrap_or(name);
     let place = peers.relays.get().and_then(|relays| relays.try_reserve().ok());
     let place = place.ok_or_else(|| io::Error::other("this node serves no clients now"))?;
     frame::write(&mut writer, message::ANSWER, first.id, &[]).await?;
@@ -51,7 +52,9 @@ impl Log {
     pub(crate) async fn relay(&self, to: &Member, caller: &Caller) -> io::Result<(ReadHalf, WriteHalf)> {
         let node = Node { rpc: to.rpc.clone(), ..Node::default() };
         let mut link = Link::to(self.node.peers.clone(), to.node_id, &node, Class::Relay).await?;
-        let client = message::encode(&(&*caller.principal, &*caller.host), None);
+        // Katomic 0.1 knows only a principal's last name, and ignores the attachment.
+        let name = crate::types::acl::names(&caller.principal).next_back().unwrap_or_default();
+        let client = message::encode(&(name, &*caller.host), Some(caller.principal.to_string().into()));
         expect(&link.exchange(message::RELAY, &client, ANSWER_WITHIN).await?, message::ANSWER)?;
         Ok(link.into_halves())
     }

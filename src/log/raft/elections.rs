@@ -43,6 +43,8 @@ pub(crate) struct Elections {
     timing: OnceLock<RaftTiming>,
     /// Vote requests that a peer has received and not answered.
     ballots: Arc<AtomicUsize>,
+    /// When this node last served as the leader, or was in sync with one.
+    in_sync_at: parking_lot::Mutex<Option<Instant>>,
 }
 
 /// Counts a vote request as open until it is dropped.
@@ -64,6 +66,14 @@ impl Elections {
     /// Returns the timings.
     pub fn timing(&self) -> RaftTiming {
         self.timing.get().copied().unwrap_or_default()
+    }
+
+    pub fn note_in_sync(&self) {
+        *self.in_sync_at.lock() = Some(Instant::now());
+    }
+
+    pub fn was_in_sync_within(&self, time: Duration) -> bool {
+        self.in_sync_at.lock().is_some_and(|at| at.elapsed() < time)
     }
 
     /// Notes that a vote request is being sent.
@@ -106,6 +116,9 @@ pub(in crate::log) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<
         };
         if !sequencer.is_alone() {
             had_quorum = Instant::now();
+        }
+        if sequencer.serving().is_some() || peers.follows_closely() {
+            peers.elections().note_in_sync();
         }
         raft.runtime_config().heartbeat(!is_silent(voters, had_quorum.elapsed(), timeout));
         if sequencer.serving().is_some() || peers.heard_within(timeout) || voters == 0 || peers.is_removed() {

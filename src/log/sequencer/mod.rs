@@ -451,6 +451,11 @@ impl Sequencer {
         self.replica.read().configs().maintenance()
     }
 
+    /// Returns whether logins or ACLs were turned on at run time.
+    pub(in crate::log) fn is_secured(&self) -> bool {
+        crate::state::security::rules::Rules::default().under(self.replica.read().configs()).is_on()
+    }
+
     /// Returns the number of proposals in flight.
     pub fn proposals(&self) -> usize {
         self.in_flight.proposals()

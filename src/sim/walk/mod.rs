@@ -69,6 +69,8 @@ pub trait Cluster {
     fn delete_records(&mut self, of: Partition, below: i64);
     /// Changes settings of a topic, or of the cluster. Returns false if they are refused as invalid.
     fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool;
+    fn set_acls(&mut self, is_on: bool);
+    fn has_acls(&mut self) -> bool;
 
     /// Puts an empty folder in the store's place, or the store back.
     fn set_mounted(&mut self, is_mounted: bool);

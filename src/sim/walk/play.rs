@@ -17,6 +17,7 @@ pub(super) struct Walk<'a> {
     pub settings: NodeSettings,
     /// Whether the store has lost objects since the leader last had to audit it.
     pub is_store_damaged: bool,
+    pub has_acls: bool,
     /// The member that is down.
     lagging: Option<usize>,
 }
@@ -24,7 +25,15 @@ pub(super) struct Walk<'a> {
 /// Plays a walk on a cluster whose machines are empty. Panics if the cluster departs from the model.
 pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     let (members, settings) = (Vec::from_iter(0..plan.nodes), plan.settings);
-    let mut walk = Walk { cluster, model: Model::default(), members, settings, is_store_damaged: false, lagging: None };
+    let mut walk = Walk {
+        cluster,
+        model: Model::default(),
+        members,
+        settings,
+        is_store_damaged: false,
+        has_acls: false,
+        lagging: None,
+    };
     walk.start_all();
     TOPICS.into_iter().zip(plan.topics).for_each(|(topic, settings)| walk.create(topic, settings));
     walk.cluster.set_load(true);
@@ -80,6 +89,10 @@ impl Walk<'_> {
             Step::Upgrade if !self.settings.is_upgraded => {
                 self.roll(NodeSettings { is_upgraded: true, ..self.settings })
             }
+            Step::Acls(is_on) if self.settings.is_upgraded => {
+                self.cluster.set_acls(is_on);
+                self.has_acls = is_on;
+            }
             Step::Verify => self.with_backup(Self::check_restore),
             Step::Recover => self.with_backup(Self::recover),
             Step::Undelete if self.settings.is_tiering && self.settings.is_upgraded => self.with_backup(Self::undelete),
@@ -93,7 +106,7 @@ impl Walk<'_> {
             }
             Step::Lose(part, number) => self.lose(part, number),
             Step::MoveStore { is_complete } => self.move_store(is_complete),
-            Step::Join | Step::Leave(_) | Step::Lag(_) | Step::Upgrade | Step::Undelete => {}
+            Step::Join | Step::Leave(_) | Step::Lag(_) | Step::Upgrade | Step::Undelete | Step::Acls(_) => {}
         }
     }
 

@@ -81,6 +81,8 @@ pub enum Step {
     Tiering(bool),
     Backup(Option<u64>),
     Upgrade,
+    /// Turns ACLs on or off at run time. The load and the operator are superusers.
+    Acls(bool),
     /// Restores the backup beside the cluster.
     Verify,
     /// Loses all disks, and goes on from the backup.
@@ -161,6 +163,9 @@ impl Plan {
         let ((on, off), at) = (pick(rng, &OF_STORAGE)[usize::from(topic.is_none())], rng.index(steps.len()));
         steps.insert(at + rng.index(steps.len() - at) + 1, Step::Set(topic, off));
         steps.insert(at, Step::Set(topic, on));
+        for is_on in [true, false, true].into_iter().take(rng.index(4)) {
+            steps.insert(rng.index(steps.len() + 1), Step::Acls(is_on));
+        }
         let kept = steps.into_iter().enumerate().filter(|(at, _)| skipped >> at & 1 == 0);
         Self { nodes, settings, topics, steps: kept.map(|(_, step)| step).collect() }
     }

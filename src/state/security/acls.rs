@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::ordered::ordered;
 use crate::types::acl::{
-    ANY_USER, Acl, Operation, Pattern, PatternType, Permission, Policy, ResourceType, Rule, WILDCARD,
+    ANY_USER, Acl, Operation, Pattern, PatternType, Permission, Policy, ResourceType, Rule, WILDCARD, is_among, names,
 };
 
 /// The rules of one pattern, sorted. Those of one principal are therefore adjacent.
@@ -112,7 +112,7 @@ impl Acls {
     /// Returns whether the client may perform the operation on a resource. A deny wins over every allow. This ignores
     /// [`Policy::audit`].
     pub fn allows(&self, policy: &Policy, who: Who<'_>, operation: Operation, resource: (ResourceType, &str)) -> bool {
-        if policy.super_users.contains(who.principal) {
+        if is_among(who.principal, &policy.super_users) {
             return true;
         }
         let Some(of) = self.by_type.get(&resource.0) else { return policy.allows_without_acl };
@@ -149,7 +149,7 @@ fn permissions<'a>(rules: &'a [Rule], who: Who<'a>, operation: Operation) -> imp
         let first = rules.partition_point(|rule| rule.principal.as_str() < principal);
         rules[first..].iter().take_while(move |rule| rule.principal == principal)
     };
-    let own = of_principal(who.principal).chain(of_principal(ANY_USER));
+    let own = names(who.principal).chain([ANY_USER]).flat_map(of_principal);
     own.filter(move |rule| rule.covers(operation) && rule.covers_host(who.host.trim_start_matches('/')))
         .map(|rule| rule.permission)
 }

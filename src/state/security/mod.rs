@@ -2,6 +2,7 @@
 
 mod acls;
 mod quotas;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 

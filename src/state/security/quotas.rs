@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::QuotaChange;
 use crate::state::ordered::ordered;
+use crate::types::acl::{USER_PREFIX, names};
 
 /// What a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,6 +77,18 @@ impl Quotas {
         if !rates.is_empty() {
             self.entities.insert(entity.clone(), rates);
         }
+    }
+
+    /// Does what [`Quotas::of`] does, for the first name of a principal that has such a quota of its own.
+    pub(crate) fn of_principal(&self, kind: QuotaKind, principal: &str, client_id: &str) -> Option<(Entity, f64)> {
+        let users = || names(principal).map(|name| name.strip_prefix(USER_PREFIX).unwrap_or_default());
+        let has_own = |user: &&str| {
+            let first = Entity { user: Some(Name::Exact((*user).to_owned())), client: None };
+            let mut own =
+                self.entities.range::<_, Entity>(&first..).take_while(|(entity, _)| entity.user == first.user);
+            own.any(|(_, rates)| rates.contains_key(&kind))
+        };
+        self.of(kind, users().nth(1).and_then(|_| users().find(has_own)).or(users().next())?, client_id)
     }
 
     /// Returns the rate that applies to a client, and the clients that share it. As in Kafka, the user is more specific

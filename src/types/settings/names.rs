@@ -28,6 +28,8 @@ pub(crate) enum Meaning {
     Needs(&'static str, &'static str),
     /// These values are accepted. Any other has no effect, for this reason, and causes a warning.
     Prefers(&'static str, &'static str),
+    /// Like `Needs` in production mode, and like `Prefers` in the others.
+    NeedsInProduction(&'static str, &'static str),
     /// A security setting that Katomic does not have in this form. It is accepted only if it is turned off.
     Security,
 }
@@ -92,10 +94,12 @@ impl Meaning {
         };
         match self {
             Self::Holds(reason) => Ok(Accepted::Holds(reason)),
-            Self::Needs(values, reason) | Self::Prefers(values, reason) if is_among(values) => {
+            Self::Needs(values, reason) | Self::Prefers(values, reason) | Self::NeedsInProduction(values, reason)
+                if is_among(values) =>
+            {
                 Ok(Accepted::Holds(reason))
             }
-            Self::Prefers(_, reason) => Ok(Accepted::NoEffect(reason)),
+            Self::Prefers(_, reason) | Self::NeedsInProduction(_, reason) => Ok(Accepted::NoEffect(reason)),
             Self::Security if is_among(OFF) => Ok(Accepted::Holds("it is turned off")),
             Self::Needs(_, reason) => Err(reason.to_owned()),
             Self::Security => Err(SECURITY.to_owned()),
@@ -113,12 +117,15 @@ pub(crate) fn all(table: &'static [Row]) -> impl Iterator<Item = &'static str> {
 /// Returns the known name that `name` is probably a mistyping of. `.`, `_` and `-` count as the same letter.
 pub(crate) fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |name: &str| name.to_ascii_lowercase().replace(['_', '-'], ".");
-    // The distance takes quadratic time, and no known name is this long.
-    let name = Some(name).filter(|name| name.len() <= 100)?;
+    let letters = |name: &str| name.bytes().filter(u8::is_ascii_alphabetic).fold(0_u32, |set, it| set | 1 << (it % 32));
+    let (most, own) = ((name.len() / 6).clamp(1, 3), letters(name));
+    // The distance takes quadratic time. One edit changes the length by one, and the set of letters by two.
+    let may_be_near = |known: &&str| {
+        known.len().abs_diff(name.len()) <= most && (letters(known) ^ own).count_ones() as usize <= 2 * most
+    };
     // Of two spellings of one name, the one with the same separators is nearer.
     let distances = |known: &str| (osa_distance(&plain(name), &plain(known)), osa_distance(name, known));
-    let nearest = known.into_iter().min_by_key(|known| distances(known))?;
-    (distances(nearest).0 <= (name.len() / 6).clamp(1, 3)).then_some(nearest)
+    known.into_iter().filter(may_be_near).min_by_key(|known| distances(known)).filter(|it| distances(it).0 <= most)
 }
 
 #[cfg(test)]

@@ -41,7 +41,17 @@ fn units_of(name: &str) -> (&'static [(&'static str, i128)], i128) {
 
 /// Parses the value of the setting `name`. Returns `None` unless it is a whole number in the setting's own unit.
 pub(crate) fn number(name: &str, text: &str) -> Option<i64> {
+    // A capital M may mean months.
+    if units_of(name).0 == TIMES && text.trim_end().ends_with('M') {
+        return None;
+    }
     let text = text.trim().replace('_', "").to_ascii_lowercase();
+    // YAML's other ways to write a number.
+    for (prefix, radix) in [("0x", 16), ("0o", 8)] {
+        if let Some(digits) = text.strip_prefix(prefix) {
+            return i64::from_str_radix(digits, radix).ok();
+        }
+    }
     let (digits, unit) = text.split_at(text.find(|letter: char| letter.is_ascii_alphabetic()).unwrap_or(text.len()));
     let (whole, fraction) = digits.trim_end().split_once('.').unwrap_or((digits.trim_end(), ""));
     let (units, own) = units_of(name);
@@ -66,6 +76,8 @@ mod tests {
             ("retention.ms", "1h", 3_600_000),
             ("retention.ms", " 1.5 Days ", 129_600_000),
             ("retention.ms", "-1", -1),
+            ("retention.ms", "6m", 360_000),
+            ("segment.bytes", "0x100", 256),
             ("retention.ms", "9223372036854775807", i64::MAX),
             ("log.retention.hours", "7d", 168),
             ("offsets.retention.minutes", "90", 90),
@@ -82,6 +94,8 @@ mod tests {
     fn unclear_numbers_are_refused() {
         for (name, text) in [
             ("retention.ms", "1GB"),
+            ("retention.ms", "6M"),
+            ("log.retention.minutes", "6 M "),
             ("retention.ms", "1.000"),
             ("retention.ms", "1,000"),
             ("retention.ms", "h"),

@@ -1,6 +1,8 @@
 //! The binary under the name `rpk`: the flags, output and exit codes that scripts for Redpanda depend on.
 //! `docker/setups/run.sh` runs whole set-ups.
 
+mod operations;
+
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -33,6 +35,7 @@ impl Rpk {
         let mut child = Command::new("sh")
             .args(["-c", &format!("exec ./rpk {line} 2>&1")])
             .current_dir(self.dir.path())
+            .env("XDG_CONFIG_HOME", self.dir.path().join("home"))
             .envs(self.variables.clone())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -74,8 +77,7 @@ impl Rpk {
 #[test]
 fn what_is_not_supported_says_so() {
     let rpk = Rpk::new(&[]);
-    for line in ["cloud login", "cluster license set x", "topic trim-prefix a", "topic create a --dry", "profile use a"]
-    {
+    for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --dry", "profile edit a"] {
         rpk.fails(line, "is not supported by Katomic's rpk");
     }
     rpk.fails("registry schema list", "no schema registry");

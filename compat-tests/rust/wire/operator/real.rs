@@ -139,6 +139,17 @@ impl Cluster for Site {
         found(settings, || Some(ask()).filter(|code| [0, E::InvalidConfig.code()].contains(code))) == 0
     }
 
+    fn set_acls(&mut self, is_on: bool) {
+        let admin = &self.machines[self.leader()].admin;
+        self.must(&format!(
+            "rpk cluster config set superusers=[ANONYMOUS] kafka_enable_authorization={is_on} --api-urls {admin}"
+        ));
+    }
+
+    fn has_acls(&mut self) -> bool {
+        found("the settings", || self.page(self.leader(), "/v1/cluster_config")).contains(r#"authorization":true"#)
+    }
+
     fn set_mounted(&mut self, is_mounted: bool) {
         let other = self.path("unmounted");
         std::fs::create_dir_all(&other).unwrap();

@@ -7,6 +7,7 @@ mod logins;
 mod ports;
 mod quotas;
 mod rights;
+mod stale;
 
 use std::io::Write;
 use std::net::TcpStream;

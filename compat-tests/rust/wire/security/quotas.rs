@@ -71,3 +71,15 @@ fn an_address_gets_no_more_connections_than_its_limit() {
     open.pop();
     until("a place is free again", || accepted().is_some());
 }
+
+#[test]
+fn one_fetch_returns_ten_seconds_of_its_quota() {
+    let node = Secured::start(&[]);
+    node.run("topic create t -p 20; quota set --client-id slow consumer_byte_rate=10_000");
+    let batches = (0..20).map(|partition| (partition, batch(NOBODY, 0, &[&"v".repeat(19_000)])));
+    node.log_in("admin").ask(&producing::request(&name("t"), batches.collect()), 12).unwrap();
+    let request = fetching::request(&name("t"), &(0..20).map(|partition| (partition, 0)).collect::<Vec<_>>());
+    let fetched = node.log_in("admin").named("slow").ask(&request, 12).unwrap();
+    let bytes: usize = fetched.responses[0].partitions.iter().flat_map(|of| &of.records).map(|it| it.len()).sum();
+    assert!((90_000..=100_000).contains(&bytes) && fetched.throttle_time_ms <= 10_000, "{bytes}");
+}

@@ -80,7 +80,7 @@ fn a_request_with_one_refused_setting_changes_nothing_and_gives_the_reason() {
     let broker = Broker::start();
     let admin = broker.admin().unwrap();
     for (name, value, reason) in [
-        ("enable_sasl", json!(true), "only at start"),
+        ("tls_min_version", json!("v1.3"), "only at start"),
         ("log_retention_m", json!(1), "did you mean log_retention_ms?"),
         ("default_topic_partitions", json!(0), "a whole number from 1"),
         ("kafka_batch_max_bytes", json!("1GiB"), "100 MiB"),

@@ -57,6 +57,8 @@ fn a_setting_about_keeping_data_that_cannot_be_followed_stops_the_start() {
         let mut command = Command::new(KATOMIC);
         command.args(["redpanda", "start", "--kafka-addr", &port(), "--admin-addr", &port(), "--data-dir"]);
         command.arg(dir.path()).args(settings.iter().flat_map(|setting| ["--set", setting]));
+        // The other modes only warn of this one.
+        command.args(settings[0].contains("local_strict").then_some("--mode=production"));
         let output = command.output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && log.contains(reason), "{settings:?}: {log}");

@@ -6,22 +6,29 @@ use kafka_protocol::messages::{self as m, ApiKey};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Directory, Progress};
+use crate::api::context::answered;
 use crate::api::errors::told;
 use crate::api::{Api, Call, Caller, Malformed, Reply, encode};
 use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
+use crate::state::security::rules;
 
 /// Clients get the same text for every failure. The server's log has the reason.
 const FAILED: StrBytes = StrBytes::from_static_str("Authentication failed: invalid credentials.");
 
 pub fn handshake(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: m::SaslHandshakeRequest = call.decode("SaslHandshake")?;
-    let login = call.api.login.as_ref();
-    let chosen = login.map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, call.version == 0));
+    let (login, takes_plain) = (call.api.login.as_ref(), call.api.rules().takes_plain);
+    let chosen = login
+        .map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, call.version == 0, takes_plain));
+    // The cluster may have turned it on, and clients give up after these errors.
+    if chosen.is_err() && !call.api.log.is_current() {
+        return Ok(answered(None));
+    }
     if login.is_some() && chosen.is_err() {
         let reason = "the client chose a mechanism that is not enabled, or not that of its earlier login";
         crate::sasl::report_failure("none", "", &call.caller.host, reason);
     }
-    let enabled = login.iter().flat_map(|login| &login.authenticator.settings.mechanisms);
+    let enabled = login.iter().flat_map(|login| login.authenticator.mechanisms(takes_plain));
     let response = m::SaslHandshakeResponse::default()
         .with_error_code(chosen.map_or_else(|error| told(error, ApiKey::SaslHandshake), |()| 0))
         .with_mechanisms(enabled.map(|mechanism| StrBytes::from_static_str(mechanism.name())).collect());
@@ -55,10 +62,12 @@ pub fn authenticate(call: Call<'_>) -> Result<Reply, Malformed> {
 
 impl Api {
     fn token(&self, caller: &Caller, token: Bytes) -> Option<impl Future<Output = Progress> + use<>> {
-        let (login, security) = (self.login.as_ref()?, self.security());
-        let lacks_first_user = login.authenticator.expects_first_user && !security.has_had_users;
-        let is_current = self.cluster.status().caught_up && !lacks_first_user;
-        let directory = Directory { security, is_current, cluster_id: self.settings.cluster_id.clone() };
+        static OWN_SEED: std::sync::LazyLock<String> = std::sync::LazyLock::new(crate::sasl::scram::nonce);
+        // In this order, the users are at least as new as the node was then.
+        let (login, is_current, security) = (self.login.as_ref()?, self.log.is_current(), self.security());
+        let is_current = is_current && (security.has_had_users || !login.authenticator.expects_first_user);
+        let seed = self.log.read(|it| it.configs().get(&rules::key(rules::SEED)).unwrap_or(&OWN_SEED).to_owned());
+        let directory = Directory { security, is_current, seed };
         login.token(token, directory, caller.host.clone())
     }
 
@@ -88,6 +97,9 @@ impl Api {
 
     /// Returns why the connection's login is over. `is_idle` says that no request is pending.
     pub(crate) fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
-        self.login.as_ref()?.ended(&self.security(), is_idle)
+        match &self.login {
+            Some(login) => login.ended(&self.security(), is_idle),
+            None => self.lacks_login(&self.rules()).then_some(super::TURNED_ON),
+        }
     }
 }

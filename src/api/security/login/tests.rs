@@ -28,22 +28,26 @@ struct Connection {
 
 impl Connection {
     fn new(session: Option<Duration>) -> Self {
-        let settings =
-            SaslSettings { mechanisms: vec![Mechanism::Plain, Mechanism::Scram(HASH)], session, oauth: None };
+        let settings = SaslSettings {
+            mechanisms: vec![Mechanism::Plain, Mechanism::Scram(HASH)],
+            session,
+            ..SaslSettings::default()
+        };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let login = Login::new(Arc::new(Authenticator::new(settings, false).unwrap()));
         Self { login, security: security(), is_current: true, runtime }
     }
 
     fn handshake(&self, mechanism: &str, is_raw: bool) -> bool {
-        self.login.admit(ApiKey::SaslHandshake, &self.security).is_ok() && self.login.choose(mechanism, is_raw).is_ok()
+        self.login.admit(ApiKey::SaslHandshake, &self.security).is_ok()
+            && self.login.choose(mechanism, is_raw, false).is_ok()
     }
 
     fn begin(&self, token: &[u8]) -> Option<impl Future<Output = Progress> + use<>> {
         if !self.login.expects_raw_token() {
             self.login.admit(ApiKey::SaslAuthenticate, &self.security).ok()?;
         }
-        let known = Directory { security: self.security.clone(), is_current: self.is_current, cluster_id: "c".into() };
+        let known = Directory { security: self.security.clone(), is_current: self.is_current, seed: "c".into() };
         self.login.token(Bytes::copy_from_slice(token), known, "/::1".into())
     }
 
@@ -161,4 +165,10 @@ fn a_node_that_is_behind_refuses_nobody() {
     assert_eq!(Connection::new(None).log_in("eve", "eve"), Some(Progress::Refused));
     let behind = Connection { is_current: false, ..Connection::new(None) };
     assert_eq!((behind.log_in("eve", "eve"), behind.principal()), (Some(Progress::Unknown), None));
+}
+
+#[test]
+fn a_node_that_is_behind_admits_nobody() {
+    let behind = Connection { is_current: false, ..Connection::new(None) };
+    assert_eq!((behind.log_in("ann", "ann"), behind.principal()), (Some(Progress::Unknown), None));
 }

@@ -116,6 +116,7 @@ impl RestoreTopicArgs {
 
     /// Runs the command against the cluster at `bootstrap`.
     pub fn run(&self, bootstrap: &str) -> Fallible<Output> {
+        crate::server::security::close_new_files();
         let (runtime, name, mut client) = (super::runtime()?, self.target(), Client::leader(bootstrap)?);
         self.config.iter().try_for_each(|(name, value)| check_topic_config(name, value))?;
         let earlier = self.earlier_run(&mut client)?;

@@ -245,7 +245,7 @@ pub(super) fn advance(
     let outdated = changed || group.subscriptions.is_outdated(cx.shared.topic_changes);
     let topics_differ = outdated && group.subscriptions.refresh(machine, cx.shared.topic_changes);
     let policy = cx.settings.policy.as_deref();
-    let rights_differ = policy.is_some() && group.subscriptions.acls_changed(machine);
+    let rights_differ = group.subscriptions.rights_changed(machine, cx.settings.policy.as_ref());
     if changed || topics_differ || rights_differ {
         group.epoch += 1;
     }

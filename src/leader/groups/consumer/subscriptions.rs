@@ -46,8 +46,8 @@ pub(in crate::leader) struct Subscriptions {
     /// The topic change counter at the last refresh; `None` before the first. A group converted from the classic
     /// protocol needs a first refresh although no subscription has changed.
     refreshed_at: Option<u64>,
-    /// The count of ACL changes at the last heartbeat.
-    acl_changes: Option<u64>,
+    /// The count of ACL changes, and the policy, at the last heartbeat.
+    rights: Option<(u64, Arc<Policy>)>,
 }
 
 impl Subscriptions {
@@ -107,9 +107,9 @@ impl Subscriptions {
     }
 
     /// Returns whether the ACLs may have changed what a pattern matches since the last call.
-    pub(super) fn acls_changed(&mut self, machine: &Machine) -> bool {
-        let changes = Some(machine.security().acls.changes());
-        std::mem::replace(&mut self.acl_changes, changes) != changes && !self.patterns.is_empty()
+    pub(super) fn rights_changed(&mut self, machine: &Machine, policy: Option<&Arc<Policy>>) -> bool {
+        let rights = policy.map(|policy| (machine.security().acls.changes(), policy.clone()));
+        std::mem::replace(&mut self.rights, rights) != self.rights && !self.patterns.is_empty()
     }
 
     /// Returns whether a refresh is needed.

@@ -27,7 +27,7 @@ impl Membership {
             return self.moved(id, node).await;
         }
         let not = |why: String| MembershipError::NotAddable { address: node.rpc.clone(), why };
-        if !self.peers.admits() {
+        if !self.peers.admits() || (self.transfer.sequencer.is_secured() && !self.peers.transport().is_closed()) {
             return Err(not(format!(
                 "the cluster is secured, and its peer port does not authenticate callers. Set katomic.rpc.tls=require \
                  on all nodes, or run `katomic cluster add {}`",

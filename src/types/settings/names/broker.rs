@@ -1,7 +1,7 @@
 //! The broker settings of Kafka 3 and Kafka 4, and Redpanda's node and cluster properties, that are not settings of
 //! Katomic under the same name. Kafka's names have dots, and Redpanda's underscores.
 
-use super::Meaning::{Alias, Flag, Holds, InSeconds, Needs, Prefers, Security};
+use super::Meaning::{Alias, Flag, Holds, InSeconds, Needs, NeedsInProduction, Prefers, Security};
 use super::{OFF, Row};
 
 const ONLY_S3: &str = "the store is a folder or S3; Azure and Google Cloud Storage are not supported";
@@ -78,7 +78,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("storage_ignore_timestamps_in_future_sec", Needs("", "a timestamp in the future delays retention")),
     (
         "retention_local_strict retention_local_target_capacity_bytes",
-        Needs(OFF, "only log.retention.ms and log.retention.bytes delete records"),
+        NeedsInProduction(OFF, "only log.retention.ms and log.retention.bytes delete records"),
     ),
     ("storage_strict_data_init", Needs(OFF, "a node starts in an empty data directory")),
     ("recovery_mode_enabled", Needs(OFF, "there is no recovery mode; see `katomic check`")),
@@ -88,7 +88,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("enable_schema_id_validation schema_registry_enable_authorization", Needs(OFF, NO_REGISTRY)),
     (
         "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*
-         security.providers",
+         security.providers ssl.engine.factory.class",
         Needs("", NO_PLUGINS),
     ),
     // Tiered storage.
@@ -152,18 +152,67 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ),
     // Security.
     ("fips_mode", Needs(OFF, "Katomic has no FIPS mode")),
-    ("tls_min_version", Needs("v1.0 v1.1 v1.2", "ssl.enabled.protocols chooses the versions of TLS")),
-    ("security.inter.broker.protocol", Needs("PLAINTEXT", "katomic.rpc.tls secures the connections between nodes")),
+    ("audit_enabled", NeedsInProduction(OFF, "there is no audit topic; the node's log has failed logins and denials")),
+    (
+        "http_authentication",
+        NeedsInProduction("BASIC", "the admin port takes passwords and certificates, but no tokens"),
+    ),
+    ("ssl.protocol", Needs("TLS SSL Default TLSv1.2 TLSv1.3", "ssl.enabled.protocols chooses among TLS 1.2 and 1.3")),
+    ("ssl.endpoint.identification.algorithm", Holds("nodes recognise each other by katomic.rpc.principals")),
+    ("ssl.allow.dn.changes ssl.allow.san.changes", Holds("a changed certificate file is used if it is valid")),
+    (
+        "ssl.keymanager.algorithm ssl.trustmanager.algorithm",
+        Needs("SunX509 NewSunX509 PKIX SunPKIX X509 IbmX509", NO_PLUGINS),
+    ),
+    ("ssl.provider", Needs("SunJSSE Conscrypt", NO_PLUGINS)),
+    ("ssl.secure.random.implementation", Holds("random numbers come from a generator that the system seeds")),
+    ("tls_enable_renegotiation", Prefers(OFF, "a TLS connection is never renegotiated")),
+    (
+        "principal.builder.class",
+        Needs("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", NO_PLUGINS),
+    ),
+    (
+        "sasl.server.callback.handler.class sasl.oauthbearer.jwt.validator.class",
+        Needs(
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler \
+             org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler \
+             org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator \
+             org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator \
+             org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler \
+             org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+            NO_PLUGINS,
+        ),
+    ),
+    (
+        "sasl.mechanism* sasl.client.* sasl.login.* sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
+         sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.scope sasl.oauthbearer.token.endpoint.url",
+        Holds("it says how Kafka logs in as a client, and nodes use certificates instead"),
+    ),
+    ("sasl.oauthbearer.scope.claim.name", Holds("as in Kafka, a token's scope gives no rights")),
+    ("sasl.oauthbearer.jwks.endpoint.retry.*", Holds("a failed fetch of keys is repeated after 5 s")),
+    ("sasl.server.max.receive.size", Prefers("524288", "a request before the login may have 512 KiB")),
+    ("sasl.kerberos.* sasl_kerberos_*", Prefers("", "there is no Kerberos, so its clients cannot log in")),
+    ("delegation.token.secret.key", Prefers("", "there are no delegation tokens")),
+    ("oidc_group_claim_path nested_group_behavior", Prefers("$.groups none", "ACLs name users, and not groups")),
+    ("oidc_http_proxy_*", Needs("", "the variable HTTPS_PROXY names the proxy for the token issuer")),
+    (
+        "max.connections.per.ip.overrides kafka_connections_max_overrides kafka_connection_rate_limit_overrides",
+        Needs("", "the limits on connections are the same for all addresses; use a firewall for single ones"),
+    ),
+    (
+        "port host.name advertised.port advertised.host.name",
+        Prefers("", "as in Kafka 3 and later, only listeners and advertised.listeners give the addresses"),
+    ),
     (
         "audit_enabled_event_types audit_excluded_* audit_failure_policy audit_log_* audit_queue_* audit_client_*
          audit_use_rpc",
         Holds("it applies only to audit logging, which is off"),
     ),
     (
-        "admin_api_require_auth admin_api_tls audit_enabled enable_sasl http_auth* kafka_api_tls kafka_connection*
-         kafka_enable_authorization kafka_mtls* kafka_sasl* nested_group_behavior oidc_* rpc_server_tls sasl_*
-         superusers tls_* ssl.* sasl.* listener.name.* delegation.token.secret.key principal.builder.class
-         max.connections.per.ip.overrides",
+        "admin_api_require_auth admin_api_tls enable_sasl kafka_api_tls kafka_enable_authorization
+         kafka_mtls_principal_mapping_rules kafka_sasl_max_reauth_ms oidc_discovery_url rpc_server_tls sasl_mechanisms
+         superusers tls_min_version http_auth* kafka_connection* kafka_mtls* kafka_sasl* oidc_* sasl_* tls_* ssl.*
+         sasl.* listener.name.*",
         Security,
     ),
     // What is not provided, but puts no data at risk.
@@ -258,7 +307,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
          control.plane.listener.name controller.* early.start.listeners delete.records.purgatory.* fetch.purgatory.*
          producer.purgatory.* group.consumer.assign* group.consumer.max.assignment.* group.consumer.min.*
          group.consumer.max.heartbeat.interval.ms group.consumer.max.session.timeout.ms group.consumer.regex.*
-         group.coordinator.* initial.broker.registration.timeout.ms inter.broker.listener.name internal.metadata.*
+         group.coordinator.* initial.broker.registration.timeout.ms internal.metadata.*
          log.cleaner.dedupe.buffer.size log.cleaner.io.* log.cleaner.threads log.dir.failure.timeout.ms
          log.index.interval.bytes log.initial.task.delay.ms log.preallocate log.roll.jitter.*
          log.segment.delete.delay.ms max.request.partition.size.limit metadata.* num.io.threads num.network.threads

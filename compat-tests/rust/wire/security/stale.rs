@@ -1,0 +1,42 @@
+//! What a node answers from its own copy of the users and ACLs.
+
+use super::*;
+
+/// Returns the salt with which a node challenges a user.
+fn salt(address: &str, user: &str) -> Option<String> {
+    let mut client = Client::over(TcpStream::connect(address).unwrap());
+    client.ask(&m::SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256")), 1)?;
+    let first = m::SaslAuthenticateRequest::default().with_auth_bytes(format!("n,,n={user},r=x").into());
+    Some(String::from_utf8_lossy(&client.ask(&first, 2)?.auth_bytes).split(',').nth(1)?.to_owned())
+}
+
+#[test]
+fn a_node_without_a_leader_closes_connections_instead_of_deciding() {
+    let mut cluster = Secured::new(3, &[]);
+    cluster.restart();
+    cluster.run("user create ann");
+    until("the first node knows the user", || {
+        plain(&mut cluster.connect(), "ann", PASSWORD).is_some_and(|it| it.error_code == 0)
+    });
+    let mut ann = cluster.log_in("ann");
+    cluster.nodes[1..].iter_mut().for_each(|node| node.kill().unwrap());
+    until("a request is not judged", || {
+        ann.ask(&m::FindCoordinatorRequest::default().with_key(text("g")), 3).is_none()
+    });
+    assert!(plain(&mut cluster.connect(), "ann", PASSWORD).is_none());
+    assert_eq!(ports::http(&cluster, 0, "GET /v1/security/users", Some("admin"), "").0, 503);
+}
+
+#[test]
+fn the_salt_of_an_unknown_user_is_the_same_on_all_nodes_and_after_a_restart() {
+    let (mut cluster, mut agreed) = (Secured::new(3, &[]), Vec::new());
+    for _ in 0..2 {
+        cluster.restart();
+        until("the nodes agree", || {
+            let all: Vec<_> = cluster.addresses.iter().map(|[kafka, ..]| salt(kafka, "nobody")).collect();
+            all.iter().all(|it| it.is_some() && *it == all[0]).then(|| agreed.push(all[0].clone())).is_some()
+        });
+    }
+    assert!(agreed[0] == agreed[1] && agreed[0] != salt(&cluster.addresses[0][0], "another"));
+    assert!(!ports::http(&cluster, 0, "GET /v1/cluster_config", Some("admin"), "").1.contains("seed"));
+}

@@ -1,0 +1,178 @@
+//! `rpk redpanda admin` and `rpk cluster maintenance`, on the admin API.
+
+use std::time::{Duration, Instant};
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+use super::Flags;
+use super::admin::{Admin, escaped};
+use super::print::table;
+use crate::cli::output::warn;
+
+const DRAINS_WITHIN: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Lists and decommissions nodes.
+    #[command(subcommand)]
+    Brokers(Brokers),
+    /// Lists the partitions of a node.
+    #[command(subcommand)]
+    Partitions(Partitions),
+    /// Prints a node's settings, and changes what it logs.
+    #[command(subcommand)]
+    Config(Config),
+}
+
+#[derive(Subcommand)]
+pub(super) enum Brokers {
+    /// Lists the nodes.
+    #[command(alias = "ls")]
+    List,
+    /// Removes a node from the cluster. No data has to move.
+    Decommission {
+        /// Its id.
+        id: u64,
+        /// Changes nothing: a removal that would cost the majority is always refused.
+        #[arg(long, alias = "skip-liveness-check")]
+        force: bool,
+    },
+    /// Succeeds if a node has left the cluster.
+    DecommissionStatus {
+        /// Its id.
+        id: u64,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum Partitions {
+    /// Lists the partitions of a node, which are all of the cluster's.
+    #[command(alias = "ls")]
+    List {
+        /// The node's id.
+        id: u64,
+        /// Only those that it leads.
+        #[arg(long, short)]
+        leader_only: bool,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum Config {
+    /// Changes what a node logs.
+    #[command(subcommand)]
+    LogLevel(LogLevel),
+    /// Prints the cluster-wide settings that a node uses, as JSON.
+    Print {
+        /// The node's admin address, or its place in the list of those [default: the first that answers]
+        #[arg(long)]
+        host: Option<String>,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum LogLevel {
+    /// Sets the level of modules for a while.
+    Set {
+        /// Modules, such as katomic::log, or all.
+        #[arg(required = true)]
+        loggers: Vec<String>,
+        /// error, warn, info, debug or trace.
+        #[arg(long, short, default_value = "debug")]
+        level: String,
+        /// For how long; 0 is until the node stops.
+        #[arg(long, short, default_value_t = 300)]
+        expiry_seconds: u64,
+        /// The node's admin address, or its place in the list of those [default: the first that answers]
+        #[arg(long)]
+        host: Option<String>,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum Maintenance {
+    /// Makes a node give up leadership, and not take it again.
+    Enable {
+        /// Its id.
+        id: u64,
+        /// Wait until another node leads.
+        #[arg(long, short)]
+        wait: bool,
+    },
+    /// Lets a node lead again.
+    Disable {
+        /// Its id.
+        id: u64,
+    },
+    /// Shows which node is in maintenance.
+    Status,
+}
+
+pub(super) fn run(flags: &Flags, command: Command) -> Result<String, String> {
+    let admin = Admin::new(flags)?;
+    let gone = |id: u64, method| {
+        let response = admin.request(method, &format!("/v1/brokers/{id}/decommission"), None);
+        response.map(|_| format!("Node {id} is decommissioned successfully.\n"))
+    };
+    match command {
+        Command::Brokers(Brokers::List) => {
+            let fields =
+                "node_id internal_rpc_address internal_rpc_port rack num_cores membership_status is_alive version";
+            let row = |of: Value| fields.split(' ').map(|field| of[field].clone()).collect();
+            Ok(table(
+                "ID HOST PORT RACK CORES MEMBERSHIP IS-ALIVE VERSION",
+                admin.list("/v1/brokers")?.into_iter().map(row),
+            ))
+        }
+        // The removal of a mistyped id would succeed too.
+        Command::Brokers(Brokers::Decommission { id, .. }) => {
+            admin.get(&format!("/v1/brokers/{id}")).and_then(|_| gone(id, "PUT"))
+        }
+        Command::Brokers(Brokers::DecommissionStatus { id }) => gone(id, "GET"),
+        Command::Partitions(Partitions::List { id, leader_only }) => {
+            admin.get(&format!("/v1/brokers/{id}"))?;
+            let all =
+                admin.list("/v1/cluster/partitions")?.into_iter().filter(|of| !leader_only || of["leader_id"] == id);
+            let row = |of: Value| json!([of["topic"], of["partition_id"], of["leader_id"] == id]);
+            Ok(table("TOPIC PARTITION IS-LEADER", all.map(row)))
+        }
+        Command::Config(Config::Print { host }) => Ok(format!("{:#}\n", admin.only(host)?.get("/v1/cluster_config")?)),
+        Command::Config(Config::LogLevel(LogLevel::Set { loggers, level, expiry_seconds, host })) => {
+            let (admin, query) = (admin.only(host)?, format!("level={}&expires={expiry_seconds}", escaped(&level)));
+            for logger in &loggers {
+                let module = escaped(if logger == "all" { "katomic" } else { logger });
+                admin.request("PUT", &format!("/v1/config/log_level/{module}?{query}"), None)?;
+            }
+            Ok(format!("The level of {} is {level}.\n", loggers.join(", ")))
+        }
+    }
+}
+
+pub(super) fn maintenance(admin: &Admin, command: &Maintenance) -> Result<String, String> {
+    let (id, method, done, wait) = match *command {
+        Maintenance::Enable { id, wait } => (id, "PUT", "enabled", wait),
+        Maintenance::Disable { id } => (id, "DELETE", "disabled", false),
+        Maintenance::Status => {
+            let fields = ["draining", "finished", "errors", "partitions", "eligible", "transferring", "failed"];
+            let row = |of: Value| {
+                [&of["node_id"]].into_iter().chain(fields.map(|it| &of["maintenance_status"][it])).cloned().collect()
+            };
+            let head = "NODE-ID ENABLED FINISHED ERRORS PARTITIONS ELIGIBLE TRANSFERRING FAILED";
+            return Ok(table(head, admin.list("/v1/brokers")?.into_iter().map(row)));
+        }
+    };
+    admin.request(method, &format!("/v1/brokers/{id}/maintenance"), None)?;
+    if wait {
+        warn(&format!("waiting until another node than {id} leads"));
+    }
+    let began = Instant::now();
+    while wait && admin.get(&format!("/v1/brokers/{id}"))?["maintenance_status"]["finished"] != true {
+        if began.elapsed() > DRAINS_WITHIN {
+            return Err(format!("node {id} is in maintenance and still leads, because no other voter is in sync"));
+        }
+        std::thread::sleep(POLL_EVERY);
+    }
+    Ok(format!("Successfully {done} maintenance mode for node {id}.\n"))
+}

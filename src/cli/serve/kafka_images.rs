@@ -1,0 +1,130 @@
+//! Reads the environment variables of the Kafka images of Apache, Confluent and Bitnami.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::variables::Variables;
+use crate::cli::redpanda::properties::Findings;
+use crate::config::security::jaas;
+use crate::config::settings::Settings;
+use crate::config::{Choices, ConfigError, SettingValue, file};
+use crate::types::settings::names::{self, BROKER_NAMES};
+
+type Set = BTreeMap<String, String>;
+
+fn choices(set: impl IntoIterator<Item = (String, String)>) -> Choices {
+    Choices {
+        set: set.into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect(),
+        ..Choices::default()
+    }
+}
+
+fn read(path: &Path) -> Result<String, ConfigError> {
+    file::read_text(path).map_err(|error| ConfigError::File { path: path.into(), reason: error.to_string() })
+}
+
+fn secrets(variables: &Variables, usual: &str) -> PathBuf {
+    variables.get("KAFKA_CERTS_DIR").map_or(usual, String::as_str).into()
+}
+
+/// Returns the settings that the variables stand for.
+pub(super) fn settings(variables: &Variables, findings: &mut Findings) -> Choices {
+    let (mut set, dir) = (Set::new(), secrets(variables, "/etc/kafka/secrets"));
+    for (variable, value) in variables {
+        let Some(name) = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_")) else { continue };
+        let name = name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+        let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
+        let (name, value) = match name.rsplit_once('.') {
+            Some((store, "filename")) if is_known => {
+                (format!("{store}.location"), dir.join(value).display().to_string())
+            }
+            Some((store, "credentials")) if is_known => {
+                (format!("{store}.password"), findings.note(read(&dir.join(value))).unwrap_or_default())
+            }
+            parts if is_known && (parts.is_some() || name == "listeners") => (name, value.clone()),
+            // Most others are for the image's scripts, or for Java.
+            _ => {
+                if !Settings::suggestion(&name).is_empty() {
+                    findings.warn(variable, &Settings::unknown(&name).to_string());
+                }
+                continue;
+            }
+        };
+        if set.insert(name, value.clone()).is_some_and(|other| other != value) {
+            findings.problems.push(ConfigError::twice(variable, "another variable"));
+        }
+    }
+    // Confluent's image listens on every interface, at the advertised ports.
+    if let Some(advertised) = set.get("advertised.listeners").cloned() {
+        let everywhere = |one: &str| Some(format!("{}://:{}", one.split_once("://")?.0, one.rsplit_once(':')?.1));
+        set.entry("listeners".to_owned())
+            .or_insert(advertised.split(',').filter_map(everywhere).collect::<Vec<_>>().join(","));
+    }
+    if variables.keys().any(|name| name.starts_with("KAFKA_CFG_")) {
+        add_bitnami(variables, &mut set, findings);
+    }
+    choices(set)
+}
+
+/// Adds the users and the key files that Bitnami's image configures by itself.
+fn add_bitnami(variables: &Variables, set: &mut Set, findings: &mut Findings) {
+    let get = |name: &str| variables.get(name).map(String::as_str);
+    let pairs = |name: &str| -> Vec<(String, String)> {
+        let all = set.get(name).into_iter().flat_map(|list| list.split(',')).filter_map(|it| it.split_once(':'));
+        all.map(|(name, rest)| (name.trim().to_ascii_uppercase(), rest.trim().to_ascii_uppercase())).collect()
+    };
+    let map = Set::from_iter(pairs("listener.security.protocol.map"));
+    let listeners: Set =
+        pairs("listeners").into_iter().map(|(it, _)| (it.clone(), map.get(&it).cloned().unwrap_or(it))).collect();
+    let mut add = |name: &str, value: &str| _ = set.entry(name.to_ascii_lowercase()).or_insert(value.to_owned());
+    if listeners.values().any(|protocol| protocol.ends_with("SSL")) {
+        let (dir, is_pem) = (
+            secrets(variables, "/opt/bitnami/kafka/config/certs"),
+            get("KAFKA_TLS_TYPE").is_some_and(|it| it.eq_ignore_ascii_case("PEM")),
+        );
+        let path = |name: &str| dir.join(format!("kafka.{name}")).display().to_string();
+        let password = get("KAFKA_CERTIFICATE_PASSWORD").unwrap_or_default();
+        for store in ["keystore", "truststore"] {
+            add(&format!("ssl.{store}.location"), &path(&format!("{store}.{}", if is_pem { "pem" } else { "jks" })));
+            add(&format!("ssl.{store}.password"), password);
+        }
+        if is_pem {
+            add("katomic.ssl.key.location", &path("keystore.key"));
+        }
+        for (name, protocol) in &listeners {
+            if protocol == "SSL" {
+                add("ssl.client.auth", get("KAFKA_TLS_CLIENT_AUTH").unwrap_or("required"));
+            }
+            if let Some(own) = get(&format!("KAFKA_TLS_{name}_CLIENT_AUTH")) {
+                add(&format!("listener.name.{name}.ssl.client.auth"), own);
+            }
+        }
+    }
+    let [users, passwords] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"].map(|name| {
+        get(name).unwrap_or_default().split([',', ';', ' ']).filter(|it| !it.is_empty()).collect::<Vec<_>>()
+    });
+    if users.len() != passwords.len() {
+        findings.problems.push(ConfigError::bad(
+            "KAFKA_CLIENT_PASSWORDS",
+            "…",
+            "one password for each of KAFKA_CLIENT_USERS",
+        ));
+    } else if !users.is_empty() {
+        add("sasl.jaas.config", &jaas::with_users(users.into_iter().zip(passwords)));
+        add("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
+        findings
+            .warn("KAFKA_CLIENT_USERS", "they log in with PLAIN; `katomic user create` gives one a password for SCRAM");
+    }
+}
+
+/// Returns the JAAS file that `KAFKA_OPTS` names.
+pub(super) fn jaas_file(variables: &Variables) -> Option<PathBuf> {
+    let mut words = variables.get("KAFKA_OPTS")?.split([' ', '\n', '"', '\'']);
+    let path = words.find_map(|word| word.strip_prefix("-Djava.security.auth.login.config="))?;
+    Some(path.trim_start_matches('=').trim_start_matches("file:").into())
+}
+
+pub(super) fn read_jaas(path: &Path) -> Result<Choices, ConfigError> {
+    let malformed = || ConfigError::File { path: path.into(), reason: "not a JAAS file".to_owned() };
+    jaas::settings_of_file(&read(path)?).map(choices).ok_or_else(malformed)
+}
