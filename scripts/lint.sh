@@ -4,7 +4,7 @@
 # usage: scripts/lint.sh [--floor | --no-floor]    only, or without, the floor's Clippy run, which needs its own build
 #
 # It checks every file that git does not ignore, except those in scripts/lint/exempt.txt. mypy leaves out tests
-# (test_*.py, conftest.py). The last line is `lint: PASS ...` or `lint: FAIL ...`.
+# (test_*.py, conftest.py, and the access suite). The last line is `lint: PASS ...` or `lint: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 case $* in '' | --floor | --no-floor) ;; *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;; esac
@@ -37,7 +37,7 @@ while read -r file; do
   # Deleted, but not committed yet.
   [ -f "$file" ] || continue
   case /$file in
-    */test_*.py | */conftest.py) python+=("$file") ;;
+    */test_*.py | */conftest.py | /compat-tests/security/access/*.py) python+=("$file") ;;
     *.py) python+=("$file"); typed[$(dirname "$file")]+=$file$'\n' ;;
     *.sh) shell+=("$file") ;;
     *.go) go_packages[$(dirname "$file")]=yes ;;

@@ -48,6 +48,10 @@ if [ ! -x "$from" ]; then
   from=$built/katomic
 fi
 from=$(KATOMIC_BIN=$from katomic_bin)
+# The first release has no security.
+if "$from" acl --help >/dev/null 2>&1; then
+  KATOMIC_OLD_BIN=$(realpath "$from") KATOMIC_BIN=$to "$COMPAT/security/access/run.sh" upgrade
+fi
 own_cluster upgrade "the nodes' data and output"
 "$cluster" --dir "$dir" up --binary "$from" --no-namespaces --no-disks --no-clock >/dev/null
 "$python" -B "$COMPAT/python/failover/rolling_upgrade.py" "$cluster" "$dir" "$from" "$to"

@@ -29,6 +29,7 @@ stage clippy            420 scripts/check.sh clippy clippy-simulation
 stage build             420 build_debug
 # The test command of the README.
 stage tests             480 cargo test --locked --lib --test wire
+stage access            120 on_debug compat-tests/security/access/run.sh
 stage simulation-short  500 scripts/sim.sh --short
 stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
 stage crashes-short      90 on_debug scripts/crash.sh --seconds 20 --seed "$seed"
