@@ -162,11 +162,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_past_the_page_cache_reads_as_if_it_were_not() {
+    fn direct_writes_read_back_like_buffered_writes() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::default();
         let file = disk.open(&dir.path().join("f"), true).unwrap();
-        // In the page cache, dirty, where the direct write goes.
+        // Leave dirty pages in the range of the direct write.
         file.write_all_at(&[&vec![0; 3 << 20]], 0).unwrap();
         let mut expected = vec![0; 3 << 20];
         let mut position = 4096;
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_half_way_is_left_to_the_page_cache() {
+    fn a_direct_write_refused_half_way_asks_for_a_buffered_write() {
         let bytes = pieces(&[3 << 20]).concat();
         let mut taken = Vec::new();
         let written = write_whole(&[&bytes], (2 << 20) + 4096, |piece, at| {

@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_every_crash() {
+    fn synced_bytes_survive_every_crash() {
         for seed in 0..200 {
             let disk = FaultyDisk::new(seed);
             let file = disk.open(Path::new("/f"), true).unwrap();

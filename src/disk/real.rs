@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn what_a_file_system_cannot_send_is_copied() {
+    fn send_falls_back_to_copying_without_sendfile() {
         use std::io::Read;
         use std::os::fd::AsFd;
         // Like some network file systems and older ones, /proc has no sendfile.

@@ -190,7 +190,7 @@ fn names_of_transactional_ids_are_bounded() {
 }
 
 #[test]
-fn producers_that_wrote_to_too_many_partitions_leave_those_idle_longest_first() {
+fn the_longest_idle_producers_expire_when_producer_partitions_exceed_the_limit() {
     let mut player = player::Player::new();
     player.play("topic a 40");
     let parts: String = (0..40).map(|number| format!(" a-{number}:0+1")).collect();

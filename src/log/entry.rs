@@ -342,7 +342,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_encoded_is_decoded(now_ms in any::<i64>(), command in command()) {
+        fn entries_round_trip(now_ms in any::<i64>(), command in command()) {
             let entry = Entry { now_ms, command };
             prop_assert_eq!(decode(concat(&encode(&entry))).unwrap(), entry);
         }

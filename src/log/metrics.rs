@@ -127,45 +127,45 @@ pub(crate) fn describe_metrics() {
     super::peers::describe_metrics();
     super::repair::describe_metrics();
     super::sequencer::aborts::describe_metrics();
-    describe_gauge!("katomic_aggregator_queue_depth", "Proposals in flight");
+    describe_gauge!("katomic_aggregator_queue_depth", "Raft proposals in flight");
     describe_gauge!(
         "katomic_raft_snapshot_last_success_timestamp_seconds",
         Unit::Seconds,
-        "When this node made its last checkpoint; before its first, when it was started"
+        "Unix time of this node's last checkpoint, or of its start if it has written none since"
     );
-    describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State bytes of that checkpoint");
+    describe_gauge!("katomic_raft_snapshot_size_bytes", Unit::Bytes, "State machine bytes in the last checkpoint");
     describe_histogram!(
         "katomic_aggregator_batch_requests",
-        "Entries per append to the log: requests that share an fdatasync"
+        "Entries per append to the Raft log, which share one fdatasync"
     );
     describe_counter!("katomic_txn_total", "Transactions that ended, by result");
     describe_histogram!(
         "katomic_txn_commit_latency_seconds",
         Unit::Seconds,
-        "EndTxn received to its answer, by result"
+        "Time from an EndTxn request to its response, by result"
     );
     describe_gauge!("katomic_txn_open", "Open transactions");
     describe_gauge!("katomic_txn_oldest_open_seconds", Unit::Seconds, "Age of the oldest open transaction");
-    describe_gauge!("katomic_txn_buffered_bytes", Unit::Bytes, "Staged, uncommitted record bytes");
-    describe_counter!("katomic_txn_raft_entries_total", "Begin, step and commit entries applied");
-    describe_histogram!("katomic_aggregator_queue_wait_seconds", Unit::Seconds, "Proposed until appended to the log");
-    describe_counter!("katomic_outbox_fused_commits_total", "Entries with a worker's records and their source offsets");
-    describe_counter!("katomic_outbox_flushes_total", "Records of a worker that were written without their offsets");
-    describe_counter!("katomic_outbox_evictions_total", "Commits of a worker that were answered 25: it begins anew");
-    describe_counter!("katomic_outbox_dropped_batches_total", "Batches of a worker that it was told to produce again");
+    describe_gauge!("katomic_txn_buffered_bytes", Unit::Bytes, "Record bytes staged by open transactions");
+    describe_counter!("katomic_txn_raft_entries_total", "Transaction begin, step and commit entries applied");
+    describe_histogram!("katomic_aggregator_queue_wait_seconds", Unit::Seconds, "Time from Raft proposal to append");
+    describe_counter!("katomic_outbox_fused_commits_total", "Atomic commits of a fused worker's records and offsets");
+    describe_counter!("katomic_outbox_flushes_total", "Writes of a fused worker's records without an offset commit");
+    describe_counter!("katomic_outbox_evictions_total", "Fused workers' offset commits refused with UNKNOWN_MEMBER_ID");
+    describe_counter!("katomic_outbox_dropped_batches_total", "Dropped batches that a fused worker must produce again");
     describe_counter!(
         "katomic_outbox_fallbacks_total",
-        "Produce requests of a worker served as any client's, by reason"
+        "Produce requests of outbox workers that fell back from fused mode to ordinary writes, by reason"
     );
-    describe_gauge!("katomic_outbox_armed_workers", "Outbox workers whose records and offsets become one entry");
-    describe_gauge!("katomic_outbox_staged_bytes", Unit::Bytes, "Records of workers that wait for their offsets");
-    describe_counter!("katomic_dedupe_duplicates_total", "Records of deduplicated topics that were dropped");
-    describe_gauge!("katomic_raft_log_size_bytes", Unit::Bytes, "Files of the replicated log");
-    describe_gauge!("katomic_raft_term", "Current term");
-    describe_gauge!("katomic_raft_commit_index", "Last committed log index");
-    describe_gauge!("katomic_raft_applied_index", "Last applied log index");
-    describe_histogram!("katomic_raft_append_latency_seconds", Unit::Seconds, "Append queued to durable");
-    describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "One fdatasync of the log");
+    describe_gauge!("katomic_outbox_armed_workers", "Outbox workers whose records and offsets commit atomically");
+    describe_gauge!("katomic_outbox_staged_bytes", Unit::Bytes, "Fused workers' record bytes awaiting a commit");
+    describe_counter!("katomic_dedupe_duplicates_total", "Duplicate records dropped from deduplicated topics");
+    describe_gauge!("katomic_raft_log_size_bytes", Unit::Bytes, "Size of the Raft log's files on this node");
+    describe_gauge!("katomic_raft_term", "Current Raft term");
+    describe_gauge!("katomic_raft_commit_index", "Index of the last committed Raft entry");
+    describe_gauge!("katomic_raft_applied_index", "Index of the last Raft entry that this node applied");
+    describe_histogram!("katomic_raft_append_latency_seconds", Unit::Seconds, "Time to make a Raft append durable");
+    describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "Duration of a Raft log fdatasync");
     describe_gauge!("katomic_feature_level", "Feature level of the cluster, as this node has applied it");
     describe_gauge!("katomic_feature_level_supported", "Highest feature level that this node's build reads");
 }

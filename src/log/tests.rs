@@ -251,7 +251,7 @@ async fn offsets_follow_the_order_of_the_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_survives_crashes_under_load() {
+async fn acknowledged_writes_survive_crashes_under_load() {
     let mut faulty = FaultyDisk::new(3);
     let mut acknowledged = 0i64;
     let mut term = Term(0);
@@ -289,7 +289,7 @@ async fn what_was_acknowledged_survives_crashes_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_followers_can_get_counts_as_written_before_raft_tells_of_it() {
+async fn an_appended_entry_counts_as_written_before_raft_metrics_show_it() {
     let node = start(&disk(&FaultyDisk::new(4))).await;
     node.create_topic().await;
     let mut store = node.log.node.store.clone();
@@ -548,11 +548,11 @@ async fn a_node_whose_newest_checkpoint_is_missing_refuses_to_start_and_removes_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_scrape_tells_of_the_last_checkpoint() {
+async fn every_scrape_reports_the_last_checkpoint() {
     let faulty = FaultyDisk::new(61);
     let node = start(&disk(&faulty)).await;
     node.create_topic().await;
-    // A recorder of its own for each scrape: what is not set again is not there.
+    // Each scrape has its own recorder, so it shows only the gauges that it sets.
     let scrape = || {
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&recorder, || node.log.publish_metrics());
@@ -573,7 +573,7 @@ async fn every_scrape_tells_of_the_last_checkpoint() {
 
 /// A node whose disk is slower than those of the majority has always applied more than its log holds durably.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_does_not_run_after_what_is_applied_meanwhile() {
+async fn a_checkpoint_does_not_wait_for_entries_applied_after_it_began() {
     let node = start(&disk(&FaultyDisk::new(62))).await;
     node.create_topic().await;
     node.produce(b"in it").await;

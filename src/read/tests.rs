@@ -174,7 +174,7 @@ async fn errors_are_answered_at_once() {
 }
 
 #[tokio::test]
-async fn an_offset_behind_the_end_is_waited_for_where_the_asker_may_be_ahead() {
+async fn a_fetch_past_the_log_end_waits_if_the_client_may_be_ahead() {
     let mut world = World::new();
     world.append(&[0], 100);
     let ahead = || Fetch { may_be_ahead: true, ..fetch(&[(0, 2)]) };
@@ -264,10 +264,10 @@ async fn answers_together_hold_a_bounded_memory_and_one_beyond_gets_one_batch() 
 }
 
 #[tokio::test]
-async fn the_wait_for_data_is_told_and_an_answer_at_once_waited_for_nothing() {
+async fn a_fetch_reports_how_long_it_waited_for_data() {
     let mut world = World::new();
     world.append(&[1], 100);
-    // What passes before it begins to wait is not counted: some of it on a loaded machine.
+    // Time before the wait begins is not counted, and can be long on a loaded machine.
     let waited = world.reader.fetch(Fetch { wait_max: 10 * SHORT, ..fetch(&[(0, 0)]) }).await.waited;
     assert!(waited >= 5 * SHORT, "{waited:?}");
     assert_eq!(world.reader.fetch(fetch(&[(1, 0)])).await.waited, Duration::ZERO);

@@ -372,7 +372,7 @@ mod tests {
 
     /// The reader keeps the block at the file's end in the page cache, which the next write goes on in.
     #[test]
-    fn who_reads_a_real_file_at_its_end_sees_what_went_past_the_page_cache() {
+    fn a_reader_at_the_end_of_a_real_file_sees_direct_writes() {
         let dir = tempfile::tempdir().unwrap();
         let open = || RealDisk::default().open(&dir.path().join("log"), true).unwrap();
         let all: Vec<u8> = (0..4_000_000_u32).map(|n| (n % 251) as u8 + 1).collect();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn every_whole_block_is_begun_once_however_it_was_written() {
+    fn writeback_starts_once_per_whole_block_for_any_write_size() {
         for step in [1, 100, WRITE_BACK_BYTES - 1, WRITE_BACK_BYTES, 3 * WRITE_BACK_BYTES + 7] {
             let (mut position, mut begun) = (0, 0);
             while position < 20 * WRITE_BACK_BYTES {

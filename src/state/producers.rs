@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_its_client_stamped_anew_is_a_duplicate() {
+    fn a_retry_with_new_timestamps_is_a_duplicate() {
         let written = state(0, &[(0, 5), (5, 5)]);
         let again = sample::stamped_later(&sent(0, 0, 5, b"x"), 350);
         assert_eq!(judge(Some(&written), &again), Verdict::Duplicate(Offset(0)));

@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_partitions_than_the_bound_are_refused_whoever_asks() {
+    fn creating_or_growing_topics_beyond_the_partition_limit_is_refused() {
         let mut topics = Topics::default();
         let mut effects = Effects::default();
         let new = |n: u8, partitions: usize| NewTopic {

@@ -311,9 +311,9 @@ fn register_counters() {
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
     describe_counter!("katomic_store_requests_total", "Requests to the object store, by operation and result");
-    describe_histogram!("katomic_store_request_seconds", Unit::Seconds, "Time of a store request, with its retries");
+    describe_histogram!("katomic_store_request_seconds", Unit::Seconds, "Object store request time, with retries");
     describe_counter!("katomic_store_bytes_total", Unit::Bytes, "Bytes written to and read from the object store");
-    describe_gauge!("katomic_store_cache_bytes", Unit::Bytes, "Bytes of downloaded blocks on this node's disk");
-    describe_counter!("katomic_store_cache_hits_total", "Reads of a block that was in the cache");
-    describe_counter!("katomic_store_cache_misses_total", "Reads of a block that had to wait for its download");
+    describe_gauge!("katomic_store_cache_bytes", Unit::Bytes, "Bytes of object store blocks cached on local disk");
+    describe_counter!("katomic_store_cache_hits_total", "Reads of an object store block served from the local cache");
+    describe_counter!("katomic_store_cache_misses_total", "Reads of an object store block that waited for a download");
 }

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_purged_files_are_kept_unless_somebody_reads_them_or_space_is_scarce() {
+    fn a_few_purged_files_become_spares_unless_in_use_or_space_is_scarce() {
         let disk = FaultyDisk::new(3);
         let (root, len) = (Path::new("/"), FILE_HEADER_BYTES);
         let spares = Spares::new(len);

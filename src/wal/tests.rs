@@ -425,7 +425,7 @@ fn a_torn_frame_is_cut_with_the_whole_frames_behind_it() {
 }
 
 #[test]
-fn a_read_error_is_told_with_its_file() {
+fn a_read_error_names_its_file() {
     let disk = FaultyDisk::new(14);
     let (wal, _) = open(&disk);
     append(&wal, 0..3).unwrap();

@@ -54,7 +54,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     #[test]
-    fn a_leap_ahead_is_believed_after_a_while_and_one_that_is_undone_never() {
+    fn a_forward_clock_jump_is_trusted_only_after_it_lasts_an_hour() {
         let mut time = DeletionTime::default();
         // (elapsed milliseconds, wall clock, trusted time)
         let mut at = |mono: i64, wall| time.at(Now { mono_ms: mono as u64, wall_ms: wall });
@@ -63,10 +63,10 @@ mod tests {
         let year = 365 * 24 * HOUR;
         assert_eq!(at(2 * HOUR, year), 2 * HOUR + 1_500);
         assert_eq!(at(2 * HOUR + 10, year + 10), 2 * HOUR + 1_510);
-        assert_eq!(at(2 * HOUR + 20, 2 * HOUR + 900), 2 * HOUR + 900, "somebody saw it");
+        assert_eq!(at(2 * HOUR + 20, 2 * HOUR + 900), 2 * HOUR + 900, "the clock was corrected");
         assert_eq!(at(9 * HOUR, year), 9 * HOUR + 880);
         assert_eq!(at(10 * HOUR - 1, year), 10 * HOUR + 879);
-        assert_eq!(at(10 * HOUR, year + 1), year + 1, "it was meant");
+        assert_eq!(at(10 * HOUR, year + 1), year + 1, "the jump lasted an hour");
         assert_eq!(at(11 * HOUR, year + HOUR), year + HOUR);
         assert_eq!(at(11 * HOUR, 0), 0, "back is harmless");
     }

@@ -130,21 +130,21 @@ mod tests {
     }
 
     #[test]
-    fn a_young_segment_and_what_is_behind_it_wait() {
+    fn compaction_stops_at_the_first_segment_within_the_minimum_lag() {
         let log = [(100, 100, false), (100, 900, false), (100, 100, false), (100, 100, false)];
         let waiting = |lag_min_ms| upto(&log, Thresholds { lag_min_ms, ..THRESHOLDS });
         assert_eq!([waiting(0), waiting(100), waiting(101), waiting(901)], [Some(30), Some(30), Some(10), None]);
     }
 
     #[test]
-    fn what_is_overdue_is_compacted_however_little_it_is() {
+    fn the_maximum_lag_forces_compaction_below_the_dirty_ratio() {
         let log = [(900, 0, true), (10, 400, false), (10, 900, false)];
         let overdue = |lag_max_ms| upto(&log, Thresholds { lag_max_ms, ..THRESHOLDS });
         assert_eq!([overdue(600), overdue(599)], [None, Some(20)]);
     }
 
     #[test]
-    fn the_dirtiest_comes_first_and_what_is_not_compacted_or_under_way_is_let_alone() {
+    fn the_dirtiest_eligible_partition_is_compacted_first() {
         let (mut machine, at) =
             (Machine::default(), |topic| TopicPartition { topic: TopicId([topic; 16]), partition: 0 });
         let policies = [(1, "compact"), (2, "delete"), (3, "compact,delete"), (4, "compact")];

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_size_leaves_is_judged_by_time() {
+    fn time_retention_applies_to_the_segments_that_size_retention_keeps() {
         let log = [(100, 900), (100, 100), (100, 900)];
         assert_eq!(to(&log, RetentionLimits { ms: 50, bytes: 200 }, 500), Some(20));
         assert_eq!(to(&log, RetentionLimits { ms: 50, bytes: 201 }, 500), None);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_topics_word_goes_before_that_of_all_brokers_and_theirs_before_the_nodes() {
+    fn topic_retention_overrides_the_cluster_default_which_overrides_the_node_default() {
         let settings =
             |ms| crate::leader::LeaderSettings { log_retention_ms: ms, ..crate::leader::tests::player::settings() };
         let starts = |configs, brokers, ms| -> Vec<i64> {

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_false_count_is_told_from_an_assignment() {
+    fn a_truncated_or_malformed_assignment_is_rejected() {
         let bytes = sample::assignment(1, &[("orders", &[0, 2])]);
         for cut in 0..bytes.len() {
             assert_eq!(assigns(&bytes[..cut], "orders", 0), None, "cut at {cut}");
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_names_its_topics_and_every_cut_is_told_from_one() {
+    fn a_subscription_yields_its_topics_unless_it_is_truncated() {
         let bytes = sample::subscription(3, &["orders", "payments"]);
         let mut topics = BTreeSet::new();
         assert_eq!(subscribed(&bytes, &mut topics), Some(()));

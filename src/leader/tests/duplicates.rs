@@ -284,7 +284,7 @@ fn the_key_of_a_logged_commit_stays_in_flight_when_another_proposal_with_it_is_d
 }
 
 #[test]
-fn what_was_packed_beforehand_is_taken_only_if_the_same_is_to_be_dropped() {
+fn a_prepared_batch_is_reused_only_if_it_drops_the_same_duplicates() {
     let mut player = Player::new();
     player.play("topic a 1 katomic.dedupe.header=id");
     player.play("produce - - a-0:-1+@k");
@@ -309,7 +309,7 @@ fn what_was_packed_beforehand_is_taken_only_if_the_same_is_to_be_dropped() {
         let _ = player.leader.discarded(&player.machine, Now { wall_ms: 1_700_000_000_000, mono_ms: 1_000 }, *ticket);
         (batch, rest)
     };
-    // Then `k` was not in flight yet, and `m` was known.
+    // When the batch was prepared, `k` was not in flight yet, and `m` was known.
     let (batch, _) = proposed(vec![2]);
     assert_eq!(sample::ids(&batch.view()), [(1, "l".to_owned()), (2, "m".to_owned())]);
     let (batch, prepared) = proposed(vec![0]);

@@ -250,7 +250,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1_024, ..ProptestConfig::default() })]
 
     #[test]
-    fn committed_is_whole_and_once_and_everything_else_is_nothing(
+    fn committed_transactions_are_stored_whole_and_once_and_others_not_at_all(
         staging in staging(),
         steps in prop::collection::vec(any::<u16>(), 1..400),
     ) {

@@ -115,13 +115,13 @@ pub(crate) fn describe_metrics() {
     describe_gauge!(
         "katomic_archive_lag_seconds",
         Unit::Seconds,
-        "Age of the oldest sealed segment that the store lacks"
+        "Age of the oldest sealed segment that awaits upload to the object store"
     );
-    describe_gauge!("katomic_archive_pending_bytes", Unit::Bytes, "Sealed segments that the store lacks");
+    describe_gauge!("katomic_archive_pending_bytes", Unit::Bytes, "Bytes of sealed segments that await upload");
     describe_gauge!("katomic_archive_segments", "Segments in the object store");
-    describe_gauge!("katomic_archive_bytes", Unit::Bytes, "Segments in the object store, also those to be deleted");
-    describe_gauge!("katomic_archive_blocked", "1 while this reason stops uploads, evictions or deletions");
-    describe_gauge!("katomic_archive_missing_records", "On the leader, evicted records that the store lacks");
-    describe_counter!("katomic_archive_evicted_bytes_total", Unit::Bytes, "Archived segments removed from this node");
+    describe_gauge!("katomic_archive_bytes", Unit::Bytes, "Segment bytes in the object store, live or to be deleted");
+    describe_gauge!("katomic_archive_blocked", "1 while archive uploads, evictions or deletions stall, by reason");
+    describe_gauge!("katomic_archive_missing_records", "On the leader, evicted records missing from the object store");
+    describe_counter!("katomic_archive_evicted_bytes_total", Unit::Bytes, "Local segment bytes freed after upload");
     backup::describe_metrics();
 }

@@ -420,16 +420,16 @@ pub async fn offer(link: &mut Link, peers: &Peers, target: u64, vote: &Vote, lea
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
-    describe_gauge!("katomic_raft_catch_up_active", "1 while this node pulls what it lacks from a peer");
-    describe_gauge!("katomic_raft_catch_up_wanted_bytes", Unit::Bytes, "Bytes that the catch-up has to pull");
-    describe_gauge!("katomic_raft_catch_up_done_bytes", Unit::Bytes, "Bytes of them that are here");
+    describe_gauge!("katomic_raft_catch_up_active", "1 while this node downloads a checkpoint from a peer");
+    describe_gauge!("katomic_raft_catch_up_wanted_bytes", Unit::Bytes, "Checkpoint bytes this node needs to catch up");
+    describe_gauge!("katomic_raft_catch_up_done_bytes", Unit::Bytes, "Checkpoint bytes that this node has received");
     describe_gauge!(
         "katomic_raft_catch_up_rate_bytes",
         Unit::Bytes,
-        "Bytes a second that others are given at most now"
+        "Current limit on the bytes per second that this node sends to peers that are catching up"
     );
-    describe_counter!("katomic_raft_catch_up_bytes_total", Unit::Bytes, "Bytes pulled from peers to catch up");
-    describe_counter!("katomic_raft_catch_up_given_bytes_total", Unit::Bytes, "Bytes given to peers that catch up");
+    describe_counter!("katomic_raft_catch_up_bytes_total", Unit::Bytes, "Checkpoint bytes downloaded from peers");
+    describe_counter!("katomic_raft_catch_up_given_bytes_total", Unit::Bytes, "Catch-up bytes sent to lagging peers");
 }
 
 #[cfg(test)]
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pace_is_kept_and_idle_time_is_not_made_up_for() {
+    fn the_pull_limiter_keeps_its_rate_without_a_burst_after_idling() {
         let start = Instant::now();
         let mut throttle = PullLimiter { rate: Arc::new(1_000_000.into()), next: start };
         (0..10).for_each(|_| throttle.take(10_000));

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_alone_keeps_nothing_but_what_somebody_pulls() {
+    fn a_sole_member_purges_all_entries_that_no_held_checkpoint_needs() {
         let alone = Needs { alone: true, ..Needs::default() };
         assert_eq!(purge_upto(100, &alone), Some(100));
         assert_eq!(purge_upto(100, &Needs { held: Some(40), ..alone }), Some(40));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_comes_before_all() {
+    fn a_full_disk_purges_entries_that_peers_still_need() {
         assert_eq!(purge_upto(100, &Needs { no_space: true, held: Some(2), ..leader(&[3]) }), Some(100));
     }
 }

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_rises_to_the_bound_and_not_beyond_while_writes_are_as_usual() {
+    fn the_rate_rises_to_its_maximum_while_write_latency_is_normal() {
         let mut pace = used_to_it();
         assert_eq!(pace.rate(), RATE_MIN as f64, "it begins with the least");
         assert!(after(&mut pace, 4, writes(true, 7)) < 30.0 * MIB, "not at once");
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_writes_take_the_rate_down_to_the_least_and_not_further() {
+    fn slow_writes_lower_the_rate_to_its_minimum() {
         let mut pace = used_to_it();
         after(&mut pace, 20, writes(true, 4));
         assert_eq!(after(&mut pace, 1, writes(true, 9)), 75.0 * MIB);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_writes_take_while_much_is_given_does_not_become_usual() {
+    fn write_latency_during_fast_catch_up_does_not_raise_the_baseline() {
         let mut pace = used_to_it();
         for _ in 0..200 {
             after(&mut pace, 12, writes(true, 6));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_stand_still_are_slow_and_no_writes_are_not() {
+    fn stalled_writes_lower_the_rate_and_an_idle_log_does_not() {
         let mut pace = used_to_it();
         let none = Window { given: true, waiting: false, ..Window::default() };
         assert_eq!(after(&mut pace, 20, none), MOST as f64);
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn twice_what_is_written_is_given_in_any_case_so_that_everybody_arrives() {
+    fn catch_up_outpaces_the_log_even_while_writes_are_slow() {
         let log_rate = 30 << 20;
         let mut pace = used_to_it();
         after(&mut pace, 100, Window { log_rate, ..writes(false, 4) });
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_keep_to_the_rate_and_idle_time_is_not_made_up_for() {
+    fn reservations_keep_the_rate_without_a_burst_after_idling() {
         let giver = Throttle::new(1_000_000);
         let began = Instant::now();
         assert_eq!(giver.reserve(500_000), Duration::ZERO, "nobody is before the first");

@@ -61,8 +61,8 @@ impl Log {
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
     describe_counter!("katomic_raft_log_losses_total", "Times this node found that it had lost acknowledged entries");
-    describe_gauge!("katomic_raft_replicas_recovering", "Members that lost entries and do not have them back yet");
+    describe_gauge!("katomic_raft_replicas_recovering", "Nodes that lost Raft entries and have not yet recovered them");
     describe_gauge!("katomic_raft_replicas_different", "Peers whose committed log differs from this node's");
-    describe_gauge!("katomic_raft_replicas_verified", "Peers whose log hash equalled this node's in the last round");
-    describe_gauge!("katomic_clock_skew_seconds", Unit::Seconds, "How far a system clock that is not used is ahead");
+    describe_gauge!("katomic_raft_replicas_verified", "Peers whose log hash matched this node's at the last check");
+    describe_gauge!("katomic_clock_skew_seconds", Unit::Seconds, "System clock minus cluster time; 0 if tolerable");
 }

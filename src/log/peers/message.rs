@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_became_of_it_survives_its_bytes() {
+    fn append_results_round_trip() {
         let results: [StreamAppendResult<TypeConfig>; 4] = [
             Ok(None),
             Ok(Some(of_id((4, 5)))),

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_applied_goes_within_the_bound_once_it_is_written() {
+    fn applied_entries_are_evicted_once_written_even_below_the_size_limit() {
         let mut tail = tail(100 * ONE, 0..10);
         tail.written(LogIndex(5), 0);
         tail.evict_before(3);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_written_is_never_evicted() {
+    fn unwritten_entries_are_never_evicted() {
         let mut tail = tail(2 * ONE, 0..10);
         assert_eq!((tail.first(), tail.bytes()), (0, 10 * ONE));
         tail.written(LogIndex(3), 0);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_before_a_cut_says_nothing_of_what_came_in_its_place() {
+    fn a_write_from_before_a_truncation_does_not_mark_new_entries_written() {
         let mut tail = tail(0, 0..10);
         let before = tail.cuts();
         tail.truncate_after(Some(id(5)));

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wakes_a_task_runs_it_until_another_member_joins() {
+    fn a_woken_task_runs_on_the_waking_thread_only_for_a_sole_member() {
         let (rig, sole) = (Rig::new(), SoleMember::default());
         for (members, here) in [(1, true), (2, false)] {
             sole.set(members);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_another_wakes_runs_before_the_home_returns_to_its_runtime() {
+    fn a_task_woken_by_another_task_runs_on_the_same_thread() {
         let (rig, other) = (Rig::new(), Rig::new());
         let jobs = other.jobs.clone();
         rig.send(async move { jobs.send(Box::pin(async {})).unwrap() });
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_was_set_elsewhere_rings_at_home() {
+    fn a_task_that_sleeps_on_the_waking_thread_resumes_on_its_own_runtime() {
         let rig = Rig::new();
         run_woken(|| rig.send(async { Runtime::sleep(Duration::from_millis(200)).await }));
         assert!(!rig.was_done_here());
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_goes_on_and_on_does_so_at_home() {
+    fn a_task_over_the_poll_limit_returns_to_its_own_runtime() {
         let rig = Rig::new();
         run_woken(|| {
             rig.send(async {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_woken_before_a_panic_is_done_at_home() {
+    fn a_task_woken_before_a_panic_runs_on_its_own_runtime() {
         let rig = Rig::new();
         let handler = || {
             rig.send(async {});
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_whose_turn_is_used_up_holds_nothing_up() {
+    fn a_task_runs_on_its_own_runtime_when_the_caller_has_no_coop_budget() {
         let rig = Rig::new();
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
             while coop::has_budget_remaining() {

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_says_nothing_about_another() {
+    fn an_acknowledgement_gives_no_lease_in_another_term() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.accepted(Term(2), 2, Sent::now());
         assert!(!lease.is_valid(TERM), "an answer to an earlier term");
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_quorum_it_is_lost_in_time() {
+    fn leadership_is_lost_after_a_timeout_without_a_quorum() {
         let lease = lease(&[&[1, 2, 3]]);
         assert!(!lease.is_lost(TERM, ago(100)), "it has just begun");
         lease.accepted(TERM, 2, ago(LOST_MS - 100));

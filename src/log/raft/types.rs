@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_proposal_is_told_so_and_a_completed_one_only_once() {
+    fn a_completer_calls_back_once_whether_dropped_or_completed() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let completer = || {
             let seen = seen.clone();

@@ -73,11 +73,11 @@ impl Sequencer {
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
-    describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "The part of the staged bytes that is in the log");
-    describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were logged");
+    describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "Bytes that open transactions hold in the Raft log");
+    describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were staged in the Raft log");
     describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
     describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");
-    describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicates that logged transactions stored");
+    describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicate records stored by log-staged transactions");
 }
 
 #[cfg(test)]

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ended_is_counted_with_its_time() {
+    fn finished_proposals_are_counted_with_their_latency() {
         let in_flight = Arc::new(InFlight::default());
         let mut shares = [1, 1].map(|bytes| in_flight.enter(bytes).unwrap());
         assert_eq!(in_flight.felt(), WriteLatency::default());
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_for_room_is_let_in_where_nobody_must_wait() {
+    async fn a_request_waiting_for_admission_is_released_when_leadership_is_lost() {
         let in_flight = Arc::new(InFlight::default());
         let share = in_flight.enter(PROPOSED_BYTES_MAX);
         let lost = Arc::new(AtomicBool::new(false));

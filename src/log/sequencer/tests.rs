@@ -45,7 +45,7 @@ where
 }
 
 #[test]
-fn only_what_was_refused_before_it_was_appended_is_definite() {
+fn only_a_proposal_refused_before_its_append_counts_as_discarded() {
     let refused = ClientWriteError::ForwardToLeader(forward::<TypeConfig>());
     assert!(matches!(ProposalResult::of(Some(Err(refused))), ProposalResult::Discarded));
     let replaced = ClientWriteError::LogEntryDiscarded(forward::<TypeConfig>());
@@ -70,7 +70,7 @@ async fn a_discarded_proposal_is_refused_as_certainly_not_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_of_another_terms_proposal_is_not_told() {
+async fn a_completion_from_another_term_is_ignored() {
     let (node, gate, mut waiting, ticket, term) = with_a_proposal_in_flight(22).await;
     let other = Term(term.0 + 1);
     node.sequencer().completions.push(Completion { term: other, ticket, fate: ProposalResult::Discarded });
@@ -117,7 +117,7 @@ async fn among_three(seed: u64) -> (TestNode, Term) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_that_was_elected_and_then_left_alone_is_no_leader() {
+async fn a_new_leader_without_a_quorum_reports_no_leader() {
     let (node, term) = among_three(46).await;
     // Its first entry is not applied: those who elected it are gone.
     node.sequencer().leadership(Some(Term(term.0 + 1)), vec![[1, 2, 3].into()]);
@@ -152,7 +152,7 @@ fn join(member_id: &str) -> Request {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_leader_knows_is_told_with_a_lease_only() {
+async fn an_offset_fetch_waits_for_the_leader_lease() {
     let (node, term) = among_three(25).await;
     assert_eq!(node.log.leased(), None);
     let mut waiting = node.log.submit(caller(), fetch());

@@ -193,7 +193,7 @@ async fn a_leader_gives_a_checkpoint_at_its_own_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_of_a_learner_takes_turns_and_that_of_a_voter_does_not() {
+async fn replication_is_throttled_for_learners_but_not_for_voters() {
     let (mut cluster, leader) = slow_to_give(16, false).await;
     let down = (leader + 1) % 3;
     cluster.kill(down);
@@ -204,7 +204,7 @@ async fn the_log_of_a_learner_takes_turns_and_that_of_a_voter_does_not() {
     cluster.agree(leader).await;
     assert_eq!(cluster.given(leader), 0, "writes may wait for a voter");
     let new = cluster.join_and_follow(leader).await;
-    // With so few entries it votes before it has them all, and the rest comes without turns.
+    // With so few entries it votes before it has them all, and the rest is not throttled.
     assert!(cluster.given(leader) > 0);
     assert_eq!(cluster.node(new).log.node.peers.catch_up().progress().total_bytes, 0, "the log was enough");
     cluster.stop().await;

@@ -184,7 +184,7 @@ async fn three_empty_nodes_found_one_cluster_and_hold_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_outlives_every_leader() {
+async fn acknowledged_writes_survive_repeated_leader_crashes() {
     let mut cluster = Cluster::new(2).await;
     let mut leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;

@@ -81,7 +81,7 @@ proptest! {
     #![proptest_config(cases(2_000))]
 
     #[test]
-    fn messages_that_say_anything_are_read_within_their_size(which in any::<Index>(), damage in damage()) {
+    fn damaged_messages_are_decoded_in_bounded_memory(which in any::<Index>(), damage in damage()) {
         let body = Bytes::from(damaged(&MESSAGES[which.index(MESSAGES.len())], &damage));
         let (_, held) = held_by(|| {
             let _ = message::decode_append(body.clone());
@@ -113,7 +113,7 @@ proptest! {
     }
 
     #[test]
-    fn entries_that_say_anything_are_read_within_their_size(which in 0..3usize, damage in damage()) {
+    fn damaged_entries_are_decoded_in_bounded_memory(which in 0..3usize, damage in damage()) {
         let good = types::encode(&entries()[which]).concat();
         let bytes = Bytes::from(damaged(&good, &damage));
         let (_, held) = held_by(|| entry::decode_stored(bytes.clone()).map(drop));

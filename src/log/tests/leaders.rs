@@ -61,7 +61,7 @@ fn is_staged(response: &Response) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_leader_hears_of_the_next_one_and_of_none_in_the_time_it_gave() {
+async fn waiting_for_a_leader_returns_the_next_one_or_times_out() {
     let mut cluster = Cluster::new(47).await;
     let first = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
@@ -91,7 +91,7 @@ async fn who_waits_for_a_leader_hears_of_the_next_one_and_of_none_in_the_time_it
     cluster.kill(next);
     let left = *others.iter().find(|at| **at != next).expect("one of two is left");
     let within = Duration::from_secs(2);
-    // The rest of a lease may pass before one left alone knows it. Then it waits, and in vain.
+    // The last node may notice the lost quorum only when the lease ends. Then its wait times out.
     let waited = tokio::time::timeout(LONG, async {
         loop {
             let started = Instant::now();
@@ -201,7 +201,7 @@ async fn a_transaction_that_is_not_logged_by_the_hand_over_is_aborted_as_a_whole
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_log_has_of_a_transaction_outlives_its_leader() {
+async fn a_logged_transaction_commits_after_its_leader_crashes() {
     let mut cluster = Cluster::with(39, |options| options.leader.replicated_staging = true).await;
     let first = cluster.leader().await;
     let node = cluster.node(first);

@@ -161,7 +161,7 @@ async fn a_leader_removes_itself_after_it_gave_leadership_away() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_would_harm_the_cluster_is_refused_in_words() {
+async fn unsafe_membership_changes_are_refused_with_a_reason() {
     let (mut cluster, leader) = filled(25, |_| ()).await;
     let log = &cluster.node(leader).log;
     let nobody = log.add_node(None, "127.0.0.1:1").await;

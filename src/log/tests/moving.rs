@@ -80,10 +80,10 @@ async fn filled(seed: u64) -> (Cluster, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_comes_back_elsewhere_is_named_there_and_follows() {
+async fn a_member_that_restarts_at_a_new_address_updates_the_membership_and_follows() {
     let (mut cluster, leader) = filled(41).await;
     let at = (leader + 1) % 3;
-    // Twice: the streams that lead to it are as old as the first address.
+    // Move twice: its replication streams were created for the first address.
     for round in 0..2 {
         cluster.gone(at).await;
         let (listener, address) = listener();
@@ -125,7 +125,7 @@ async fn all_members_that_come_back_elsewhere_find_each_other_by_their_seeds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_names_itself_where_it_is() {
+async fn a_sole_member_updates_its_own_address_at_restart() {
     let faulty = FaultyDisk::new(43);
     let node = start(&disk(&faulty)).await;
     node.log.shutdown().await;
@@ -158,7 +158,7 @@ async fn a_second_process_of_a_node_is_refused_and_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_is_taken_from_nobody_who_is_not_the_member() {
+async fn an_address_change_is_refused_unless_it_comes_from_the_member() {
     let (mut cluster, leader) = filled(45).await;
     let at = (leader + 1) % 3;
     let (id, other) = (at as u64 + 1, cluster.addresses[(leader + 2) % 3].clone());
@@ -177,7 +177,7 @@ async fn an_address_is_taken_from_nobody_who_is_not_the_member() {
     not_moved(membership.moved(id, &lied).await, "otherwise");
     assert_eq!(membership.moved(id, &named).await, Ok(Changed::Votes(id)), "nothing to do");
     assert_eq!(membership.rename(9, &named, &lied).await, Err(MembershipError::Busy), "removed meanwhile");
-    // Silence is no proof that nobody is there, while the leader hears it.
+    // An unanswered probe does not prove the member gone while the leader hears from it.
     let (_silent, silent) = listener();
     let peers = cluster.node(leader).log.node.peers.clone();
     peers.book().note(&peers.named(), id, claim(&silent));

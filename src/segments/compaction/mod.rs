@@ -173,6 +173,6 @@ pub(super) fn run(shared: &Shared) {
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
     describe_counter!("katomic_compactions_total", "Compactions of partitions that ended, by result");
-    describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes that compaction went over");
-    describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes that compaction left out");
+    describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes processed by compaction");
+    describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes removed by compaction");
 }

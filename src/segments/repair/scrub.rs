@@ -191,5 +191,5 @@ pub(crate) fn describe_metrics() {
     describe_counter!("katomic_scrub_read_bytes_total", Unit::Bytes, "Segment bytes that the scrub verified");
     describe_counter!("katomic_scrub_passes_total", "Completed passes of the scrub over all segments");
     describe_gauge!("katomic_scrub_pass_bytes", Unit::Bytes, "Segment bytes in the scrub's current pass");
-    describe_gauge!("katomic_scrub_pass_done_bytes", Unit::Bytes, "Segment bytes that the current pass has covered");
+    describe_gauge!("katomic_scrub_pass_done_bytes", Unit::Bytes, "Segment bytes covered by the current scrub pass");
 }

@@ -284,7 +284,7 @@ fn worn(world: &mut World) {
 }
 
 #[test]
-fn a_node_that_catches_up_gets_what_is_left_and_no_twin_of_it() {
+fn catch_up_replaces_local_segments_with_the_compacted_ones() {
     let mut leader = world_of_short_segments(1);
     worn(&mut leader);
     let behind = leader.log.clone();
@@ -300,7 +300,7 @@ fn a_node_that_catches_up_gets_what_is_left_and_no_twin_of_it() {
     }
     target.checkpoint().unwrap();
     let (staged, progress) = receive(&leader, &target);
-    assert!(progress.total < 2_000, "only what was written anew, and the last: {progress:?}");
+    assert!(progress.total < 2_000, "only rewritten segments and the last: {progress:?}");
     install(&mut target, staged).unwrap();
     catch_up(&leader, &mut target, leader.log.len());
     target.checkpoint().unwrap();
@@ -310,12 +310,12 @@ fn a_node_that_catches_up_gets_what_is_left_and_no_twin_of_it() {
 }
 
 #[test]
-fn a_power_cut_while_files_are_replaced_that_compaction_made_otherwise_here_leaves_one_of_both() {
+fn a_power_cut_while_replacing_differently_compacted_files_leaves_the_old_or_the_new() {
     // What another build might make of the same segments.
     let compacted = |seed, length: usize| {
         let mut world = world_of_short_segments(seed);
         for value in ["1", "2", "3", "4", "5", "6"] {
-            // Only what is written anew differs: the last two segments stay as they are.
+            // Only rewritten segments differ: the last two segments stay as they are.
             let only = value.repeat(if value < "5" { length } else { 1 });
             world.append(OF, batch(0, 0, &[(Some("a"), Some("1")), (Some(value), Some(&only))]));
         }
@@ -344,7 +344,7 @@ fn a_power_cut_while_files_are_replaced_that_compaction_made_otherwise_here_leav
         let (index, lines) = (leader.last_index(), if is_new { leader.lines(OF, 700) } else { before });
         target.segments.publish(index);
         assert!(target.lines(OF, 700) == lines, "step {step}");
-        assert!(is_new || !done, "what was told is durable");
+        assert!(is_new || !done, "a finished install is durable");
         *(if is_new { &mut new } else { &mut old }) += 1;
         if done {
             break;

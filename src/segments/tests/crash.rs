@@ -241,7 +241,7 @@ fn open_files_stay_bounded() {
 }
 
 #[test]
-fn what_slow_clients_take_from_files_keeps_a_bounded_number_open() {
+fn slow_readers_hold_a_bounded_number_of_files_open() {
     let mut world = World::new(1);
     world.create(1, "topic", 20);
     for number in 0..20 {

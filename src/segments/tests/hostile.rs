@@ -100,7 +100,7 @@ proptest! {
     }
 
     #[test]
-    fn a_manifest_that_says_anything_under_right_checksums_is_read_within_its_size(damage in damage()) {
+    fn a_damaged_manifest_with_valid_checksums_is_decoded_in_bounded_memory(damage in damage()) {
         let good = &GOOD.files.last().unwrap().1;
         let length = |at: usize| u64::from_le_bytes(good[at..at + 8].try_into().unwrap()) as usize;
         let tables = damaged(&good[40..40 + length(16)], &damage);
@@ -149,7 +149,7 @@ proptest! {
 }
 
 #[test]
-fn a_header_that_claims_more_than_any_batch_has_is_none() {
+fn a_batch_header_with_an_impossible_length_or_offset_is_rejected() {
     let with = |at: usize, number: &[u8]| {
         let mut bytes = opaque(3, 10, 1).bytes().to_vec();
         bytes[at..at + number.len()].copy_from_slice(number);

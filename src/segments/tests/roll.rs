@@ -75,7 +75,7 @@ fn a_segment_ends_when_an_index_is_full() {
 }
 
 #[test]
-fn what_a_segment_ends_by_survives_a_restart() {
+fn the_segment_roll_deadline_survives_a_restart() {
     let mut world = world_with(|settings| settings.segment_ms = 100);
     append_at(&mut world, 1_000, 0);
     append_at(&mut world, -1, 70);

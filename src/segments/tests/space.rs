@@ -52,7 +52,7 @@ fn a_checkpoint_that_finds_no_space_leaves_the_old_one() {
 }
 
 #[test]
-fn what_came_since_the_last_look_takes_its_room_in_the_log_and_in_segments() {
+fn appends_since_the_last_space_check_count_for_both_log_and_segments() {
     const ROOM: u64 = 1_000_000;
     let mut world = World::new(1);
     world.create(1, "topic", 1);

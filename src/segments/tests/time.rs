@@ -187,7 +187,7 @@ fn bare_snappy_blocks_are_read_and_lying_ones_refused() {
 }
 
 #[test]
-fn a_record_in_memory_counts_by_its_batch_and_in_a_segment_by_that() {
+fn a_records_retention_time_comes_from_its_batch_in_memory_or_its_segment_on_disk() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.append(partition(1, 0), timed(&[500, 900, 700], Compression::Lz4));

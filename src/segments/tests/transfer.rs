@@ -108,7 +108,7 @@ fn leader_state(index: usize) -> String {
 }
 
 #[test]
-fn what_is_here_already_is_not_pulled() {
+fn a_transfer_skips_bytes_that_the_receiver_already_has() {
     let (leader, middle) = source(3);
     leader.checkpoint().unwrap();
     let mut target = behind(&leader, 4, middle);

@@ -80,7 +80,7 @@ fn files_below_the_start_stay_until_the_next_manifest_is_durable_and_the_last_re
 }
 
 #[test]
-fn files_stay_while_somebody_pulls_a_checkpoint_that_names_them() {
+fn trimmed_files_stay_while_a_held_checkpoint_names_them() {
     let mut world = world_of(20);
     world.checkpoint().unwrap();
     assert!(world.segments.offer().is_some(), "held from now on");
@@ -194,7 +194,7 @@ fn a_power_cut_at_any_step_leaves_the_files_of_the_old_manifest_or_of_the_new_on
 }
 
 #[test]
-fn readers_without_a_pin_are_told_out_of_range_when_files_go_and_nothing_worse() {
+fn unpinned_readers_get_only_out_of_range_errors_during_a_trim() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     (0..200).for_each(|n| world.append(OF, opaque(1, 600, n)));

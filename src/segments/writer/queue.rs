@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn small_entries_have_half_of_what_is_kept_free() {
+    fn small_entries_may_use_half_of_the_reserved_space() {
         const LEAST: u64 = FREE_BYTES_MIN;
         let queue = Queue::new(PathBuf::new(), 100);
         let status = |free, floor| {
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_room_that_was_used_up_between_two_looks_is_told_of_more() {
+    async fn a_waiter_wakes_when_a_space_check_restores_used_up_headroom() {
         let queue = Arc::new(Queue::new(PathBuf::new(), 100));
         queue.set_free(30, 20);
         queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);
@@ -446,6 +446,6 @@ mod tests {
             tokio::task::yield_now().await;
         }
         queue.set_free(1_000, 20);
-        tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("it is told").expect("it ends");
+        tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("the waiter wakes").expect("it ends");
     }
 }

@@ -56,7 +56,7 @@ fn a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone(
 }
 
 #[test]
-fn what_was_lost_at_the_last_epoch_is_written_once_under_the_next_id() {
+fn a_transaction_lost_at_the_last_epoch_is_written_once_under_the_next_id() {
     let mut stage = Stage::new();
     let (_, last) = stage.worn_out("x");
     let (old, at) = (stage.open(0), stage.at(0));

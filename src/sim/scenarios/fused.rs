@@ -67,7 +67,7 @@ fn the_old_commit_with_the_new_generation_does_not_pass() {
 }
 
 #[test]
-fn who_only_produces_is_acknowledged_when_it_is_written() {
+fn a_producer_without_a_member_is_acknowledged_only_after_the_write() {
     let mut stage = Stage::new();
     let (conn, output) = (stage.open_as("outbox.x", 0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -102,7 +102,7 @@ fn the_same_member_that_joins_again_keeps_its_stage() {
 }
 
 #[test]
-fn an_offset_does_not_outlive_a_stage_that_was_written_in_vain() {
+fn an_offset_commit_fails_if_the_preceding_flush_failed() {
     let mut stage = Stage::new();
     let (input, output, admin) = (stage.at(0), stage.at(1), stage.open(0));
     stage.create(admin, "b", 1);
@@ -125,7 +125,7 @@ fn an_offset_does_not_outlive_a_stage_that_was_written_in_vain() {
 }
 
 #[test]
-fn a_look_at_the_offset_is_no_new_beginning() {
+fn an_offset_fetch_alone_does_not_clear_a_taint() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, _) = stage.worker();
@@ -139,7 +139,7 @@ fn a_look_at_the_offset_is_no_new_beginning() {
 }
 
 #[test]
-fn what_waited_too_long_is_written_and_repeated_and_never_skipped() {
+fn records_flushed_on_timeout_are_repeated_after_a_crash_and_never_skipped() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, alive) = stage.worker();

@@ -47,7 +47,7 @@ pub fn join(member: MemberRef, name: &str) -> Request {
 }
 
 #[test]
-fn apply_does_not_ask_who_is_a_member() {
+fn followers_apply_offset_commits_without_checking_group_membership() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);

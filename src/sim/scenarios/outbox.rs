@@ -37,7 +37,7 @@ fn an_offset_committed_with_the_new_generation_does_not_outlive_its_records() {
 }
 
 #[test]
-fn a_worker_that_is_told_to_join_again_keeps_its_position_and_loses_nothing() {
+fn a_commit_retried_after_illegal_generation_loses_no_records() {
     let mut stage = Stage::new();
     let (conn, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(conn);

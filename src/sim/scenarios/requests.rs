@@ -144,7 +144,7 @@ fn batches_are_committed_in_the_order_of_their_sequences() {
 }
 
 #[test]
-fn a_zombie_and_an_unknown_producer_are_told_at_once() {
+fn fenced_and_unknown_producers_are_refused_at_produce() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let zombie = stage.init(conn, "x", None);
@@ -158,7 +158,7 @@ fn a_zombie_and_an_unknown_producer_are_told_at_once() {
 }
 
 #[test]
-fn ids_of_crashed_producers_are_forgotten_and_who_comes_back_is_told() {
+fn an_expired_transactional_id_gets_invalid_producer_id_mapping() {
     let mut stage = Stage::forgetting(90_000);
     let (conn, at) = (stage.open(0), stage.at(0));
     let crashed: Vec<(String, Pair)> = (0..5)

@@ -81,7 +81,7 @@ fn a_transaction_that_outgrew_one_entry_outlives_its_leader() {
 }
 
 #[test]
-fn a_leader_that_stages_in_memory_takes_up_what_the_log_has_and_nothing_of_its_own_passes_for_that() {
+fn a_memory_staging_leader_continues_logged_transactions_but_loses_its_own() {
     // Nodes differ: 0 stages in the log, 1 in memory, 2 in the log again.
     let mut stage = Stage::staging([Staging::Replicated, Staging::Memory, Staging::Replicated]);
     let (conn, at) = (stage.open(0), stage.at(0));
@@ -225,7 +225,7 @@ fn a_deposed_leader_acknowledges_nothing() {
 }
 
 #[test]
-fn what_was_acknowledged_survives_the_power_loss_of_all_nodes() {
+fn an_acknowledged_commit_survives_power_loss_on_all_nodes() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);

@@ -103,7 +103,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_queue_and_copies_stay_as_they_were(steps in prop::collection::vec((0..20usize, 0..20usize), 1..40)) {
+        fn the_queue_matches_a_model_and_its_clones_are_independent(
+            steps in prop::collection::vec((0..20usize, 0..20usize), 1..40),
+        ) {
             let (mut queue, mut model, mut count) = (Queue::default(), VecDeque::new(), 0);
             let mut copies = Vec::new();
             for (new, gone) in steps {

@@ -107,7 +107,7 @@ fn partitions_that_come_later_get_their_share() {
 }
 
 #[test]
-fn keys_go_with_their_topic_and_when_it_asks_for_it_no_more() {
+fn keys_are_dropped_when_their_topic_is_deleted_or_disables_deduplication() {
     let mut machine = machine(&[(1, 2), (2, 1), (3, 1)]);
     for of in [at(1, 0), at(1, 1), at(2, 0), at(3, 0)] {
         remember(&mut machine.dedupe, 0, of, 0, 0..5);
@@ -141,7 +141,7 @@ fn a_write_after_a_long_pause_forgets_a_bounded_number() {
 }
 
 #[test]
-fn a_cut_shares_and_does_not_change() {
+fn a_snapshot_is_unchanged_by_later_keys_and_restores_the_same_state() {
     let mut machine = machine(&[(1, 1)]);
     remember(&mut machine.dedupe, 0, at(1, 0), 0, 0..30);
     let cut = machine.clone();
@@ -150,7 +150,7 @@ fn a_cut_shares_and_does_not_change() {
     assert_eq!(cut.to_bytes(), bytes, "what follows is not in it");
     let mut again = Machine::from_bytes(&bytes.into()).expect("own bytes are read");
     assert_eq!(again, cut);
-    // And it goes on as if nothing had happened.
+    // The restored state continues like the original.
     remember(&mut again.dedupe, 500, at(1, 0), 30, 30..50);
     assert_eq!(again, machine);
     for number in 0..50 {

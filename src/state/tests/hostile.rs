@@ -49,7 +49,10 @@ proptest! {
     #![proptest_config(cases(2_000))]
 
     #[test]
-    fn a_state_that_says_anything_is_read_within_its_size(which in select(vec![0_usize, 1, 2, 3]), damage in damage()) {
+    fn a_damaged_state_with_a_valid_checksum_is_decoded_in_bounded_memory(
+        which in select(vec![0_usize, 1, 2, 3]),
+        damage in damage(),
+    ) {
         let good = &STATES[which];
         let mut bytes = [&good[..5], &damaged(&good[5..], &damage)].concat();
         let crc = crc32c::crc32c(&bytes[5..]);

@@ -90,7 +90,7 @@ fn sample() -> (FaultyDisk, PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn the_page_shows_what_is_dumped_of_these_very_bytes() {
+fn the_documented_sample_matches_the_dump() {
     let (disk, path, bytes) = sample();
     let dumped = dump(&disk, &path).unwrap().to_string();
     let shown = PAGE.split("```sample\n").nth(1).unwrap().split("```").next().unwrap();

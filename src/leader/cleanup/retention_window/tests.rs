@@ -56,7 +56,7 @@ fn size_counts_the_segments_behind_the_one_with_the_record() {
 }
 
 #[test]
-fn where_size_may_remove_what_is_in_front_the_own_segment_counts() {
+fn with_a_size_limit_age_counts_from_the_records_own_segment() {
     let log = [(100, 300), (100, 200), (100, 900)];
     let found = window(&log, RetentionLimits { ms: 50, bytes: 1_000 }, 10, 210);
     assert_eq!((found.newest_ms, found.left_ms), (Some(200), Some(40)));
@@ -64,7 +64,7 @@ fn where_size_may_remove_what_is_in_front_the_own_segment_counts() {
 }
 
 #[test]
-fn what_nobody_waits_for_and_what_stays_for_ever_have_no_end() {
+fn the_window_is_unbounded_without_lag_or_without_retention_limits() {
     let log = [(100, 300)];
     for (kept, committed) in [(BY_AGE, 10), (BY_AGE, 11), (RetentionLimits::ALL, 0)] {
         let found = window(&log, kept, committed, 99_999);
@@ -112,7 +112,7 @@ proptest! {
     /// Whatever is written meanwhile, the record stays while time and bytes are left. With only an age limit and no
     /// writes, it is deleted as soon as no time is left.
     #[test]
-    fn what_is_left_is_a_lower_bound(
+    fn the_remaining_window_is_a_lower_bound(
         log in prop::collection::vec((1u64..200, 0i64..1_000), 1..6),
         more in prop::collection::vec((1u64..200, 0i64..1_000), 0..4),
         grows in 0u64..100,
@@ -223,7 +223,7 @@ fn unstarted(machine: &Machine, only: &Only) -> (Unstarted, Asked) {
 }
 
 #[test]
-fn segments_are_looked_at_once_a_partition_and_only_where_something_is_at_risk() {
+fn segments_are_queried_once_per_partition_and_only_for_offsets_at_risk() {
     let commits =
         [("g", at(1, 0), 3), ("h", at(1, 0), 12), ("g", at(1, 1), 20), ("h", at(1, 1), 4), ("g", at(2, 0), 0)];
     let machine = machine(&commits);
@@ -253,7 +253,7 @@ fn segments_are_looked_at_once_a_partition_and_only_where_something_is_at_risk()
 }
 
 #[test]
-fn more_offsets_than_are_looked_at_together_are_all_looked_at() {
+fn offsets_beyond_the_query_limit_are_split_across_queries() {
     let groups: Vec<String> = (0..2 * RETENTION_LOOK_OFFSETS_MAX + 1).map(|number| format!("g{number}")).collect();
     let commits: Vec<_> = groups.iter().map(|group| (group.as_str(), at(1, 0), 3)).collect();
     let (all, asked) = told(&machine(&commits), &Only::default());
@@ -281,7 +281,7 @@ fn where_a_group_has_no_offset_the_oldest_record_counts_if_it_has_one_in_the_top
 }
 
 #[test]
-fn partitions_without_records_are_told_and_no_segment_is_asked_for() {
+fn empty_partitions_are_reported_without_a_segment_query() {
     let mut machine = machine(&[("g", at(1, 0), 20)]);
     let more = Command::CreatePartitions(vec![NewPartitions { topic: TopicId([1; 16]), count: 3 }]);
     machine.apply(LogIndex(9), Term(1), &Entry { now_ms: 0, command: more });
@@ -293,7 +293,7 @@ fn partitions_without_records_are_told_and_no_segment_is_asked_for() {
 
 /// 1,000 groups that started one of 10,000 partitions each are ten million rows.
 #[test]
-fn groups_times_partitions_are_counted_and_not_gone_through() {
+fn unstarted_partitions_beyond_the_row_limit_are_only_counted() {
     let id = TopicId([1; 16]);
     let configs = vec![("retention.ms".to_owned(), "50".to_owned())];
     let new = NewTopic { id, name: "t".to_owned(), partitions: 10_000, configs };

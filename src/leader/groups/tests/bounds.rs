@@ -176,7 +176,7 @@ fn too_large_an_assignment_is_refused_and_the_leader_may_send_another() {
 }
 
 #[test]
-fn members_that_join_anew_at_each_try_are_gone_after_their_session() {
+fn members_left_by_retried_joins_expire_after_their_session_timeout() {
     // 5,000 v3 joins without a member id, while a slow member delays the rebalance.
     let mut chosen = settings();
     chosen.group_max_size = 10_000;

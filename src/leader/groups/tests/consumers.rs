@@ -381,7 +381,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn no_partition_is_read_by_two_and_in_the_end_each_is_read(steps in prop::collection::vec(step(), 1..150)) {
+    fn no_partition_has_two_owners_and_each_eventually_has_one(steps in prop::collection::vec(step(), 1..150)) {
         let mut world = World::new();
         for step in steps {
             world.take(step);

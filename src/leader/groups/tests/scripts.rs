@@ -38,7 +38,7 @@ use crate::testing::golden;
 use crate::types::{LogIndex, Refusal, Term, TopicId, TopicPartition};
 
 #[test]
-fn group_scripts_show_what_they_say() {
+fn group_scripts_match_their_golden_output() {
     golden::run("src/leader/scripts/groups", || {
         let mut world = World::new();
         Box::new(move |line| world.run(line))

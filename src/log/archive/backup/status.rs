@@ -124,12 +124,12 @@ pub(crate) fn describe_metrics() {
     describe_gauge!(
         "katomic_backup_age_seconds",
         Unit::Seconds,
-        "On the leader, the age of the newest moment that would restore, or 0 if nothing was written since"
+        "On the leader, the age of the backup's newest restore point, or 0 if nothing was written since"
     );
     describe_gauge!(
         "katomic_backup_base_age_seconds",
         Unit::Seconds,
-        "On the leader, the age of the backup's newest base; otherwise 0"
+        "On the leader, the age of the newest base checkpoint in the backup; 0 on other nodes"
     );
     describe_counter!("katomic_backup_gaps_total", "Times that the backup skipped entries and needed a new base");
 }

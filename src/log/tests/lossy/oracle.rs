@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_break_a_promise_is_told_and_a_kept_one_is_not() {
+    fn the_oracle_reports_each_violation_and_accepts_a_valid_history() {
         assert_eq!(told(|_, _| ()), "");
         assert!(told(|_, view| drop(view.logs[0].remove(0))).contains("lost w:1"));
         assert!(told(|_, view| view.logs[0].swap(0, 1)).contains("not 0"));

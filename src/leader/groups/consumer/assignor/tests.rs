@@ -78,7 +78,7 @@ impl Sample {
 }
 
 #[test]
-fn a_range_is_of_neighbours_and_the_same_of_every_topic() {
+fn the_range_assignor_gives_contiguous_partitions_in_the_same_member_order_per_topic() {
     let mut sample = Sample::new(&[(1, 5), (2, 5)], &[&[1, 2], &[1, 2], &[1]]);
     // A static member goes first, whatever its member id.
     sample.instance_ids[2] = Some("a".into());
@@ -105,7 +105,7 @@ fn a_member_that_comes_gets_its_share_and_nothing_else_moves() {
 }
 
 #[test]
-fn who_can_read_less_leaves_the_rest_to_the_others() {
+fn the_uniform_assignor_balances_members_with_different_subscriptions() {
     let mut sample = Sample::new(&[(1, 6), (2, 2)], &[&[1], &[1, 2], &[2]]);
     sample.assign(Assignor::Uniform);
     sample.check();
@@ -133,11 +133,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn every_partition_has_one_reader_and_nobody_could_take_more_off_another((topics, rounds) in groups()) {
+    fn assignments_are_complete_balanced_and_stable_as_members_change((topics, rounds) in groups()) {
         for assignor in Assignor::ALL {
             let mut sample = Sample::new(&topics, &[]);
             for members in &rounds {
-                // Members come, go and change their minds; those that stay had something.
+                // Members join, leave and resubscribe. Those that stay have a previous assignment.
                 let reads: Vec<&[u8]> = members.iter().map(Vec::as_slice).collect();
                 let had = std::mem::take(&mut sample.had);
                 sample = Sample::new(&topics, &reads);
