@@ -1,4 +1,4 @@
-//! Runs the commands of `backup.md` and of tiered storage in `scaling.md`, with a folder as the store.
+//! Runs the commands of `backup.md` and `tiered-storage.md`, with a folder as the store.
 //!
 //! `scripts/backup.sh quick` runs the section of `backup.md` that needs an S3 server.
 
@@ -10,12 +10,12 @@ use super::{Line, Terminal, all_commands, end, has_status, needs_a_missing_progr
 /// The sections of `backup.md` that have commands.
 const BACKUP: [&str; 6] =
     ["Turn it on", "The store", "List and verify", "Restore", "After a restore", "Bring back a deleted topic"];
-const TIERED: &str = "Tiered storage";
+const TIERED: &str = "Tier a topic";
 
 /// Returns whether a command belongs to these tests.
 pub(super) fn covers(section: &str, line: &Line) -> bool {
     (line.page.ends_with("backup.md") && BACKUP.contains(&section))
-        || (line.page.ends_with("scaling.md") && section == TIERED)
+        || (line.page.ends_with("tiered-storage.md") && section == TIERED)
 }
 
 /// Runs the commands of a section. A node without addresses gets the terminal's.
