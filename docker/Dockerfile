@@ -35,9 +35,9 @@ CMD ["redpanda", "start"]
 
 FROM scratch
 COPY --from=files /image/ /
-# The user of Redpanda's image, so that a set-up's mounts keep their owner.
+# The user of Redpanda's image, so that a set-up's mounts keep their owner. Katomic cannot read Redpanda's data.
 USER 101:101
-# Topics are created on first use, and who is told nothing else is told 127.0.0.1, where the ports are published. fsync is on.
+# Topics are created on first use, and fsync is on. By default the node advertises 127.0.0.1, where the ports are published.
 ENV KATOMIC_MODE=dev-container \
     KATOMIC_DATA_DIR=/var/lib/katomic \
     KATOMIC_KAFKA_ADDR=0.0.0.0:9092 \
