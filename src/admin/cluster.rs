@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_tell_whether_to_wait_to_give_up_or_to_ask_again() {
+    fn membership_outcomes_map_to_http_status_codes() {
         assert_eq!(done(Changed::Learns(4)).0, StatusCode::ACCEPTED);
         assert_eq!(done(Changed::Leads(2)).1.0, json!({ "outcome": "leads", "node_id": 2 }));
         assert_eq!(code_of(&MembershipError::NoLeader), StatusCode::SERVICE_UNAVAILABLE);

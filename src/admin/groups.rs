@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_was_committed_comes_behind_offsets_that_run_out_and_before_what_stays() {
+    fn partitions_without_a_commit_sort_between_expiring_and_safe_offsets() {
         let unstarted = |row: Row| Row { committed_offset: None, ..row };
         let mut rows = [
             row(0, NOTHING),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn another_node_says_who_leads() {
+    fn a_follower_names_the_leader() {
         let (code, Json(said)) = not_leader(Some(2));
         assert_eq!((code, &said["leader_id"]), (StatusCode::SERVICE_UNAVAILABLE, &json!(2)));
         assert_eq!(not_leader(None).1.0["leader_id"], Value::Null);

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_producer_is_told_90_from_the_version_that_defines_it() {
+    fn producer_fenced_is_returned_only_to_versions_that_define_it() {
         let cases = [
             (ApiKey::InitProducerId, 3, 47),
             (ApiKey::InitProducerId, 4, 90),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_out_of_step_is_told_in_the_words_that_its_client_knows() {
+    fn a_stale_generation_or_member_epoch_gets_the_error_of_the_request_version() {
         let cases = [
             (Refusal::GenerationForgotten, ApiKey::OffsetCommit, 8, 22),
             (Refusal::GenerationForgotten, ApiKey::OffsetCommit, 9, 25),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_lead_says_so_in_the_words_of_the_api() {
+    fn leadership_refusals_map_to_the_retriable_error_of_each_api() {
         let cases = [
             (Refusal::NotLeader, ApiKey::Produce, 6),
             (Refusal::Loading, ApiKey::Produce, 6),

@@ -177,14 +177,14 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
-    describe_counter!("redpanda_rpc_request_errors_total", "Requests answered with an error, or not at all");
+    describe_counter!("redpanda_rpc_request_errors_total", "Requests that got an error or no response");
     describe_histogram!("redpanda_kafka_handler_latency_seconds", Unit::Seconds, "Time in a handler, by Kafka API");
     describe_histogram!(
         "redpanda_kafka_request_latency_seconds",
         Unit::Seconds,
-        "Produce: request to response; consume: without the wait of a long poll"
+        "Latency of Produce and Fetch requests, without the wait of a long poll"
     );
-    describe_counter!("katomic_api_errors_total", "Errors answered, by API and Kafka error");
+    describe_counter!("katomic_api_errors_total", "Errors returned to clients, by API and Kafka error");
 }
 
 #[cfg(test)]
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_that_is_told_counts_as_a_request_answered_with_an_error() {
+    fn a_returned_error_increments_both_error_counters() {
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
         let page = recorder.handle();
         metrics::with_local_recorder(&recorder, || count_error(ApiKey::Fetch, ResponseError::OffsetOutOfRange));

@@ -21,10 +21,10 @@ use super::{Broker, topic};
 pub struct BenchArgs {
     #[command(flatten)]
     broker: Broker,
-    /// The topic that is made for it and deleted afterwards; one that exists is refused.
+    /// The topic to create for the benchmark and delete afterwards. It must not exist.
     #[arg(long, default_value = "katomic-bench")]
     topic: String,
-    /// Clients that write side by side, each to a partition of its own.
+    /// Number of concurrent producers. Each writes to its own partition, one request at a time.
     #[arg(long, short, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     clients: i32,
     /// Records in each request.
@@ -33,7 +33,7 @@ pub struct BenchArgs {
     /// Bytes of a record's value.
     #[arg(long, short, default_value_t = 1_024, value_parser = clap::value_parser!(u32).range(0..=900_000))]
     size: u32,
-    /// For how many seconds.
+    /// Duration of the benchmark in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
 }

@@ -17,7 +17,7 @@ pub(super) struct Broker {
         alias = "bootstrap-server"
     )]
     pub(super) bootstrap: String,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long, short = 'J', global = true)]
     pub(super) json: bool,
 }

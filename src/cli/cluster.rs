@@ -35,32 +35,32 @@ pub enum ClusterCommand {
     /// Shows the leader and the members. Exits with 1 if there is no leader, a voter is down or has a full disk, the
     /// backup is behind, or the store lacks records.
     Status {
-        /// As JSON.
+        /// Prints the result as JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Adds the node that listens for peers at this address; waits until it votes.
+    /// Adds a node to the cluster, and waits until it is a Raft voter.
     Add {
-        /// Its address for peers, host:port.
+        /// The node's RPC address, as host:port.
         address: String,
-        /// The id that it must have.
+        /// The node id expected at that address.
         #[arg(long)]
         node_id: Option<u64>,
-        /// Returns as soon as it follows; it votes later.
+        /// Returns as soon as the node is a learner. It becomes a voter once it has caught up.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Removes a node; the leader itself first gives leadership away.
+    /// Removes a node from the cluster. If it is the leader, it transfers leadership first.
     Remove {
-        /// Its id.
+        /// The node's id.
         id: u64,
     },
-    /// Keeps a node from leading while it is restarted, or lets it again.
+    /// Turns maintenance mode on or off. It keeps a node from leading, for example during a restart.
     #[command(subcommand)]
     Maintenance(Maintenance),
-    /// Moves leadership, to whoever follows most closely or to one node.
+    /// Transfers leadership to the most caught-up follower, or to a chosen node.
     Transfer {
-        /// Who shall lead.
+        /// The id of the new leader.
         #[arg(long)]
         to: Option<u64>,
     },
@@ -69,14 +69,14 @@ pub enum ClusterCommand {
 /// A node's maintenance.
 #[derive(Debug, Subcommand)]
 pub enum Maintenance {
-    /// The node gives leadership away and does not take it again; waits until another one leads.
+    /// Puts a node in maintenance mode, and waits until another node is the leader.
     Enable {
-        /// Its id.
+        /// The node's id.
         id: u64,
     },
-    /// The node may lead again.
+    /// Ends a node's maintenance mode, so that it can become the leader again.
     Disable {
-        /// Its id.
+        /// The node's id.
         id: u64,
     },
 }

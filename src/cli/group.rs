@@ -34,15 +34,15 @@ pub struct GroupArgs {
 enum GroupCommand {
     /// Shows all groups.
     List,
-    /// Shows what groups have committed, how far behind they are, and who reads what.
+    /// Shows the committed offsets, lag and partition assignments of groups.
     Describe {
         /// The groups.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
     },
-    /// Moves what a group has committed; it must have no members.
+    /// Resets the committed offsets of a group. The group must have no members.
     Reset(ResetArgs),
-    /// Deletes groups without members, and what they have committed.
+    /// Deletes empty groups and their committed offsets.
     Delete {
         /// The groups.
         #[arg(required = true, value_name = "GROUP")]
@@ -71,7 +71,7 @@ pub(super) struct ResetArgs {
     /// Creates the group if it does not exist.
     #[arg(long)]
     pub create: bool,
-    /// Does it; without this it only shows what would be done.
+    /// Commits the new offsets. Without this flag, the command only prints them.
     #[arg(long)]
     pub execute: bool,
 }
@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_assignment_is_none() {
+    fn an_assignment_is_decoded_and_a_malformed_one_is_empty() {
         assert!(assignment(Bytes::new()).is_empty());
         assert!(assignment(Bytes::from_static(&[0, 1, 255, 255, 255, 255])).is_empty());
         // Version 0, one topic "t" with partitions 3 and 4, no user data.

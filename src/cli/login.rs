@@ -41,21 +41,21 @@ pub(super) struct Login {
     /// SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER [default: SCRAM-SHA-256]
     #[arg(long, global = true, env = "KATOMIC_SASL_MECHANISM", value_name = "NAME")]
     sasl_mechanism: Option<String>,
-    /// Use TLS. Each of the next three flags implies it.
+    /// Use TLS. Implied by --tls-ca, --tls-cert and --tls-key.
     #[arg(long, global = true, env = "KATOMIC_TLS", value_parser = parse_flag, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_name = "true|false")]
     tls: Option<bool>,
-    /// PEM file of the authorities to trust [default: the system's]
+    /// PEM file of the CA certificates to trust [default: the system's]
     #[arg(long, global = true, env = "KATOMIC_TLS_CA", value_name = "FILE", value_parser = parse_path)]
     tls_ca: Option<PathBuf>,
     /// PEM file of this client's certificate chain, for mutual TLS.
     #[arg(long, global = true, env = "KATOMIC_TLS_CERT", value_name = "FILE", value_parser = parse_path)]
     tls_cert: Option<PathBuf>,
-    /// PEM file of its private key [default: --tls-cert]
+    /// PEM file of this client's private key [default: --tls-cert]
     #[arg(long, global = true, env = "KATOMIC_TLS_KEY", value_name = "FILE", value_parser = parse_path)]
     tls_key: Option<PathBuf>,
-    /// The same as in rpk: user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, tls.key; admin.tls.… for the
-    /// admin port.
+    /// Sets an option by its rpk name: user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, tls.key; admin.tls.…
+    /// for the admin port.
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
     options: Vec<String>,
     /// Whether a command of the admin port has `--json`.

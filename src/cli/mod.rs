@@ -44,25 +44,25 @@ pub enum Command {
     /// Runs a node. Without flags: one node for development, data in ./katomic-data, fsync on.
     #[command(alias = "start")]
     Serve(Box<serve::ServeArgs>),
-    /// Shows and changes who belongs to a cluster.
+    /// Shows the cluster's status, adds and removes nodes, and transfers leadership.
     Cluster(cluster::ClusterArgs),
-    /// Tells by its exit code whether a node serves.
+    /// Exits with 0 if a node is ready to serve clients.
     Health(health::HealthArgs),
-    /// Shows a node and its cluster at work, every few seconds.
+    /// Shows live statistics of a node and its cluster.
     Top(top::TopArgs),
-    /// Shows, makes and changes topics; writes and reads records.
+    /// Manages topics, and produces and consumes records.
     Topic(topic::TopicArgs),
-    /// Shows consumer groups and moves their offsets.
+    /// Lists, describes and deletes consumer groups, and resets their offsets.
     Group(group::GroupArgs),
-    /// Shows transactions and ends them.
+    /// Lists, describes and aborts transactions.
     Txn(txn::TxnArgs),
-    /// Measures writes, as a client sees them that waits for each.
+    /// Measures write latency and throughput.
     Bench(bench::BenchArgs),
     /// Reads the data directory of a stopped node and reports what is missing or damaged. Writes nothing.
     Check(offline::CheckArgs),
-    /// Prints a file of a node's log.
+    /// Prints the contents of a Raft log file.
     Dump(offline::DumpArgs),
-    /// Prints what a shell needs to complete these commands.
+    /// Prints a shell completion script.
     Completions {
         /// The shell.
         shell: clap_complete::Shell,

@@ -20,9 +20,9 @@ pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// What to check.
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The data directory of a node that does not run.
+    /// The data directory of a stopped node.
     directory: PathBuf,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     json: bool,
 }
@@ -30,9 +30,9 @@ pub struct CheckArgs {
 /// What to print.
 #[derive(Debug, Args)]
 pub struct DumpArgs {
-    /// A `.wal` file; it may be one of a node that runs.
+    /// A `.wal` file of the Raft log. Its node may be running.
     file: PathBuf,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     json: bool,
 }

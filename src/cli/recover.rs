@@ -41,7 +41,7 @@ pub(super) struct RecoverArgs {
     /// Makes the change. It cannot be undone.
     #[arg(long)]
     execute: bool,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     json: bool,
 }

@@ -25,32 +25,32 @@ use sources::Resolved;
 #[derive(Args, Clone, Debug, Default)]
 #[command(args_override_self = true)]
 pub struct ServeArgs {
-    /// Directory of everything that is stored [default: ./katomic-data]
+    /// The node's data directory [default: ./katomic-data]
     #[arg(long, env = "KATOMIC_DATA_DIR", value_name = "DIR")]
     data_dir: Option<OsString>,
-    /// Number of this node, unique in its cluster [default: the data directory's, else one is assigned]
+    /// Id of this node, unique in its cluster [default: the data directory's, else one is assigned]
     #[arg(long, env = "KATOMIC_NODE_ID")]
     node_id: Option<String>,
     /// Where Kafka clients connect [default: 127.0.0.1:9092]. Several listeners have names:
     /// internal://0.0.0.0:9092,external://0.0.0.0:19092
     #[arg(long, env = "KATOMIC_KAFKA_ADDR", value_name = "HOST:PORT,…")]
     kafka_addr: Vec<String>,
-    /// What Kafka clients are told to connect to, by the names of the listeners [default: --kafka-addr]
+    /// The addresses advertised to Kafka clients, by listener name [default: --kafka-addr]
     #[arg(long, env = "KATOMIC_ADVERTISE_KAFKA_ADDR", value_name = "HOST:PORT,…")]
     advertise_kafka_addr: Vec<String>,
     /// Where other nodes connect [default: 127.0.0.1:33145]
     #[arg(long, env = "KATOMIC_RPC_ADDR", value_name = "HOST:PORT")]
     rpc_addr: Option<String>,
-    /// What other nodes are told to connect to [default: --rpc-addr]
+    /// The address advertised to other nodes [default: --rpc-addr]
     #[arg(long, env = "KATOMIC_ADVERTISE_RPC_ADDR", value_name = "HOST:PORT")]
     advertise_rpc_addr: Option<String>,
-    /// Health, metrics and cluster views over HTTP [default: 127.0.0.1:9644]
+    /// HTTP address for health checks, metrics and the admin API [default: 127.0.0.1:9644]
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
-    /// The RPC addresses of every founding node, of a first node, or of any member [default: none, a first node]
+    /// RPC addresses of all founding nodes, of the first node, or of any member [default: none, start a cluster]
     #[arg(long, env = "KATOMIC_SEEDS", value_name = "HOST:PORT,…")]
     seeds: Vec<String>,
-    /// A TOML file with the same keys and a table `set`, Kafka's server.properties, or redpanda.yaml
+    /// Kafka's server.properties, redpanda.yaml, or a TOML file with these flags as keys and a table `set`
     #[arg(long, env = "KATOMIC_CONFIG", value_name = "FILE")]
     config: Option<OsString>,
     /// Rack of this node
@@ -70,7 +70,7 @@ pub struct ServeArgs {
     #[arg(long, env = "KATOMIC_UNSAFE_BYPASS_FSYNC", num_args = 0..=1, default_missing_value = "true", value_name = "true|false",
         value_parser = parse_bypass_fsync)]
     unsafe_bypass_fsync: Option<bool>,
-    /// What is logged, e.g. info,katomic::log=debug [default: info,openraft=error]
+    /// Log filter, e.g. info,katomic::log=debug [default: info,openraft=error]
     #[arg(long, env = "KATOMIC_LOG", value_name = "FILTER")]
     log: Option<String>,
     /// The command is `start`, so Redpanda's files are read.

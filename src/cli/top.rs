@@ -18,13 +18,13 @@ const CLEAR: &str = "\x1b[2J\x1b[H";
 /// What to look at.
 #[derive(Debug, Args)]
 pub struct TopArgs {
-    /// The admin address of the node; the leader's shows most.
+    /// The admin address of the node. The leader has the most statistics.
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", default_value = "127.0.0.1:9644")]
     admin_addr: String,
-    /// Seconds between two looks.
+    /// Seconds between updates.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     every: u64,
-    /// Look so often, and end.
+    /// Exits after this many updates.
     #[arg(long, short = 'n')]
     count: Option<u64>,
 }
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_what_two_pages_differ_by() {
+    fn rates_are_the_difference_between_two_scrapes() {
         let page = |records: u32, committed: u32| {
             format!(
                 "# HELP x y\nredpanda_kafka_records_produced_total{{redpanda_topic=\"a\"}} {records}\n\

@@ -47,7 +47,7 @@ pub struct TopicArgs {
 enum TopicCommand {
     /// Shows all topics.
     List,
-    /// Makes topics.
+    /// Creates topics.
     Create {
         /// The topics.
         #[arg(required = true, value_name = "NAME")]
@@ -55,7 +55,7 @@ enum TopicCommand {
         /// How many partitions; the cluster's default if not given.
         #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
         partitions: i32,
-        /// The replication factor to ask for; every node stores every partition, whatever it is.
+        /// The replication factor to request. Every node stores every partition regardless.
         #[arg(long, short, default_value_t = -1, allow_negative_numbers = true, alias = "replication-factor")]
         replicas: i16,
         /// A setting, name=value; may be given several times.
@@ -76,7 +76,7 @@ enum TopicCommand {
         /// The topics.
         #[arg(required = true)]
         names: Vec<String>,
-        /// Passes over a topic that does not exist, without an error.
+        /// Skips a topic that does not exist, without an error.
         #[arg(long)]
         if_exists: bool,
     },
@@ -88,7 +88,7 @@ enum TopicCommand {
         /// How many partitions to add.
         #[arg(long, short, required_unless_present = "total", value_parser = clap::value_parser!(i32).range(1..))]
         num: Option<i32>,
-        /// How many partitions each topic shall have. A topic that has so many stays as it is.
+        /// The new partition count of each topic. A topic that already has this count is unchanged.
         #[arg(long, conflicts_with = "num", value_parser = clap::value_parser!(i32).range(1..))]
         total: Option<i32>,
     },
@@ -109,7 +109,7 @@ struct ConfigsArgs {
     /// A setting to change.
     #[arg(long, short, value_parser = setting, value_name = "NAME=VALUE")]
     set: Vec<(String, String)>,
-    /// A setting that shall have the cluster's default again.
+    /// A setting to reset to the cluster's default.
     #[arg(long, short = 'd', visible_alias = "delete", value_name = "NAME")]
     reset: Vec<String>,
     /// A value to add to a setting that is a list.

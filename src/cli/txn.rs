@@ -24,9 +24,9 @@ pub struct TxnArgs {
 
 #[derive(Debug, Subcommand)]
 enum TxnCommand {
-    /// Shows the transactional ids that are known.
+    /// Lists the transactional ids.
     List {
-        /// Only transactions that have been open for so many seconds.
+        /// Only transactions that have been open for this many seconds.
         #[arg(long)]
         open_for: Option<i64>,
     },

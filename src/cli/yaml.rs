@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn written_yaml_parses_to_the_same_value() {
         let value = json!({
             "strings": ["true", "no", "12", "1e3", "null", "", "a: b", "x\ny", "#", "é", "0.0.0.0", "compact,delete"],
             "nested": [{ "host": { "port": 1 }, "list": [[1, 2], []] }, {}], "none": null, "a key": -1,

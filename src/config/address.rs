@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn a_malformed_address_is_refused() {
         for text in ["", "host", ":9092", "host:port", "host:70000", "a:1,b:2"] {
             assert!(Address::parse(text).is_err(), "{text}");
         }

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_form_another_cluster_than_meant_is_refused() {
+    fn zookeeper_clusters_controller_only_nodes_and_several_log_dirs_are_refused() {
         assert!(config("broker.id=0\nzookeeper.connect=localhost:2181/kafka").is_ok());
         assert!(config("zookeeper.connect=zk1:2181").unwrap_err().contains("--seeds"));
         assert!(config("process.roles=controller").unwrap_err().contains("every node is broker and controller"));

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_together_is_refused_in_words() {
+    fn inconsistent_listeners_are_refused_with_the_reason() {
         let refused = |listening, advertised| all(listening, advertised).expect_err("refused");
         assert!(refused("a:1,b:2", "").contains("kafka_addr=b:2: must be under a name:// of its own"));
         assert!(refused("in://a:1,out://a:2", "out://b:2,far://c:3").contains("far://c:3: must be of a listener"));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_in_an_interval_is_told_and_the_others_are_counted() {
+    fn one_message_per_interval_is_allowed_and_the_rest_are_counted() {
         let throttle = LogThrottle::new();
         let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| throttle.allow_at(now_ms)).into();
         assert_eq!(at, [Some(0), None, None, Some(2), None, Some(1), None, Some(1)]);

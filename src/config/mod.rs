@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_chosen_is_a_loopback_dev_node_with_fsync() {
+    fn the_default_is_a_loopback_dev_node_with_fsync() {
         let config = Config::resolve(&[]).expect("the defaults are valid");
         assert_eq!(config.listeners.len(), 1);
         assert_eq!(config.listeners[0].address.to_string(), "127.0.0.1:9092");
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn later_sources_lie_over_earlier_ones_key_by_key() {
+    fn later_sources_override_earlier_ones_key_by_key() {
         let file = toml("node_id = 3\nmode = \"production\"\n[set]\n\"num.partitions\" = 4\n");
         let flags = toml("node_id = 7\n[set]\n\"transaction.max.timeout.ms\" = 60000\n");
         let config = Config::resolve(&[file, flags]).expect("valid");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_source_says_in_vain_is_named() {
+    fn a_key_overridden_by_a_later_source_is_reported() {
         let file = toml("mode = \"production\"\nnode_id = 3\nrack = \"a\"\n");
         let environment = toml("mode = \"dev-container\"\nnode_id = 3\n");
         assert_eq!(Config::resolve(&[file.clone(), environment]).expect("valid").overridden, ["mode"]);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_named_with_what_would_do() {
+    fn the_error_for_a_bad_setting_names_it() {
         let error = Config::resolve(&[toml("[set]\n\"num.partitions\" = 0\n")]).expect_err("0 partitions");
         assert!(error.to_string().contains("num.partitions=0"), "{error}");
         let error = Config::resolve(&[toml("[set]\n\"no.such.setting\" = 1\n")]).expect_err("unknown");

@@ -32,7 +32,7 @@ const TOPIC_INTRODUCTION: &str = r#"
 ## Topic settings
 
 Give a setting as `--config name=value` to `katomic topic create` or to Kafka's tools.
-"Accepted" marks a Kafka setting that can be set but has no effect.
+"No effect" marks a Kafka setting that is accepted only for compatibility.
 
 | name | default | values | description |
 |---|---|---|---|

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_change_does_and_the_rest_is_named_until_the_restart() {
+    fn a_reload_applies_dynamic_settings_and_reports_those_that_need_a_restart() {
         let file = Arc::new(Mutex::new(""));
         let flags = || toml::from_str::<Choices>("[set]\n\"group.max.size\" = 7").expect("valid");
         let text = file.clone();

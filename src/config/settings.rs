@@ -43,7 +43,7 @@ pub struct Settings {
     pub group_initial_rebalance_delay_ms: i32,
     /// `group.max.size`
     pub group_max_size: i64,
-    /// `group.consumer.session.timeout.ms`: of members of the consumer protocol, which do not choose their own.
+    /// `group.consumer.session.timeout.ms`: session timeout of members of the consumer protocol.
     pub group_consumer_session_timeout_ms: i32,
     /// `group.consumer.heartbeat.interval.ms`
     pub group_consumer_heartbeat_interval_ms: i32,
@@ -55,12 +55,12 @@ pub struct Settings {
     pub max_connections: i64,
     /// `max.incremental.fetch.session.cache.slots`
     pub max_incremental_fetch_session_cache_slots: i32,
-    /// `queued.max.request.bytes`: requests of all connections that are in memory at a time.
+    /// `queued.max.request.bytes`: limit on the bytes of requests in memory, over all connections.
     pub queued_max_request_bytes: i64,
-    /// `katomic.txn.entry.bytes.max`: size at which a transaction in memory is logged, and the size of its steps.
+    /// `katomic.txn.entry.bytes.max`: size at which an in-memory transaction moves to the Raft log, and its step size.
     pub txn_entry_bytes_max: i64,
-    /// `katomic.txn.staged.bytes.max`: bytes of all transactions in the leader's memory. One that grows beyond it is
-    /// logged.
+    /// `katomic.txn.staged.bytes.max`: size limit of all transactions in the leader's memory. A transaction that would
+    /// exceed it moves to the Raft log.
     pub txn_staged_bytes_max: i64,
     /// `katomic.txn.bytes.max`: size limit of one transaction. A Produce beyond it gets POLICY_VIOLATION, and the
     /// transaction is aborted.
@@ -72,37 +72,37 @@ pub struct Settings {
     /// memory, all others in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory
     /// while they fit, so a crash aborts all.
     pub txn_staging: &'static str,
-    /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose transactions are always
-    /// logged.
+    /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose open transactions are
+    /// always kept in the Raft log.
     pub txn_logged_id_prefixes: String,
     /// `katomic.wal.file.bytes`: size of a file of the replicated log.
     pub wal_file_bytes: i64,
-    /// `katomic.log.cache.bytes`: recent entries kept in memory.
+    /// `katomic.log.cache.bytes`: bytes of recent Raft log entries cached in memory.
     pub log_cache_bytes: i64,
-    /// `katomic.segment.tail.bytes`: recent batches kept in memory for tail reads.
+    /// `katomic.segment.tail.bytes`: bytes of recent record batches cached in memory for tail reads.
     pub segment_tail_bytes: i64,
     /// `katomic.segment.write.once`: batches of 256 KiB or more stay in the files of the Raft log, and their segments
     /// refer to them. With `false`, the node also copies such batches back into their segments.
     pub segment_write_once: bool,
-    /// `katomic.segment.unwritten.bytes.max`: how far the segment writer may lag before writes wait.
+    /// `katomic.segment.unwritten.bytes.max`: bytes not yet written to segments above which new writes wait.
     pub segment_unwritten_bytes_max: i64,
-    /// `katomic.segment.open.files.max`: segment files that stay open; the process may have some more than twice as
-    /// many.
+    /// `katomic.segment.open.files.max`: limit on open segment files. The process may use slightly more than twice as
+    /// many file descriptors.
     pub segment_open_files_max: i64,
-    /// `katomic.disk.free.bytes.min`: free space below which a node takes no more writes. Reads go on, and so do writes
-    /// once there is space again. 64 MiB are kept free whatever is set.
+    /// `katomic.disk.free.bytes.min`: free disk space below which a node refuses writes; at least 64 MiB. Reads
+    /// continue, and writes resume once there is space.
     pub disk_free_bytes_min: i64,
-    /// `katomic.log.retained.bytes`: log kept behind a checkpoint for members that are behind; the rest get the
-    /// checkpoint.
+    /// `katomic.log.retained.bytes`: bytes of Raft log kept before the last checkpoint, for lagging followers. A
+    /// follower that lags further gets the checkpoint.
     pub log_retained_bytes: i64,
-    /// `katomic.recovery.bytes.per.second`: the most that this node pulls from another, and gives to all others
-    /// together.
+    /// `katomic.recovery.bytes.per.second`: rate limit of catch-up traffic: for what this node receives, and for the
+    /// total that it sends.
     pub recovery_bytes_per_second: i64,
-    /// `katomic.checkpoint.bytes`: log between two checkpoints.
+    /// `katomic.checkpoint.bytes`: bytes of Raft log between two checkpoints.
     pub checkpoint_bytes: i64,
     /// `katomic.checkpoint.interval.ms`: longest time between two checkpoints.
     pub checkpoint_interval_ms: i64,
-    /// `log.retention.ms`: goes before `.minutes`, and that before `.hours`.
+    /// `log.retention.ms`: retention time; -1 is unlimited. Overrides the settings in minutes and hours.
     pub log_retention_ms: Option<i64>,
     /// `log.retention.minutes`
     pub log_retention_minutes: Option<i64>,
@@ -112,38 +112,37 @@ pub struct Settings {
     pub log_retention_bytes: i64,
     /// `log.retention.check.interval.ms`
     pub log_retention_check_interval_ms: i64,
-    /// `log.cleaner.backoff.ms`: how often the leader looks whether compaction is worth it.
+    /// `log.cleaner.backoff.ms`: how often the leader checks for partitions to compact.
     pub log_cleaner_backoff_ms: i64,
-    /// `katomic.proposal.timeout.ms`: how long an entry may take before its client is told that its fate is unknown;
-    /// below the 30 s after which clients give up by themselves.
+    /// `katomic.proposal.timeout.ms`: how long a Raft proposal may take before its request fails with an unknown
+    /// outcome. The default is below the clients' request timeout of 30 s.
     pub proposal_timeout_ms: i64,
-    /// `katomic.transfer.drain.ms`: how long a leader may take to log its in-memory transactions before a planned stop
-    /// or transfer. Those that are left then are aborted.
+    /// `katomic.transfer.drain.ms`: time limit for moving in-memory transactions to the Raft log before a planned stop
+    /// or leadership transfer. The remaining ones are aborted.
     pub transfer_drain_ms: i64,
-    /// `katomic.slow.request.ms`: a request whose answer takes longer is logged, one a second at most; 0 logs none. Not
-    /// Fetch, JoinGroup and SyncGroup, which wait on purpose.
+    /// `katomic.slow.request.ms`: requests slower than this are logged, at most one a second; 0 turns that off. Fetch,
+    /// JoinGroup and SyncGroup are exempt, because they wait on purpose.
     pub slow_request_ms: i64,
-    /// `transaction.version`: 2 lets clients use KIP-890's protocol, 0 keeps them to the older one.
+    /// `transaction.version`: 2 enables the transaction protocol of KIP-890; 0 restricts clients to the older one.
     pub transaction_version: i32,
-    /// `replica.selector.class`: who serves a consumer that names its rack.
+    /// `replica.selector.class`: whether a consumer with `client.rack` reads from the leader or a follower in its rack.
     pub replica_selector_class: &'static str,
     /// `outbox.fused.enabled`: records of outbox workers are acknowledged early and written with their offsets.
     pub outbox_fused_enabled: bool,
-    /// `outbox.fused.prefix`: what the `client.id` of a worker begins with.
+    /// `outbox.fused.prefix`: the `client.id` prefix that identifies a fused outbox worker.
     pub outbox_fused_prefix: String,
-    /// `outbox.fused.flush.ms`: how long a worker's records wait for its commit before they are written without it.
+    /// `outbox.fused.flush.ms`: how long a fused worker's records wait for its commit before being written alone.
     pub outbox_fused_flush_ms: i64,
-    /// `message.max.bytes`: the greatest batch that a topic takes where it does not say.
+    /// `message.max.bytes`: default size limit of a record batch.
     pub message_max_bytes: i32,
     /// `katomic.threads.network`: threads that serve clients; 0 is one for each core, and one fewer on a node without
     /// seeds.
     pub threads_network: i32,
-    /// `katomic.threads.realtime`: Raft and the log's writer go before other programs that compute.
+    /// `katomic.threads.realtime`: whether the Raft and log writer threads get real-time priority.
     pub threads_realtime: bool,
-    /// `katomic.proxy`: this node passes on to the leader what only the leader answers, and names itself alone to
-    /// clients.
+    /// `katomic.proxy`: whether this node forwards requests to the leader and advertises itself as the only broker.
     pub proxy: bool,
-    /// `katomic.fetch.lockstep`: a worker that reads no answer before its commit returns is answered with that commit.
+    /// `katomic.fetch.lockstep`: whether to hold a synchronously committing consumer's Fetch until its commit returns.
     pub fetch_lockstep: bool,
     /// `katomic.feature.level.max`: the highest feature level that this node lets its cluster reach. 0 keeps a rollback
     /// to a release without feature levels possible. The level never goes down.

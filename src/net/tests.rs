@@ -178,7 +178,7 @@ async fn a_thousand_pipelined_requests_of_all_sizes_in_odd_pieces_are_each_answe
 }
 
 #[tokio::test]
-async fn what_is_malformed_closes_its_own_connection_after_the_answers_before_it() {
+async fn a_malformed_frame_closes_only_its_connection_after_earlier_responses() {
     let node = node(NetSettings::default()).await;
     let mut good = TcpStream::connect(node.addr).await.unwrap();
     let cases: [&[u8]; 6] = [
@@ -368,7 +368,7 @@ async fn a_client_that_reads_later_is_waited_for_while_there_is_memory() {
 }
 
 #[tokio::test]
-async fn answers_that_are_there_and_wait_behind_another_count_against_the_bound() {
+async fn responses_queued_behind_a_pending_one_count_toward_the_memory_limit() {
     let node = node(NetSettings::default()).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
     let all = [request(READ, 150), request(READ, 201), request(READ, 3)].concat();
@@ -399,7 +399,7 @@ async fn the_bytes_of_all_requests_together_are_bounded_by_the_setting() {
 }
 
 #[tokio::test]
-async fn the_kernel_asks_whether_a_silent_peer_is_still_there() {
+async fn connections_have_tcp_keepalive() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (stream, peer) = listener.accept().await.unwrap();

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_after_any_partial_write_is_the_rest_of_the_bytes() {
+    fn a_partial_write_leaves_exactly_the_unwritten_bytes_queued() {
         let fill = || {
             let mut queue = WriteQueue::default();
             queue.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());

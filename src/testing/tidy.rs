@@ -1,5 +1,5 @@
 //! Tests of the repository's rules: imports between modules, the lengths of files, functions and comments, file names,
-//! and references to documents.
+//! references to documents, and the wording of help texts and test names.
 //!
 //! They read the sources as text. An exception is a line in this file, with its reason.
 
@@ -54,6 +54,9 @@ const CRATES: &[(&str, &[&str])] = &[
 
 /// File and folder names that say nothing.
 const EMPTY_NAMES: &[&str] = &["utils", "util", "common", "helpers", "helper", "manager", "service", "misc"];
+
+/// Phrases that help texts and test names may not contain. Name the actor and the response or error instead.
+const VAGUE_PHRASES: &[&str] = &["anew", "whoever", "somebody", "is told"];
 
 struct Source {
     /// Path below `src`, with `/`.
@@ -285,6 +288,53 @@ fn source_files_that_comments_and_documents_name_exist() {
     assert_none(&lines_where(&[sources.clone(), texts("docs", "md")].concat(), names_missing));
 }
 
+/// Whether a sentence or a snake-case name contains one of [`VAGUE_PHRASES`] as whole words.
+fn is_vague(text: &str) -> bool {
+    let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let spaced = format!(" {} ", words.join(" ").to_lowercase());
+    VAGUE_PHRASES.iter().any(|phrase| spaced.contains(&format!(" {phrase} ")))
+}
+
+/// Returns `path: match` for every vague match of `pattern`, which must match somewhere.
+fn vague_matches(texts: &[(String, String)], pattern: &str) -> Vec<String> {
+    let pattern = regex::Regex::new(pattern).unwrap();
+    assert!(texts.iter().any(|(_, text)| pattern.is_match(text)), "nothing matches {pattern}");
+    let mut problems = Vec::new();
+    for (path, text) in texts {
+        for found in pattern.find_iter(text).filter(|found| is_vague(found.as_str())) {
+            problems.push(format!("{path}: one of {VAGUE_PHRASES:?} in {}", found.as_str()));
+        }
+    }
+    problems
+}
+
+#[test]
+fn help_texts_have_no_vague_phrases() {
+    // Other tests keep these pages equal to the metric help and the setting descriptions in the source.
+    let mut pages = texts("docs", "md");
+    pages.retain(|(path, _)| ["docs/metrics.md", "docs/settings.md", "docs/setting-names.md"].contains(&path.as_str()));
+    let mut problems = vague_matches(&pages, r"(?m)^\|.*");
+    // DescribeConfigs returns the strings of the tables, and clap turns doc comments into `--help`.
+    problems.extend(vague_matches(&texts("src/types/settings", "rs"), r#"".*""#));
+    problems.extend(vague_matches(&texts("src/cli", "rs"), r"(///.*\s+)+"));
+    assert_none(&problems);
+}
+
+#[test]
+fn test_names_have_no_vague_phrases() {
+    let sources = [texts("src", "rs"), texts("compat-tests/rust/wire", "rs")].concat();
+    let mut problems = vague_matches(&sources, r"#\[(tokio::)?test\b(?s:.*?)fn \w+");
+    let golden_scripts = texts("src", "txt").into_iter().map(|(path, _)| path);
+    problems.extend(golden_scripts.filter(|path| is_vague(path)));
+    assert_none(&problems);
+}
+
+#[test]
+fn vague_phrases_match_whole_words_across_separators() {
+    assert!(is_vague("a_client_is_told_so") && is_vague("/// Whoever leads") && is_vague("it is\n    /// told"));
+    assert!(!is_vague("a_new_leader") && !is_vague("this told"));
+}
+
 #[test]
 fn only_the_benchmark_tables_have_dates() {
     let date = regex::Regex::new(r"20[0-9]{2}-[01][0-9]-[0-3][0-9]").unwrap();
@@ -293,7 +343,7 @@ fn only_the_benchmark_tables_have_dates() {
 }
 
 #[test]
-fn the_ruler_measures() {
+fn function_lengths_are_measured_without_inline_tests() {
     let code = "pub(in crate::x) async fn a() {\n    b();\n}\nfn c(d: u8) -> u8;\n";
     let all = [("a".to_owned(), 3), ("c".to_owned(), 1)];
     assert_eq!(functions(&Source::new("x.rs".into(), code)), all);

@@ -74,6 +74,6 @@ pub(super) async fn send(
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
-    describe_counter!("katomic_traces_sent_total", "Traced requests that the collector took");
-    describe_counter!("katomic_traces_dropped_total", "Traced requests that it did not get, by reason");
+    describe_counter!("katomic_traces_sent_total", "Request traces that the OpenTelemetry collector accepted");
+    describe_counter!("katomic_traces_dropped_total", "Request traces not delivered to the collector, by reason");
 }

@@ -93,7 +93,7 @@ fn opentelemetry_reads_what_is_written() {
 }
 
 #[test]
-fn a_traceparent_that_is_none_is_ignored() {
+fn an_invalid_traceparent_is_ignored() {
     for wrong in [
         "",
         "00-0af7651916cd43dd8448eb211c80319c",
@@ -107,7 +107,7 @@ fn a_traceparent_that_is_none_is_ignored() {
 }
 
 #[tokio::test]
-async fn lots_are_drawn_fairly() {
+async fn requests_are_sampled_at_the_configured_ratio() {
     let collector = crate::config::address::Address { host: "127.0.0.1".into(), port: 1 };
     let (path, service) = ("/".to_owned(), String::new());
     let tracer = Tracer::start(TraceSettings { collector, path, service, share: 0.25 }, 1);

@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn records_that_are_anything_are_read_within_their_bound(
+    fn damaged_records_are_read_with_bounded_memory(
         codec in 0..CODECS,
         one_block in any::<bool>(),
         count in prop_oneof![4 => Just(5), 1 => any::<i32>()],

@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_stamped_anew_is_known_by_its_crc_at_the_old_time() {
+    fn a_batch_with_shifted_timestamps_is_recognised_by_its_original_crc() {
         let first = sample::batch((7, 3), 10, 5, false, b"records");
         let again = sample::stamped_later(&first, 250);
         assert_ne!(again.crc(), first.crc());

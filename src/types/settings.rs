@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_worked_out_of_text() {
+    fn topic_settings_are_parsed_from_config_strings() {
         let configs = [
             ("segment.bytes", "1048576"),
             ("cleanup.policy", "compact, delete"),
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoints_hold_of_the_settings_what_format_4_has() {
+    fn topic_settings_serialize_as_in_checkpoint_format_4() {
         type Held = (u64, u32, bool, i64, i64, bool, bool, i64, u32, Option<String>, i64);
         let bytes = postcard::to_stdvec(&TopicSettings::default()).expect("it can be encoded into memory");
         let (_, rest) = postcard::take_from_bytes::<Held>(&bytes).expect("it is what format 4 has");
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_cannot_stay_uncompacted_for_longer_than_it_may() {
+    fn min_compaction_lag_above_max_compaction_lag_is_refused() {
         let (min, max) = (("min.compaction.lag.ms", " 10 "), ("max.compaction.lag.ms", "5"));
         let conflict = "conflict topic config setting min.compaction.lag.ms (10) > max.compaction.lag.ms (5)";
         assert_eq!(check_together([min, max]), Err(conflict.to_owned()));

@@ -84,7 +84,7 @@ fn every_version_describes_the_same_cluster_topic_and_configs() {
 }
 
 #[test]
-fn no_partition_is_on_its_way_to_another_broker() {
+fn list_partition_reassignments_is_always_empty() {
     use m::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
     let broker = Broker::start();
     let topics = [broker.topic(2), m::TopicName(fresh("unknown"))];
@@ -97,7 +97,7 @@ fn no_partition_is_on_its_way_to_another_broker() {
 }
 
 #[test]
-fn what_has_settings_is_listed_by_type() {
+fn list_config_resources_filters_by_type() {
     const TOPIC: i8 = 2;
     const BROKER: i8 = 4;
     const CLIENT_METRICS: i8 = 16;

@@ -55,9 +55,9 @@ fn described(client: &mut Client, topic: &m::TopicName, setting: &str) -> (Strin
     (config.value.expect("a value").to_string(), config.config_source)
 }
 
-/// kafka-ui does so to clone a topic, and to make it again after it has deleted it.
+/// kafka-ui does this to clone a topic, and to recreate one.
 #[test]
-fn a_topic_can_be_made_with_all_that_is_told_of_another() {
+fn a_topic_can_be_created_from_the_described_configs_of_another() {
     let broker = Broker::start();
     let resource = m::describe_configs_request::DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
@@ -139,7 +139,7 @@ fn one_wrong_setting_and_nothing_of_its_resource_changes() {
 }
 
 #[test]
-fn the_older_request_puts_its_settings_in_the_place_of_all() {
+fn alter_configs_replaces_all_settings_of_a_topic() {
     use m::alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let broker = Broker::start();
     let mut client = broker.connect();
@@ -160,8 +160,8 @@ fn the_older_request_puts_its_settings_in_the_place_of_all() {
 }
 
 #[test]
-fn a_shorter_retention_takes_effect_at_once_and_so_does_that_of_all_brokers() {
-    // A broker that runs keeps its settings to itself.
+fn a_shorter_topic_or_broker_retention_takes_effect_at_once() {
+    // The test cannot choose an external broker's settings.
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -184,8 +184,8 @@ fn a_shorter_retention_takes_effect_at_once_and_so_does_that_of_all_brokers() {
 }
 
 #[test]
-fn a_new_topic_is_told_the_retention_that_it_is_described_with() {
-    // A broker that runs keeps its settings to itself.
+fn create_topics_and_describe_configs_report_the_same_retention() {
+    // The test cannot choose an external broker's settings.
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -248,7 +248,7 @@ fn a_topic_gets_more_partitions_and_never_fewer() {
 }
 
 #[test]
-fn every_version_tells_what_partitions_take_on_disk() {
+fn describe_log_dirs_reports_partition_sizes_in_every_version() {
     use m::describe_log_dirs_request::DescribableLogDirTopic;
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());

@@ -274,12 +274,12 @@ fn the_data_of_a_stopped_node_is_checked_and_damage_is_found() {
 }
 
 #[test]
-fn writes_are_measured_and_nothing_is_left_of_it() {
+fn bench_measures_writes_and_deletes_only_its_own_topic() {
     let broker = Broker::start();
     let name = fresh("bench").to_string();
     let args = ["bench", "--topic", &name, "--clients", "3", "--records", "10", "--size", "100", "--seconds", "1"];
     let mut measured = Vec::new();
-    // A machine that stands still for that second leaves time for one request of each client.
+    // If the machine stalls for that second, each client sends only one request.
     until("clients ask more than once", || {
         measured = rows(&broker, &args);
         measured[0]["requests"].as_f64().expect("a number") > 3.0
@@ -297,7 +297,7 @@ fn writes_are_measured_and_nothing_is_left_of_it() {
 }
 
 #[test]
-fn shells_and_readers_of_manuals_are_served() {
+fn top_completions_and_man_print_their_output() {
     let broker = Broker::start();
     if let Some(admin) = broker.admin() {
         let shown = done(&broker, &["top", "--admin-addr", admin, "--count", "2", "--every", "1"], "");

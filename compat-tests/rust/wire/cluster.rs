@@ -433,7 +433,7 @@ pub fn commit(cluster: &Cluster, group: &GroupId, topic: &TopicName, offset: i64
 }
 
 #[test]
-fn a_proxy_serves_everything_from_one_address_and_lets_go_when_another_node_leads() {
+fn a_proxy_serves_all_requests_and_disconnects_on_a_leader_change() {
     let Some(mut cluster) = Cluster::start(&["katomic.proxy=true"]) else { return };
     let (leader, at, topic, mut client) = cluster.while_led(|leader| {
         let at = leader % 3 + 1;
@@ -543,7 +543,7 @@ fn a_topic_is_created_while_a_leader_is_elected() {
 /// On OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka resends the earlier batches under a new epoch, which duplicates those
 /// that were stored. A sequence gap caused by the broker's own refusal therefore gets a retriable error instead.
 #[test]
-fn what_a_new_leader_refused_as_a_follower_is_no_gap() {
+fn a_sequence_gap_caused_by_a_not_leader_error_is_retriable() {
     let Some(cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     let mut codes = [0; 6];

@@ -35,7 +35,7 @@ fn keyed(time: i64, compression: Compression, records: &[(Option<&str>, Option<&
 }
 
 #[test]
-fn a_compacted_topic_tells_each_record_without_a_key() {
+fn a_compacted_topic_reports_each_record_without_a_key() {
     let broker = Broker::start();
     for (policy, compression) in [("compact", Compression::None), ("compact,delete", Compression::Zstd)] {
         let (topic, mut client) = (broker.topic_with(1, &[("cleanup.policy", policy)]), broker.connect());
@@ -164,10 +164,10 @@ fn bytes_on_disk(broker: &Broker, topic: &m::TopicName) -> Option<u64> {
 /// Replaced segments are deleted at the next checkpoint, and a checkpoint needs a new log entry. Compaction finishes
 /// long after its own entry, so this must work without further writes.
 #[test]
-fn what_compaction_replaced_goes_though_nobody_writes() {
+fn segments_replaced_by_compaction_are_deleted_without_further_writes() {
     let broker = Broker::start_with(&["log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1"]);
     if broker.data_dir().is_none() {
-        // One that runs elsewhere: its files are not here to look at.
+        // An external broker's files cannot be inspected.
         return;
     }
     let (topic, mut client) = (compacted(&broker, &[]), broker.connect());

@@ -112,7 +112,7 @@ fn describe(client: &mut Client, group: &m::GroupId) -> m::consumer_group_descri
 }
 
 #[test]
-fn partitions_go_from_member_to_member_one_giving_before_the_other_takes() {
+fn a_partition_is_revoked_from_one_member_before_another_gets_it() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(4), group(), broker.connect());
     let named = (&topic, broker.topic_id(&topic));
@@ -144,7 +144,7 @@ fn partitions_go_from_member_to_member_one_giving_before_the_other_takes() {
     assert!(described.members.iter().all(|member| member.member_epoch == one.epoch && member.member_type == 1));
     assert!(described.members.iter().all(|member| member.assignment == member.target_assignment));
 
-    // The one that leaves gives everything up at once.
+    // A leaving member releases all its partitions at once.
     assert_eq!(one.code(&mut client, -1), 0);
     until("the other reads everything", || {
         two.go_on(&mut client);
@@ -154,7 +154,7 @@ fn partitions_go_from_member_to_member_one_giving_before_the_other_takes() {
 }
 
 #[test]
-fn members_are_told_when_their_epoch_is_not_the_one() {
+fn a_wrong_member_epoch_or_unknown_member_is_refused() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let named = (&topic, broker.topic_id(&topic));
@@ -177,13 +177,13 @@ fn members_are_told_when_their_epoch_is_not_the_one() {
     assert_eq!(stranger.commit(&mut client, &topic, 0, epoch), 25);
     assert_eq!(member.committed(&mut client, &topic, 0, epoch), (0, 5));
     assert_eq!(member.committed(&mut client, &topic, 0, epoch + 1), (113, -1));
-    // Java's consumer hands Kafka's 25 to its application; the next heartbeat tells it to join again.
+    // Java's consumer throws Kafka's UNKNOWN_MEMBER_ID to the application. The next heartbeat makes it rejoin.
     let unknown = if broker.is_kafka() { (25, -1) } else { (0, 5) };
     assert_eq!(stranger.committed(&mut client, &topic, 0, epoch), unknown);
 }
 
 #[test]
-fn a_static_member_comes_back_to_what_it_had() {
+fn a_returning_static_member_gets_its_previous_assignment() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(2), group(), broker.connect());
     let topic_id = broker.topic_id(&topic);
@@ -209,7 +209,7 @@ fn a_static_member_comes_back_to_what_it_had() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_in_words() {
+fn an_invalid_heartbeat_is_refused_with_a_message() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let member = Member::new(&group, broker.topic_id(&topic));

@@ -126,7 +126,7 @@ fn a_replay_is_dropped_in_every_codec_and_what_is_new_is_stored() {
 }
 
 #[test]
-fn an_idempotent_producer_goes_on_behind_what_was_dropped() {
+fn an_idempotent_producers_sequence_continues_after_dropped_duplicates() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return;

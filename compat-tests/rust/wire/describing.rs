@@ -61,7 +61,7 @@ fn a_cursor_outside_what_is_asked_for_is_refused() {
 }
 
 #[test]
-fn all_topics_are_told_from_the_cursor_on() {
+fn all_topics_are_described_from_the_cursor_on() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let (a, b) = (broker.topic(1), broker.topic(2));
@@ -79,7 +79,7 @@ fn all_topics_are_told_from_the_cursor_on() {
 }
 
 #[test]
-fn a_partition_is_told_with_its_replicas_and_the_topic_with_its_id() {
+fn a_description_has_the_topic_id_and_partition_replicas() {
     let broker = Broker::start();
     let name = broker.topic(1);
     let topics = vec![TopicRequest::default().with_name(name.clone())];

@@ -107,7 +107,7 @@ fn offsets_out_of_range_and_unknown_partitions_are_told_apart() {
 }
 
 #[test]
-fn an_unknown_session_is_named_and_a_full_request_needs_none() {
+fn an_unknown_fetch_session_is_an_error_and_a_full_fetch_needs_none() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let unknown = request(&topic, &[(0, 0)]).with_session_id(123_456).with_session_epoch(7);
@@ -208,7 +208,7 @@ fn an_error_in_one_partition_ends_the_wait() {
 }
 
 #[test]
-fn an_unknown_partition_beside_a_quiet_one_does_not() {
+fn an_unknown_partition_beside_a_quiet_one_does_not_end_the_wait() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let began = Instant::now();

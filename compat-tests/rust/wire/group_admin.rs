@@ -225,7 +225,7 @@ fn offsets_that_a_group_reads_are_not_deleted() {
 }
 
 #[test]
-fn of_three_nodes_the_leader_lists_all_groups_and_what_it_deleted_is_gone_with_the_next() {
+fn the_leader_lists_all_groups_and_a_deletion_survives_failover() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let (topic, kept, gone) = (cluster.topic_by(1), group(), group());
     let list = |client: &mut Client| {

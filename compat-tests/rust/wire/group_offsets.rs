@@ -60,7 +60,7 @@ fn fetch(client: &mut Client, group: &m::GroupId, asked: Option<&[(&m::TopicName
 }
 
 #[test]
-fn offsets_that_cannot_be_committed_are_told_beside_the_others_in_every_version() {
+fn offset_commit_reports_errors_per_partition_in_every_version() {
     let broker = Broker::start();
     let (topic, other, mut client) = (broker.topic(1), broker.topic(1), broker.connect());
     let nowhere = m::TopicName(fresh("nowhere"));
@@ -97,7 +97,7 @@ fn offsets_that_are_not_there_are_no_error_in_every_version() {
 
 /// The schema allows null metadata, but sarama's decoder has failed on it (CO08 in `compat-tests/cases-log.md`).
 #[test]
-fn metadata_is_a_text_if_an_empty_one_in_every_version() {
+fn offset_metadata_is_never_null_in_any_version() {
     use m::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(2), group(), broker.connect());

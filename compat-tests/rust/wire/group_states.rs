@@ -183,7 +183,7 @@ fn every_request_gets_its_code_in_each_state() {
 }
 
 #[test]
-fn joins_that_cannot_be_are_refused_in_every_version() {
+fn invalid_join_group_requests_are_refused_in_every_version() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let metadata = subscription(&[&topic]);
@@ -203,7 +203,7 @@ fn joins_that_cannot_be_are_refused_in_every_version() {
         assert_eq!(code(&fine.clone().with_member_id(text("stranger"))), 25, "v{version}");
         assert_eq!(code(&fine.clone().with_member_id(text("stranger")).with_group_id(super::members::group())), 25);
     }
-    // Before v4 a member is taken in at once.
+    // Before v4 a member joins without MEMBER_ID_REQUIRED.
     let first = joined(&mut client, &fine, 3);
     assert_eq!((first.error_code, first.generation_id), (0, 1));
     assert_eq!(sync(&mut client, &assigning(&group, 1, &first.member_id, &[&first.member_id])), 0);
@@ -220,7 +220,7 @@ fn joins_that_cannot_be_are_refused_in_every_version() {
         (0, vec![25]),
         "unknown group"
     );
-    // OffsetCommit alone knows the group without a name, as clients of old used it.
+    // Only OffsetCommit accepts an empty group id, which old clients used.
     assert_eq!(commit(&mut client, &topic, &nobody, -1, &none(), None), 0);
     for version in 0..3 {
         let request = m::LeaveGroupRequest::default().with_group_id(group.clone());

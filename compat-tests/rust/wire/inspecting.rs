@@ -192,7 +192,7 @@ fn producers(client: &mut Client, topic: &m::TopicName, partition: i32) -> Parti
 }
 
 #[test]
-fn who_wrote_to_a_partition_is_told_with_what_it_wrote_last() {
+fn describe_producers_reports_the_last_sequence_and_timestamp() {
     let broker = Broker::start();
     let topic = broker.topic(2);
     let mut client = broker.connect();
@@ -239,7 +239,7 @@ fn a_transaction_shows_among_producers_once_it_has_committed() {
 }
 
 #[test]
-fn producers_of_what_does_not_exist_are_refused_one_by_one() {
+fn describe_producers_refuses_unknown_partitions_and_invalid_topics() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let mut client = broker.connect();
@@ -251,7 +251,7 @@ fn producers_of_what_does_not_exist_are_refused_one_by_one() {
 }
 
 #[test]
-fn of_three_nodes_the_leader_alone_has_transactions_and_all_that_keep_up_tell_who_wrote() {
+fn only_the_leader_has_transactions_and_in_sync_nodes_describe_producers() {
     let Some(cluster) = Cluster::start(&[]) else { return };
     cluster.while_led(|leader| told_beside(&cluster, leader));
 }

@@ -99,7 +99,7 @@ impl Worker {
 }
 
 #[test]
-fn a_worker_gets_with_its_commit_what_came_while_it_worked() {
+fn a_held_fetch_returns_the_records_produced_before_the_commit() {
     let broker = Broker::start();
     for (client_id, in_transactions) in [("plain", false), ("in-transactions", true)] {
         let mut worker = Worker::known(&broker, client_id, in_transactions);

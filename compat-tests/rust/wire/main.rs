@@ -13,6 +13,7 @@
 
 mod admin;
 mod backup;
+mod bug_reports;
 mod changing;
 mod cli;
 mod client;
@@ -43,10 +44,10 @@ mod operator;
 mod outbox;
 mod pages;
 mod producing;
-mod public;
 mod public_paths;
 mod reloading;
 mod retention;
+mod retention_window;
 mod security;
 mod sessions;
 mod settings;
@@ -54,4 +55,3 @@ mod tiering;
 mod traces;
 mod transactions;
 mod versions;
-mod windows;

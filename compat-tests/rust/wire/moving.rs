@@ -31,7 +31,7 @@ fn all_records(cluster: &Cluster, topic: &TopicName) -> Vec<String> {
 }
 
 #[test]
-fn a_node_that_moves_is_named_where_it_is_while_the_others_live() {
+fn a_moved_node_is_advertised_at_its_new_address() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     produce_somewhere(&cluster, &topic, "before");
@@ -46,7 +46,7 @@ fn a_node_that_moves_is_named_where_it_is_while_the_others_live() {
 }
 
 #[test]
-fn nodes_that_all_move_at_once_find_each_other_and_are_named_where_they_are() {
+fn nodes_that_all_move_at_once_reconnect_and_advertise_their_new_addresses() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     produce_somewhere(&cluster, &topic, "before");

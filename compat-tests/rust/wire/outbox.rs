@@ -130,7 +130,7 @@ fn a_workers_records_and_offsets_are_one_entry_and_seen_together() {
 }
 
 #[test]
-fn a_node_that_restarts_tells_a_worker_to_begin_anew() {
+fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
     let mut broker = Broker::start_with(FUSED);
     if broker.data_dir().is_none() {
         return;
@@ -141,7 +141,7 @@ fn a_node_that_restarts_tells_a_worker_to_begin_anew() {
     let told = &produce(&mut producer, &target, vec![(0, batch(NOBODY, -1, &["lost"]))], 9)[0];
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     assert!(broker.restart());
-    // Its client joins again in the background; the application's commit is of the life before.
+    // The client rejoins in the background, but the application commits work from before the restart.
     let mut again = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
     assert_ne!(again.member, consumer.member);
     assert_eq!(again.commit(1), 25, "what it stands for is gone");

@@ -41,7 +41,7 @@ fn put(broker: &Broker, path: &str) -> (u16, String) {
 }
 
 #[test]
-fn the_page_for_people_is_told_of_topics_and_open_transactions() {
+fn the_overview_page_shows_topics_and_open_transactions() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

@@ -29,7 +29,7 @@ pub fn produce(
 }
 
 #[test]
-fn every_version_stores_and_tells_the_offset() {
+fn every_version_stores_the_batch_and_returns_its_offset() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
@@ -84,7 +84,7 @@ fn a_fault_in_one_partition_leaves_its_neighbours_alone() {
 }
 
 #[test]
-fn unknown_topics_and_ids_are_named_so() {
+fn unknown_topic_names_and_ids_get_their_own_errors() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let unknown = m::TopicName(StrBytes::from_static_str("nobody-made-this"));
@@ -156,7 +156,7 @@ fn the_brokers_time_replaces_the_clients_where_the_topic_asks_for_it() {
 }
 
 #[test]
-fn a_topic_says_how_far_off_a_records_time_may_be() {
+fn timestamps_outside_the_topics_limits_are_refused() {
     let broker = Broker::start();
     let limits = [("message.timestamp.before.max.ms", "600000"), ("message.timestamp.after.max.ms", "600000")];
     let (topic, mut client) = (broker.topic_with(1, &limits), broker.connect());
@@ -194,7 +194,7 @@ fn a_retried_batch_is_stored_once_and_a_gap_is_refused() {
 /// A new producer has three batches in flight, and a node that was not ready refused the first. If the second were
 /// stored, Java 3.7 would stall until `delivery.timeout.ms`.
 #[test]
-fn what_comes_behind_a_refused_batch_does_not_begin_a_producer() {
+fn a_new_producers_later_batches_are_refused_until_its_first_is_stored() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let new = Writer { id: 4_711, epoch: 0, transactional: false };
@@ -204,7 +204,7 @@ fn what_comes_behind_a_refused_batch_does_not_begin_a_producer() {
     };
     assert_eq!([send(2, &["c"]), send(3, &["d"])], [(19, -1), (19, -1)]);
     assert_eq!([send(0, &["a", "b"]), send(2, &["c"]), send(3, &["d"])], [(0, 0), (0, 2), (0, 3)]);
-    // One that was forgotten goes on where it was.
+    // A producer whose state expired continues at its sequence after a retry.
     let mut send = |sequence: i32| {
         let old = Writer { id: 4_712, ..new };
         produce(&mut client, &topic, vec![(0, batch(old, sequence, &["e"]))], 9).remove(0).error_code

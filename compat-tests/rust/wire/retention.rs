@@ -80,7 +80,7 @@ fn deleted_records_are_gone_in_every_answer() {
 }
 
 #[test]
-fn what_cannot_be_deleted_has_its_own_code_beside_what_can() {
+fn delete_records_reports_errors_per_partition() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
     let records = || batch(NOBODY, -1, &["a", "b"]);

@@ -84,7 +84,7 @@ fn write(client: &mut Client, topic: &m::TopicName, partition: i32, value: &str)
 }
 
 #[test]
-fn an_incremental_answer_has_what_is_new_and_records_until_they_are_read() {
+fn an_incremental_fetch_returns_only_partitions_with_unread_records() {
     let broker = Broker::start();
     for version in [7, 11, 12, 13, 18] {
         let (topic, mut client) = (broker.topic(3), broker.connect());
@@ -205,7 +205,7 @@ fn a_long_poll_is_woken_by_any_partition_of_its_session() {
 }
 
 #[test]
-fn errors_are_told_until_they_are_over_and_then_what_there_is() {
+fn a_session_repeats_a_partition_error_until_it_is_resolved() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0]);
@@ -243,10 +243,10 @@ fn a_topic_that_is_gone_is_an_error_and_its_successor_is_read_by_name_only() {
 }
 
 #[test]
-fn a_restarted_node_knows_no_session_and_a_full_one_begins_none() {
+fn a_restart_drops_all_sessions_and_a_full_cache_creates_none() {
     let mut broker = Broker::start_with(&["max.incremental.fetch.session.cache.slots=2"]);
     if broker.data_dir().is_none() {
-        // A broker that runs is not restarted, and its sessions are those of all tests.
+        // An external broker cannot be restarted, and all tests share its session cache.
         return;
     }
     let (topic, mut client) = (broker.topic(1), broker.connect());

@@ -204,7 +204,7 @@ fn headers_and_attributes_are_sent_and_only_transient_refusals_are_retried() {
 }
 
 #[test]
-fn an_error_that_a_client_is_told_is_in_its_trace() {
+fn a_trace_records_the_error_returned_to_the_client() {
     let collector = Collector::start();
     let Some(broker) = Broker::start_traced(&collector.addr, "1") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
@@ -220,11 +220,11 @@ fn an_error_that_a_client_is_told_is_in_its_trace() {
 }
 
 #[test]
-fn what_was_not_chosen_is_traced_where_it_was_slow() {
+fn a_slow_request_is_traced_even_if_not_sampled() {
     let collector = Collector::start();
     let Some(broker) = Broker::start_traced(&collector.addr, "0") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    // The node calls a request slow from 1 ms on, which an fsync and a long batch take together at some time.
+    // The slow-request threshold is 1 ms, which a large batch and its fsync eventually exceed.
     let value = "x".repeat(900_000);
     until("a produce took longer than a millisecond and was traced", || {
         assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &[&value]))], 9)[0].error_code, 0);
@@ -235,7 +235,7 @@ fn what_was_not_chosen_is_traced_where_it_was_slow() {
 }
 
 #[test]
-fn a_collector_that_is_not_there_is_told_in_the_log_and_counted_and_no_client_notices() {
+fn an_unreachable_collector_is_logged_and_counted_without_failing_requests() {
     let Some(broker) = Broker::start_traced(&port(), "1") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let dropped = "katomic_traces_dropped_total{reason=\"not_taken\"}";

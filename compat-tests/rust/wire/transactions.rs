@@ -146,7 +146,7 @@ fn a_version_2_transaction_adds_partitions_by_producing_and_gets_a_new_epoch_at_
 }
 
 #[test]
-fn streams_and_mirrors_are_told_offsets_at_once() {
+fn streams_and_mirror_maker_get_real_offsets_before_the_commit() {
     let broker = Broker::start();
     for client_id in ["app-StreamThread-1-producer", "connector-producer-mirror-0"] {
         let topic = broker.topic(1);
@@ -154,7 +154,7 @@ fn streams_and_mirrors_are_told_offsets_at_once() {
         producer.client = broker.connect().introduced("apache-kafka-java").named(client_id);
         let mut told = Vec::new();
         for round in 0..2 {
-            // The last is the one before it, sent again.
+            // The last batch is a retry of the previous one.
             for (sequence, values) in [(0, &["a", "b"][..]), (2, &["c", "d", "e"]), (5, &["f"]), (5, &["f"])] {
                 let (code, offset) = producer.produce(&topic, batch(producer.writer, sequence, values), 12);
                 assert_eq!(code, 0);
@@ -186,7 +186,7 @@ fn a_staged_batch_has_no_offset_yet() {
 }
 
 #[test]
-fn the_end_of_a_transaction_can_be_asked_again() {
+fn end_txn_can_be_retried() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     for version in [3, 4, 5] {
@@ -206,7 +206,7 @@ fn the_end_of_a_transaction_can_be_asked_again() {
 }
 
 #[test]
-fn a_fenced_producer_is_told_in_the_words_of_the_version() {
+fn a_fenced_producer_gets_the_error_of_its_request_version() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let id = transactional_id();

@@ -85,7 +85,7 @@ fn a_bad_software_name_is_refused() {
 }
 
 #[test]
-fn produce_before_version_3_is_told_so_in_its_own_words() {
+fn produce_before_version_3_gets_unsupported_version() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return; // Kafka 4 closes the connection

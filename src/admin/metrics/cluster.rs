@@ -14,13 +14,13 @@ use crate::state::Machine;
 pub(super) fn describe() {
     describe_counter!(
         "redpanda_raft_leadership_changes",
-        "Leader changes seen: the current term, as there is one group"
+        "Leader changes, reported as the current term of the single Raft group"
     );
     describe_gauge!("katomic_retention_paused", "1 while retention, compaction and expiry are paused");
     describe_gauge!("katomic_dedupe_keys", "Keys that deduplicated topics remember");
     describe_counter!(
         "katomic_dedupe_forgotten_early_total",
-        "Keys forgotten before their window had passed: there were too many"
+        "Deduplication keys evicted before the end of their window because of the key limit"
     );
 }
 
@@ -43,8 +43,8 @@ pub(super) fn page(machine: &Machine, status: &LogStatus) -> String {
     let (topics, count) = topics;
     let sizes = [
         ("redpanda_cluster_brokers", "Nodes of the cluster", status.members.len()),
-        ("redpanda_cluster_topics", "Topics", topics),
-        ("redpanda_cluster_partitions", "Partitions", count),
+        ("redpanda_cluster_topics", "Topics in the cluster", topics),
+        ("redpanda_cluster_partitions", "Partitions in the cluster", count),
         (
             "redpanda_cluster_unavailable_partitions",
             "Partitions without a leader",
@@ -62,7 +62,7 @@ pub(super) fn page(machine: &Machine, status: &LogStatus) -> String {
 /// Renders the replication lag of each peer. `lags` holds node ids and entry counts, and only the leader has any.
 pub(super) fn lags_page(lags: &[(u64, u64)]) -> String {
     let mut family =
-        Family::gauge("katomic_raft_replication_lag_entries", "Log entries that a peer lacks, as the leader knows");
+        Family::gauge("katomic_raft_replication_lag_entries", "Raft entries by which a peer lags the leader");
     for (peer, lag) in lags {
         family.add(&format!("peer=\"{peer}\""), *lag as f64);
     }
@@ -81,7 +81,7 @@ fn partitions_page(machine: &Machine, status: &LogStatus) -> ((usize, usize), St
     let mut partitions = Family::gauge("redpanda_kafka_partitions", "Partitions of a topic");
     let mut replicas = Family::gauge("redpanda_kafka_replicas", "Replicas of each partition of a topic");
     let mut under_replicated =
-        Family::gauge("redpanda_kafka_under_replicated_replicas", "Replicas that lack what is acknowledged");
+        Family::gauge("redpanda_kafka_under_replicated_replicas", "Replicas of a partition that are out of sync");
     let mut high_watermark = Family::gauge("redpanda_kafka_max_offset", "High watermark");
     let mut last_stable =
         Family::gauge("katomic_partition_last_stable_offset", "Last stable offset: always the high watermark");

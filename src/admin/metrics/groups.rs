@@ -25,10 +25,10 @@ pub(in crate::admin) fn lag(machine: &Machine, of: TopicPartition, committed: Of
 pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) -> String {
     let mut consumers = Family::gauge(
         "redpanda_kafka_consumer_group_consumers",
-        "Members, while the group has a generation to remember",
+        "Members of a consumer group that has a stored generation",
     );
     let mut rebalances =
-        Family::counter("katomic_group_rebalances_total", "Completed rebalances since this node leads, by group");
+        Family::counter("katomic_group_rebalances_total", "Rebalances completed under this leader, by group");
     for GroupCounts { id, members, generation } in counts {
         let id = escaped(id);
         consumers.add(&format!("redpanda_group=\"{id}\""), *members as f64);
@@ -41,12 +41,12 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
         rebalances.add(&format!("group=\"{}\"", escaped(group)), 0.0);
     }
     let mut committed = Family::gauge("redpanda_kafka_consumer_group_committed_offset", "Committed offset");
-    let mut behind = Family::gauge("katomic_group_lag_records", "Records behind the high watermark");
+    let mut behind = Family::gauge("katomic_group_lag_records", "Consumer lag of a group in one partition");
     let mut topics = Family::gauge("redpanda_kafka_consumer_group_topics", "Topics with committed offsets");
     let mut lag_sum =
-        Family::gauge("redpanda_kafka_consumer_group_lag_sum", "Records behind the high watermark, all partitions");
+        Family::gauge("redpanda_kafka_consumer_group_lag_sum", "Consumer lag of a group, summed over its partitions");
     let mut lag_max =
-        Family::gauge("redpanda_kafka_consumer_group_lag_max", "Records behind the high watermark, worst partition");
+        Family::gauge("redpanda_kafka_consumer_group_lag_max", "Consumer lag of a group in its most lagging partition");
     for (group, state) in machine.group_offsets().iter() {
         let group = escaped(group);
         let mut committed_in = BTreeSet::new();

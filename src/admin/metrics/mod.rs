@@ -147,9 +147,9 @@ fn describe() {
     storage::describe();
     describe_gauge!("redpanda_application_uptime_seconds_total", Unit::Seconds, "Time since this process started");
     describe_gauge!("redpanda_application_build", "Always 1; the labels name the build");
-    describe_gauge!("katomic_fsync_disabled", "1 if this node acknowledges from the page cache");
+    describe_gauge!("katomic_fsync_disabled", "1 if this node acknowledges writes without fsync");
 
     describe_gauge!("redpanda_rpc_active_connections", "Open connections");
 
-    describe_gauge!("katomic_raft_is_leader", "1 if this node leads and serves");
+    describe_gauge!("katomic_raft_is_leader", "1 if this node is the Raft leader and serves requests");
 }

@@ -12,22 +12,22 @@ use crate::state::Machine;
 
 /// (name, HELP) of the families by group, topic and partition.
 const BY_PARTITION: [(&str, &str); 3] = [
-    ("katomic_group_retention_seconds", "Least time until the oldest record not committed is too old; +Inf: never"),
-    ("katomic_group_retention_bytes", "Least bytes to be written until size removes it; +Inf: never"),
-    ("katomic_group_lost_records", "Records in front of the log's start that were never committed"),
+    ("katomic_group_retention_seconds", "Minimum time until a group's oldest unconsumed record expires; +Inf: never"),
+    ("katomic_group_retention_bytes", "Minimum bytes to produce until an unconsumed record is deleted; +Inf: never"),
+    ("katomic_group_lost_records", "Records of a partition deleted before the group committed past them"),
 ];
 
 /// (name, HELP) of those by group.
 const BY_GROUP: [(&str, &str); 4] = [
-    ("katomic_group_retention_min_seconds", "The least of katomic_group_retention_seconds"),
-    ("katomic_group_retention_min_bytes", "The least of katomic_group_retention_bytes"),
+    ("katomic_group_retention_min_seconds", "A group's lowest katomic_group_retention_seconds"),
+    ("katomic_group_retention_min_bytes", "A group's lowest katomic_group_retention_bytes"),
     (
         "katomic_group_retention_min_ratio",
-        "The least part that is left of retention.ms or retention.bytes: 0 at the end",
+        "Lowest fraction of retention.ms or retention.bytes left before a group loses records",
     ),
     (
         "katomic_group_retention_lost_records",
-        "Records in front of logs' starts that were never committed, all partitions",
+        "Records deleted before the group committed past them, summed over its partitions",
     ),
 ];
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn every_offset_has_its_series_and_every_group_its_least() {
+    fn each_committed_offset_has_series_and_each_group_their_minimum() {
         let page = scrape(true);
         let lines = [
             "katomic_group_retention_seconds{group=\"g\",topic=\"t\",partition=\"0\"} 90.5",

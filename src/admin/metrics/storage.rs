@@ -27,8 +27,8 @@ fn alert(free: f64, least: f64) -> f64 {
 
 pub(super) fn describe() {
     describe_gauge!("redpanda_storage_disk_total_bytes", Unit::Bytes, "Size of the data directory's file system");
-    describe_gauge!("redpanda_storage_disk_free_bytes", Unit::Bytes, "Free on the data directory's file system");
-    describe_gauge!("redpanda_storage_disk_free_space_alert", "0 enough, 1 low, 2 degraded");
+    describe_gauge!("redpanda_storage_disk_free_bytes", Unit::Bytes, "Free space on the data directory's file system");
+    describe_gauge!("redpanda_storage_disk_free_space_alert", "Free disk space: 0 enough, 1 low, 2 degraded");
 }
 
 pub(super) fn describe_sizes() {

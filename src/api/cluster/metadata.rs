@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_creation_that_failed_is_retried_unless_the_name_can_never_be() {
+    fn an_overloaded_auto_creation_is_retriable_and_a_lost_race_is_no_error() {
         let caller = Caller {
             connection: crate::types::ConnectionId(1),
             software: "".into(),

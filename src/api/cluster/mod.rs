@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_asked_for_twice_is_told_once() {
+    fn a_duplicate_coordinator_key_gets_one_result() {
         let request = FindCoordinatorRequest::default().with_coordinator_keys([keys(2), keys(3)].concat());
         let found = find(&request, &sample::status(1, Some(1)), 4);
         let told: Vec<_> = found.coordinators.iter().map(|one| one.key.as_str()).collect();

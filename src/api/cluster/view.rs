@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_leader_is_named_until_clients_have_turned_to_the_new_one() {
+    fn a_dead_leader_stays_in_the_broker_list_briefly_after_failover() {
         let known = KnownTerm::default();
         let named = |term, leader, gone: Option<usize>| {
             let mut status = LogStatus { term: Term(term), ..sample::status(3, leader) };
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_connections_ended_is_named_no_more_nor_any_other() {
+    fn no_leader_is_advertised_while_the_leader_is_disconnected() {
         let mut status = LogStatus { leader_gone: true, ..sample::status(3, Some(2)) };
         let view = |status: &LogStatus| View::new(status, Term(4), &KnownTerm::default(), false);
         assert_eq!((view(&status).leader, view(&status).leader()), (BrokerId(-1), None));
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_follower_in_step_stands_in_for_the_leader_and_epochs_are_checked_first() {
+    fn only_an_in_sync_follower_serves_reads_and_epochs_are_checked_first() {
         let status = |leader, serving, in_sync: bool| {
             let mut status = LogStatus { serving, ..sample::status(3, leader) };
             status.members[0].in_sync = in_sync;

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn changes_that_cannot_be_are_refused_in_kafkas_words() {
+    async fn invalid_voter_changes_get_kafkas_error_codes() {
         let api = node(sample::settings()).await;
         let me = i32::try_from(api.log.status().node_id).unwrap();
         let other = || Some(StrBytes::from_static_str("another"));

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_replaces_takes_all_else_away() {
+    fn a_replacement_deletes_the_settings_that_it_omits() {
         let replaced = changed(params(TOPIC, "a", true, &[("retention.ms", SET, Some("6"))]));
         assert_eq!(replaced, Ok(vec!["cleanup.policy".into(), "redpanda.x".into(), "retention.ms=6".into()]));
     }

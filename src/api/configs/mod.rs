@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_tells_what_was_given_and_every_default() {
+    fn a_topic_is_described_with_its_overrides_and_all_defaults() {
         for version in 1..=4 {
             let response = ask(vec![resource(TOPIC, "a")], version);
             let result = &response.results[0];
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_retention_follows_the_brokers_where_it_says_nothing() {
+    fn a_topic_without_retention_inherits_the_brokers() {
         let given = BTreeMap::new();
         let reported = |brokers: &[(&str, &str, i8)]| {
             let of = |name: &str| {
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_tells_what_it_runs_with() {
+    fn a_broker_is_described_with_its_running_settings() {
         let response = ask(vec![resource(BROKER, "1"), resource(BROKER, "")], 4);
         let own = &response.results[0];
         let of =
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_told_are_those_of_a_mode() {
+    fn each_described_default_matches_dev_or_production_mode() {
         let modes = [Mode::Dev, Mode::Production].map(Settings::for_mode);
         for setting in BROKER_SETTINGS {
             let ours: Vec<_> = modes.iter().filter_map(|settings| settings.get(setting.name)).collect();
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_keys_asked_for_are_told() {
+    fn only_the_requested_keys_are_described() {
         let keys = |keys: &[&str]| Some(keys.iter().map(|key| text(key)).collect());
         let some = resource(TOPIC, "a").with_configuration_keys(keys(&["segment.bytes", "no.such.setting"]));
         let all = resource(TOPIC, "a").with_configuration_keys(keys(&[]));
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_that_is_named_twice_is_told_once_as_it_is_asked_for_first() {
+    fn a_duplicate_resource_is_described_once_as_first_requested() {
         let one_key = resource(TOPIC, "a").with_configuration_keys(Some(vec![text("segment.bytes")]));
         let named = vec![resource(BROKER, "1"), one_key, resource(TOPIC, "a"), resource(8, "1"), resource(BROKER, "1")];
         let response = ask(named, 4);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn each_resource_that_cannot_be_told_has_its_own_error() {
+    fn each_invalid_or_unknown_resource_gets_its_own_error() {
         let wrong = vec![
             resource(TOPIC, "nobody"),
             resource(TOPIC, "not allowed"),

@@ -123,7 +123,7 @@ mod tests {
     const ON: &str = "remote.storage.enable=true";
 
     #[test]
-    fn what_cannot_be_tiered_is_refused_with_the_reason() {
+    fn invalid_tiering_settings_are_refused_with_the_reason() {
         for (is_node_on, old, more, reason) in [
             (false, "", ON, "Tiered storage is off"),
             (false, "", "katomic.restore.state=7", "needs feature level 2"),
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_first_release_took_and_what_a_topic_already_has_is_accepted() {
+    fn tiering_settings_of_the_first_release_or_already_on_the_topic_are_accepted() {
         let of_redpanda = "redpanda.remote.write=true redpanda.remote.delete=false cleanup.policy=compact";
         for (is_node_on, old, more) in [
             (false, "", of_redpanda),

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_large_answers_waits_for_them() {
+    fn a_backlog_does_not_shorten_the_wait_if_min_bytes_is_above_one() {
         let (backlog, now) = (Backlog::default(), Instant::now());
         backlog.seen(now);
         assert_eq!(backlog.wait_max(REQUESTED, 2, now), REQUESTED);

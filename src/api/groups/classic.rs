@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_static_leader_is_told_to_skip_the_assignment() {
+    fn a_join_response_carries_skip_assignment() {
         let response = Response::Joined(Joined { skip_assignment: true, ..joined() });
         assert!(read(&join_response(response, wire("a"), 9, code).unwrap(), 9).skip_assignment);
     }
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn one_leaving_member_has_the_answers_code_and_several_have_their_own() {
+    fn leave_group_has_a_top_level_error_for_one_member_and_one_each_for_several() {
         let request = LeaveGroupRequest::default().with_member_id(wire("m")).with_members(vec![
             MemberIdentity::default().with_member_id(wire("a")),
             MemberIdentity::default().with_group_instance_id(Some(wire("i"))),

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_behind_a_refused_batch_is_refused_until_that_is_stored() {
+    fn a_sequence_gap_after_a_refused_batch_is_retriable_until_that_batch_is_stored() {
         for refusal in [Refusal::NotLeader, Refusal::FateUnknown, Refusal::Loading, Refusal::Overloaded] {
             let at = Partition(Gaps::default(), 0);
             assert_eq!(at.adjust(0, 3, Ok(())), Ok(()));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_of_the_clients_own_is_told() {
+    fn a_sequence_gap_caused_by_the_client_stays_out_of_order() {
         let at = Partition(Gaps::default(), 0);
         assert_eq!(at.adjust(0, 4, GAP), GAP);
         assert_eq!(at.adjust(0, 5, LOST), LOST);

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_anew_has_to_fit_too() {
+    fn a_recompressed_batch_must_fit_the_size_limit() {
         let long = "x".repeat(5_000);
         let packed = batch(0, 1, &[(None, Some(&long))]);
         assert!(packed.size_bytes() < 1_000);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_codec_by_name_asks_for_one() {
+    fn only_an_explicit_compression_type_selects_a_codec() {
         let of = |configs: &[(&str, &'static str)]| {
             CodecChoice::asked_for(|name| configs.iter().find(|(of, _)| *of == name).map(|(_, value)| *value))
         };

@@ -89,7 +89,7 @@ fn a_transactional_request_takes_transactional_batches_only() {
 }
 
 #[test]
-fn the_pair_of_a_refused_transactional_batch_is_told() {
+fn a_refused_transactional_batch_yields_its_producer_id_and_epoch() {
     let asked = |transactional_id| ProduceParams { version: 12, transactional_id };
     let transactional = sample::batch((5, 3), 0, 1, true, b"x");
     let mut bad_crc = transactional.bytes().to_vec();
@@ -163,7 +163,7 @@ async fn the_retry_of_a_batch_that_was_stored_without_max_timestamp_is_a_duplica
 }
 
 #[test]
-fn how_far_off_times_may_be_is_still_known_after_a_checkpoint() {
+fn timestamp_limits_survive_a_checkpoint() {
     use crate::state::Machine;
     let limits = [("message.timestamp.before.max.ms", "5"), ("message.timestamp.after.max.ms", "6")];
     let machine = crate::api::cluster::metadata::sample::machine(&[("limited", 1, &limits), ("free", 1, &[])]);
@@ -244,7 +244,7 @@ fn small_batches_of_a_large_frame_are_copied_out() {
 }
 
 #[test]
-fn versions_before_3_are_answered_in_their_own_words() {
+fn versions_before_3_get_unsupported_version_in_their_own_format() {
     let mut request = BytesMut::new();
     request.put_i16(1);
     request.put_i32(1000);
@@ -269,7 +269,7 @@ fn versions_before_3_are_answered_in_their_own_words() {
 }
 
 #[test]
-fn whoever_comes_to_another_node_than_the_leader_is_told_who_leads() {
+fn a_not_leader_response_names_the_current_leader_if_known() {
     use crate::api::cluster::metadata::sample::{status, view};
     use kafka_protocol::protocol::Decodable;
     for (leader, version) in

@@ -233,7 +233,7 @@ fn send(api: &Api, frame: Vec<u8>) -> Option<Reply> {
 }
 
 #[test]
-fn whatever_is_asked_is_answered_or_closes_its_connection() {
+fn every_request_gets_a_response_or_closes_its_connection() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let api = runtime.block_on(node(sample::settings()));
     let _entered = runtime.enter();
@@ -285,7 +285,7 @@ fn whatever_is_asked_is_answered_or_closes_its_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_that_are_asked_for_twice_are_told_once() {
+async fn offset_fetch_answers_duplicate_groups_and_partitions_once() {
     use m::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
     let api = node(sample::settings()).await;
     let id = |id| m::GroupId(StrBytes::from_static_str(id));
@@ -350,11 +350,11 @@ async fn keyless(partitions: &[i32], records: usize) -> Vec<(i16, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_produced_to_a_partition_a_second_time_is_not_looked_at() {
+async fn a_duplicate_partition_in_a_produce_gets_invalid_request() {
     assert_eq!(keyless(&[0, 0, 1], 5).await, [(87, 5), (42, 0), (87, 5)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_are_told_one_by_one_are_bounded_over_all_partitions_of_a_request() {
+async fn record_errors_are_bounded_over_all_partitions_of_a_request() {
     assert_eq!(keyless(&[0, 1, 2], 400).await, [(87, 400), (87, 400), (87, 200)]);
 }

@@ -441,7 +441,7 @@ async fn offset_fetch(api: &Api, version: i16) -> Vec<i16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_does_not_lead_refuses_in_the_words_that_make_clients_ask_the_leader() {
+async fn a_follower_returns_errors_that_redirect_clients() {
     let mut api = node(sample::settings()).await;
     for (leader, who) in
         [(Some(2), "a follower"), (Some(1), "a leader that does not serve yet"), (None, "nobody leads")]
@@ -465,14 +465,14 @@ async fn whoever_does_not_lead_refuses_in_the_words_that_make_clients_ask_the_le
                 | ApiKey::AlterClientQuotas
                 | ApiKey::AlterUserScramCredentials
                 | ApiKey::ElectLeaders => NOT_CONTROLLER,
-                // Clients ask every node: one that follows has none to list.
+                // Clients ask every node, so a follower returns an empty list.
                 ApiKey::ListTransactions if leader == Some(2) => 0,
                 ApiKey::ListTransactions => LOADING,
                 // As in Kafka's `GroupCoordinatorService.heartbeat`.
                 ApiKey::Heartbeat if leader == Some(1) => 0,
                 ApiKey::SyncGroup if leader == Some(1) => REBALANCE_IN_PROGRESS,
                 _ if leader == Some(1) => LOADING,
-                // Every broker is asked: those that follow have none.
+                // Clients ask every node, so a follower returns an empty list.
                 ApiKey::ListGroups => leader.map_or(COORDINATOR_NOT_AVAILABLE, |_| 0),
                 _ => NOT_COORDINATOR,
             };
@@ -527,10 +527,10 @@ async fn a_follower_in_step_serves_consumers_with_a_rack_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_gets_records_of_an_epoch_that_it_does_not_know() {
+async fn a_fetch_with_a_leader_epoch_older_than_the_applied_one_is_fenced() {
     let mut api = node(sample::settings()).await;
     let applied = api.log.read(|machine| machine.applied().unwrap().1).leader_epoch();
-    // It was let in by the epoch before, and the next leader's entries came while it waited.
+    // The fetch was admitted in the previous epoch, and the next leader's entries arrived while it waited.
     let term = Term(applied as u64 - 1);
     api.cluster.pretended = Some(LogStatus { term, ..standing(Some(1), true) });
     assert_eq!(fetch(&api, 11, 0, "", applied - 1).await, (74, -1, -1, -1));
@@ -540,7 +540,7 @@ async fn nobody_gets_records_of_an_epoch_that_it_does_not_know() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_sends_consumers_to_a_follower_in_their_rack_if_it_is_told_to() {
+async fn rack_aware_reads_redirect_consumers_to_a_follower_in_their_rack() {
     let mut api = node(ApiSettings { rack_aware_reads: true, ..sample::settings() }).await;
     let mut status = LogStatus { serving: true, ..sample::status(3, Some(1)) };
     status.members[2].rack = Some("r".into());
@@ -558,7 +558,7 @@ async fn a_leader_sends_consumers_to_a_follower_in_their_rack_if_it_is_told_to()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_has_applied_less_than_a_follower_may_have_calls_nothing_out_of_range() {
+async fn a_leader_with_unapplied_entries_does_not_return_offset_out_of_range() {
     let mut api = node(ApiSettings { rack_aware_reads: true, ..sample::settings() }).await;
     let status = LogStatus { serving: true, ..sample::status(3, Some(1)) };
     let behind = LogStatus { committed: Some(LogIndex(1_000)), ..status.clone() };

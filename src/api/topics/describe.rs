@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_that_are_named_are_told_once_and_unknown_ones_take_no_room() {
+    fn requested_topics_appear_once_and_unknown_ones_do_not_count_toward_the_limit() {
         let unknown = |name: &str, code| (name.to_owned(), code, vec![]);
         let named = ask(&["b", "nobody", "b", "a", "not allowed"], 5, None);
         let topics = vec![told("a", 0..2), told("b", 0..3)];

@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_cut_holds_no_more_than_it_says() {
+    fn a_truncated_error_message_frees_its_excess_capacity() {
         let message = fault(ApiKey::CreateTopics, E::InvalidRequest, "x".repeat(32_000)).message;
         assert_eq!(message.len(), MESSAGE_BYTES_MAX);
         assert!(message.capacity() < 2 * MESSAGE_BYTES_MAX, "{} bytes held", message.capacity());
@@ -582,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_topic_is_told_the_retention_that_brokers_have() {
+    fn create_topics_reports_the_retention_inherited_from_the_broker() {
         let (machine, settings) = (sample::machine(&[]), sample::settings());
         settings.running.write().insert("log.retention.hours".into(), "2".into());
         let request = CreateTopicsRequest::default().with_topics(vec![topic("x", 1, 1)]);

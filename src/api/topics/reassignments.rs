@@ -117,7 +117,7 @@ mod tests {
     use crate::testing::fuzz::held_by;
 
     #[test]
-    fn only_the_assignment_that_there_is_is_taken() {
+    fn only_a_reassignment_to_the_current_replicas_is_accepted() {
         let machine = sample::machine(&[("a", 2, &[])]);
         let part = |number, replicas: Option<&[i32]>| {
             let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());

@@ -58,7 +58,7 @@ pub(super) enum Action {
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -36,14 +36,14 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long, value_name = "ID", default_value_t = 0,
         value_parser = clap::value_parser!(u64).range(..=i32::MAX as u64))]
     node_id: u64,
-    /// The new cluster's store, to which the archived segments of tiered topics are copied. The S3 flags hold for it
-    /// too [default: that of the backup]
+    /// The new cluster's object store, to which the archived segments of tiered topics are copied. The S3 flags apply
+    /// to it too [default: the backup's store]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Downloads the archived segments of tiered topics too, and writes to no store.
     #[arg(long, conflicts_with = "store")]
     download_all: bool,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(in crate::cli) struct VerifyArgs {
     /// Where to create the scratch directory. It needs as much space as a restore [default: TMPDIR, or /tmp]
     #[arg(long, value_name = "DIR")]
     scratch_dir: Option<PathBuf>,
-    /// Answers as JSON.
+    /// Prints the result as JSON.
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]

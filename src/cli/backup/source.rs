@@ -31,17 +31,17 @@ pub(super) struct Source {
     /// The bucket's region [default: AWS_REGION, or us-east-1]
     #[arg(long, help_heading = "S3")]
     region: Option<String>,
-    /// Where requests name the bucket [default: auto, which is path with an endpoint]
+    /// Whether the bucket's name goes in the URL's path or host [default: auto, which is path with an endpoint]
     #[arg(long, value_name = "STYLE", ignore_case = true, help_heading = "S3")]
     url_style: Option<Style>,
-    /// PEM file of the authorities to trust [default: the system's]
+    /// PEM file of the CA certificates to trust [default: the system's]
     #[arg(long, value_name = "FILE", help_heading = "S3")]
     trust_file: Option<PathBuf>,
     /// Where the credentials come from [default: environment, which is AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
     /// AWS_SESSION_TOKEN]
     #[arg(long, value_name = "SOURCE", ignore_case = true, help_heading = "S3")]
     credentials_source: Option<CredentialsSource>,
-    /// The server of the credentials source sts [default: AWS_ENDPOINT_URL_STS, or that of the region]
+    /// The STS server for `--credentials-source sts` [default: AWS_ENDPOINT_URL_STS, or that of the region]
     #[arg(long, value_name = "URL", help_heading = "S3")]
     sts_endpoint: Option<String>,
     /// Sends no checksum header with writes, for a server that refuses it.
@@ -77,7 +77,8 @@ pub(super) struct Moment {
     /// Stops after the log entry with this index.
     #[arg(long, value_name = "INDEX", conflicts_with = "to_time")]
     to_index: Option<u64>,
-    /// A tenure of the history to restore, if the backup holds two. Without it, the error lists them.
+    /// Which history to restore if the backup holds two, by a tenure (one leader's period of writing to the store).
+    /// Without this flag, the error lists the choices.
     #[arg(long, value_name = "TENURE", value_parser = parse_tenure)]
     pub history: Option<Tenure>,
 }

@@ -35,13 +35,13 @@ pub struct ConsumeArgs {
     /// @-90m. UNTIL is not included. kcat's `-o s@TIME -o e@TIME` works too.
     #[arg(long, short, value_name = "POSITION", value_parser = Range::parse, allow_hyphen_values = true)]
     offset: Vec<Range>,
-    /// End after so many records.
+    /// Exits after this many records.
     #[arg(long, short = 'n', short_alias = 'c', visible_alias = "num")]
     count: Option<u64>,
-    /// Wait for more at the end.
+    /// Waits for new records at the end of the topic.
     #[arg(long, short)]
     follow: bool,
-    /// End at the end of the topic, which is the default.
+    /// Exits at the end of the topic, which is the default.
     #[arg(long, short, conflicts_with = "follow")]
     exit: bool,
     /// What to print of each record, such as '%k %v\n', or json [default: '%v\n']

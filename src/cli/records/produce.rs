@@ -35,10 +35,10 @@ pub struct ProduceArgs {
     /// The partition; by default the key chooses it, as in Kafka's Java client, and lines without a key take turns.
     #[arg(long, short)]
     partition: Option<i32>,
-    /// What stands between key and value on each line; by default there is no key.
+    /// The separator between key and value on each line. By default a line has no key.
     #[arg(long, short, value_name = "TEXT", allow_hyphen_values = true)]
     key_separator: Option<String>,
-    /// The same with escapes, such as \t or \x1f.
+    /// Like --key-separator, but with escapes such as \t or \x1f.
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = delimiter, allow_hyphen_values = true,
         conflicts_with = "key_separator")]
     key_delimiter: Option<Box<[u8]>>,
@@ -48,7 +48,7 @@ pub struct ProduceArgs {
     /// A header for every record, as name=value or name:value. May be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// What ends a record, with escapes such as \0 [default: \n]
+    /// The delimiter between records, with escapes such as \0 [default: \n]
     #[arg(long, short = 'D', value_name = "TEXT", value_parser = delimiter, allow_hyphen_values = true)]
     delimiter: Option<Box<[u8]>>,
     /// Keeps the bytes as they are. By default UTF-16 becomes UTF-8, and byte order marks and the CR of CRLF are

@@ -104,7 +104,7 @@ fn all_interfaces_advertised_are_this_machine() {
 }
 
 #[test]
-fn who_asks_for_a_closed_door_does_not_get_an_open_one() {
+fn a_security_setting_is_applied_or_stops_the_start() {
     let security = Security::of(&run(&["redpanda", "start", "--set", "redpanda.enable_sasl=true"]).0.unwrap()).unwrap();
     assert!(security.listeners[0].sasl.is_some() && security.policy.is_some());
     for (setting, named) in [

@@ -44,13 +44,13 @@ pub(super) struct Filter {
     /// Principals to allow, such as User:ann or ann. One with commas needs double quotes: '"User:O=a,CN=b"'.
     #[arg(long)]
     allow_principal: Vec<String>,
-    /// The hosts from which they are allowed [default: all]
+    /// The hosts from which --allow-principal is allowed [default: all]
     #[arg(long, requires = "allow_principal")]
     allow_host: Vec<String>,
     /// Principals to deny.
     #[arg(long)]
     deny_principal: Vec<String>,
-    /// The hosts from which they are denied [default: all]
+    /// The hosts from which --deny-principal is denied [default: all]
     #[arg(long, requires = "deny_principal")]
     deny_host: Vec<String>,
     /// Operations, such as all, read, write or describe_configs.

@@ -33,15 +33,15 @@ pub(super) enum Brokers {
     List,
     /// Removes a node from the cluster. No data has to move.
     Decommission {
-        /// Its id.
+        /// The node's id.
         id: u64,
-        /// Changes nothing: a removal that would cost the majority is always refused.
+        /// Has no effect: a removal that would lose the quorum is always refused.
         #[arg(long, alias = "skip-liveness-check")]
         force: bool,
     },
     /// Succeeds if a node has left the cluster.
     DecommissionStatus {
-        /// Its id.
+        /// The node's id.
         id: u64,
     },
 }
@@ -53,7 +53,7 @@ pub(super) enum Partitions {
     List {
         /// The node's id.
         id: u64,
-        /// Only those that it leads.
+        /// Only the partitions that the node leads.
         #[arg(long, short)]
         leader_only: bool,
     },
@@ -66,7 +66,7 @@ pub(super) enum Config {
     LogLevel(LogLevel),
     /// Prints the cluster-wide settings that a node uses, as JSON.
     Print {
-        /// The node's admin address, or its place in the list of those [default: the first that answers]
+        /// The node's admin address, or its index among the admin addresses [default: the first that answers]
         #[arg(long)]
         host: Option<String>,
     },
@@ -74,7 +74,7 @@ pub(super) enum Config {
 
 #[derive(Subcommand)]
 pub(super) enum LogLevel {
-    /// Sets the level of modules for a while.
+    /// Sets the log level of modules temporarily.
     Set {
         /// Modules, such as katomic::log, or all.
         #[arg(required = true)]
@@ -82,10 +82,10 @@ pub(super) enum LogLevel {
         /// error, warn, info, debug or trace.
         #[arg(long, short, default_value = "debug")]
         level: String,
-        /// For how long; 0 is until the node stops.
+        /// Seconds until the log level reverts; 0 keeps it until the node stops.
         #[arg(long, short, default_value_t = 300)]
         expiry_seconds: u64,
-        /// The node's admin address, or its place in the list of those [default: the first that answers]
+        /// The node's admin address, or its index among the admin addresses [default: the first that answers]
         #[arg(long)]
         host: Option<String>,
     },
@@ -95,7 +95,7 @@ pub(super) enum LogLevel {
 pub(super) enum Maintenance {
     /// Makes a node give up leadership, and not take it again.
     Enable {
-        /// Its id.
+        /// The node's id.
         id: u64,
         /// Wait until another node leads.
         #[arg(long, short)]
@@ -103,7 +103,7 @@ pub(super) enum Maintenance {
     },
     /// Lets a node lead again.
     Disable {
-        /// Its id.
+        /// The node's id.
         id: u64,
     },
     /// Shows which node is in maintenance.

@@ -46,7 +46,7 @@ pub(super) struct Describe {
     /// The groups.
     #[arg(required = true)]
     groups: Vec<String>,
-    /// Take the names as patterns.
+    /// Treat the names as regular expressions.
     #[arg(long, short)]
     regex: bool,
     /// Print only the summary.

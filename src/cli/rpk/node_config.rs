@@ -52,16 +52,16 @@ pub(super) struct Bootstrap {
     /// This node's IP address. It replaces 0.0.0.0 in the listeners.
     #[arg(long = "self", value_name = "IP")]
     own: IpAddr,
-    /// The seeds.
+    /// The addresses of the seed nodes.
     #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],…")]
     ips: Vec<String>,
     /// This node's id.
     #[arg(long)]
     id: Option<u64>,
-    /// What Kafka clients are told to connect to [default: --self]
+    /// The address advertised to Kafka clients [default: --self]
     #[arg(long, value_name = "HOST[:PORT]")]
     advertised_kafka: Option<String>,
-    /// What other nodes are told to connect to [default: --self]
+    /// The address advertised to other nodes [default: --self]
     #[arg(long, value_name = "HOST[:PORT]")]
     advertised_rpc: Option<String>,
 }

@@ -25,13 +25,13 @@ pub(super) struct Seek {
     /// start, end, or a time since 1970 in seconds, milliseconds or nanoseconds.
     #[arg(long, value_parser = position, group = "target")]
     to: Option<Position>,
-    /// To the offsets of this group.
+    /// Seek to the committed offsets of this other group.
     #[arg(long, value_name = "GROUP", group = "target")]
     to_group: Option<String>,
-    /// To the offsets in a file with lines of TOPIC PARTITION OFFSET.
+    /// Seek to the offsets in a file with lines of TOPIC PARTITION OFFSET.
     #[arg(long, value_name = "FILE", group = "target")]
     to_file: Option<PathBuf>,
-    /// Only in these topics [default: all in which it has offsets]
+    /// Only in these topics [default: all in which the group has offsets]
     #[arg(long, value_delimiter = ',')]
     topics: Vec<String>,
     /// Allow topics in which the group has no offsets yet.

@@ -46,7 +46,7 @@ pub(super) enum LogDirs {
         /// Only these topics.
         #[arg(long, value_delimiter = ',')]
         topics: Vec<String>,
-        /// Add the sizes up.
+        /// Sum the sizes at this level.
         #[arg(long, default_value = "partition", value_parser = LEVELS)]
         aggregate_into: String,
         /// Print the largest first.

@@ -76,7 +76,7 @@ pub(super) struct Flags {
     /// Log in as this user.
     #[arg(long, global = true)]
     pub user: Option<String>,
-    /// That user's password.
+    /// The password of --user.
     #[arg(long, global = true, allow_hyphen_values = true)]
     pub password: Option<String>,
     /// The same as -X sasl.mechanism.

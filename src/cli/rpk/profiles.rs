@@ -29,12 +29,12 @@ const PLACES: [(&str, &str); 9] = [
 pub(super) enum Command {
     /// Creates a profile, and makes it the current one.
     Create {
-        /// Its name.
+        /// The profile's name.
         name: String,
         /// An option of -X. May be repeated.
         #[arg(long, short, value_name = "KEY=VALUE", value_parser = key_and_value)]
         set: Vec<(String, String)>,
-        /// What `list` shows beside the name.
+        /// A description, which `list` shows beside the name.
         #[arg(long, short)]
         description: Option<String>,
         /// Begin with a copy of this profile or YAML file.
@@ -49,15 +49,15 @@ pub(super) enum Command {
     },
     /// Makes a profile the current one.
     Use {
-        /// Its name.
+        /// The profile's name.
         name: String,
     },
     /// Deletes a profile.
     Delete {
-        /// Its name.
+        /// The profile's name.
         name: String,
     },
-    /// Leaves no profile current.
+    /// Deselects the current profile.
     Clear,
     /// Lists the profiles. A star marks the current one.
     #[command(alias = "ls")]
@@ -66,7 +66,7 @@ pub(super) enum Command {
     Current,
     /// Prints a profile without its password.
     Print {
-        /// Its name [default: the current one]
+        /// The profile's name [default: the current one]
         name: Option<String>,
     },
 }

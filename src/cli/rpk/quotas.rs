@@ -44,10 +44,10 @@ pub(super) enum Command {
     Describe {
         #[command(flatten)]
         names: Names,
-        /// Types with any name.
+        /// Entity types to match with any name.
         #[arg(long, value_name = "TYPE", value_delimiter = ',')]
         any: Vec<String>,
-        /// Leave out the entities that have further types.
+        /// Leave out entities that also have a type that the flags do not name.
         #[arg(long)]
         strict: bool,
         #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) enum Command {
     },
     /// Sets the quotas that `describe --format json` or `yaml` has printed, and deletes all others.
     Import {
-        /// That text, or a file with it.
+        /// The quotas as JSON or YAML, or a file that contains them.
         #[arg(long)]
         from: String,
         /// Do not ask before the change.

@@ -18,7 +18,7 @@ use crate::cli::records::{consume, produce};
 pub(super) struct Produce {
     /// The topic.
     topic: String,
-    /// The form of the input: %v, or %k, a separator and %v; then what ends a record.
+    /// The input format: %v, or %k, a separator and %v; followed by the record delimiter.
     #[arg(long, short, default_value = r"%v\n")]
     format: String,
     /// What to print for each stored record.
@@ -39,7 +39,7 @@ pub(super) struct Produce {
     /// none, gzip, snappy, lz4 or zstd.
     #[arg(long, short = 'z', default_value = "snappy")]
     compression: String,
-    /// With every value, the command waits until the records are durable.
+    /// Has no effect: the command always waits until the records are durable.
     #[arg(long, allow_negative_numbers = true, value_parser = ["-1", "0", "1"])]
     acks: Option<String>,
     /// Let the cluster create the topic, if its settings allow that.
@@ -52,7 +52,7 @@ pub(super) struct Consume {
     /// The topics.
     #[arg(required = true)]
     topics: Vec<String>,
-    /// Take the names as patterns.
+    /// Treat the names as regular expressions.
     #[arg(long, short)]
     regex: bool,
     /// start, end, an offset, +N, -N or @TIME; FROM:UNTIL, such as :end, also says where to stop.

@@ -33,7 +33,7 @@ pub(super) enum Command {
     List {
         /// Only these topics.
         topics: Vec<String>,
-        /// Take the names as patterns.
+        /// Treat the names as regular expressions.
         #[arg(long, short)]
         regex: bool,
         /// Show the partitions too.
@@ -50,7 +50,7 @@ pub(super) enum Command {
         /// The topics.
         #[arg(required = true)]
         topics: Vec<String>,
-        /// Take the names as patterns.
+        /// Treat the names as regular expressions.
         #[arg(long, short)]
         regex: bool,
     },
@@ -64,7 +64,7 @@ pub(super) enum Command {
         /// The topics.
         #[arg(required = true)]
         topics: Vec<String>,
-        /// How many to add.
+        /// How many partitions to add.
         #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
         num: i32,
     },
@@ -85,7 +85,7 @@ pub(super) struct Create {
     /// How many partitions; -1 is the cluster's default.
     #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
     partitions: i32,
-    /// The replication factor. Every node stores every topic, whatever it is.
+    /// The replication factor. Every node stores every topic regardless.
     #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
     replicas: i16,
     /// A setting. May be repeated.
@@ -104,7 +104,7 @@ pub(super) struct Describe {
     /// The topics.
     #[arg(required = true)]
     topics: Vec<String>,
-    /// Take the names as patterns.
+    /// Treat the names as regular expressions.
     #[arg(long, short)]
     regex: bool,
     /// Print the summary.
@@ -116,7 +116,7 @@ pub(super) struct Describe {
     /// Print the partitions.
     #[arg(long, short = 'p')]
     print_partitions: bool,
-    /// Print all three.
+    /// Print the summary, the settings and the partitions.
     #[arg(long, short = 'a')]
     print_all: bool,
 }
@@ -126,10 +126,10 @@ pub(super) struct Alter {
     /// The topics.
     #[arg(required = true)]
     topics: Vec<String>,
-    /// A setting to change. May be repeated, like the next three.
+    /// A setting to change. May be repeated, like --delete, --append and --subtract.
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
-    /// A setting to give its default again.
+    /// A setting to reset to its default.
     #[arg(long, short, value_name = "KEY", value_delimiter = ',')]
     delete: Vec<String>,
     /// An item to add to a list.

@@ -46,7 +46,7 @@ fn keys_that_begin_alike_are_told_apart() {
 }
 
 #[test]
-fn a_header_that_names_nothing_is_none_and_the_last_of_several_counts() {
+fn a_null_or_empty_header_gives_no_key_and_the_last_header_wins() {
     let records = [
         record(0, b"x", &[(HEADER, None)]),
         record(1, b"x", &[(HEADER, Some(b""))]),
@@ -61,7 +61,7 @@ fn a_header_that_names_nothing_is_none_and_the_last_of_several_counts() {
 }
 
 #[test]
-fn what_cannot_be_read_or_is_too_much_is_refused() {
+fn malformed_or_oversized_batches_are_refused() {
     let garbage = crate::types::record_batch::sample::batch(NOBODY, -1, 3, false, b"garbage");
     assert_eq!(found(&garbage), Err(KeysFault::Malformed));
     let skipped = batch_of(NOBODY, -1, false, 0, &[record(0, b"x", &[]), record(2, b"x", &[])]);
@@ -120,7 +120,7 @@ fn snappy_keeps_its_framing() {
 
 proptest! {
     #[test]
-    fn what_is_left_of_a_batch_is_what_was_not_dropped(
+    fn dropping_records_keeps_all_others_of_the_batch(
         ids_sent in prop::collection::vec("[a-e]{1,3}|-", 1..40),
         dropped in prop::collection::vec(any::<bool>(), 40),
         codec in 0..=4i16,

@@ -14,7 +14,7 @@ fn part(of: Filtered) -> RecordBatch {
 }
 
 #[test]
-fn what_stays_keeps_its_offset_its_time_and_its_codec() {
+fn filtering_keeps_offsets_timestamps_and_the_codec() {
     for codec in 0..=4 {
         let whole = batch(1_000, codec, &ALL);
         let mut seen = Vec::new();
@@ -31,7 +31,7 @@ fn what_stays_keeps_its_offset_its_time_and_its_codec() {
 }
 
 #[test]
-fn in_several_steps_the_same_bytes_are_left_as_in_one() {
+fn filtering_in_steps_gives_the_same_bytes_as_filtering_once() {
     for codec in 0..=4 {
         let whole = batch(1_000, codec, &ALL);
         let steps = part(sifted(&part(sifted(&whole, &[0])), &[1, 4]));
@@ -40,14 +40,14 @@ fn in_several_steps_the_same_bytes_are_left_as_in_one() {
 }
 
 #[test]
-fn records_that_make_no_sense_or_are_too_many_are_told() {
+fn malformed_or_oversized_records_are_an_error() {
     let opaque = crate::types::record_batch::sample::batch((-1, -1), -1, 3, false, b"records");
     assert_eq!(sift(&opaque, 1 << 20, |_| false), Err(KeysFault::Malformed));
     assert_eq!(each_key(&batch(0, 1, &ALL), 10, |_| {}), Err(KeysFault::TooLarge));
 }
 
 #[test]
-fn the_time_of_the_log_stays_that_of_every_record() {
+fn filtering_keeps_the_log_append_time() {
     let stamped = batch(1_000, 0, &ALL).with_log_append_time(77);
     assert_eq!(part(sifted(&stamped, &[4])).max_timestamp(), 77);
 }

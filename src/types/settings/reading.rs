@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_followed_is_refused_with_the_reason() {
+    fn an_invalid_or_unsupported_setting_is_refused_with_the_reason() {
         for (name, value, reason) in [
             ("retention.m", "1", "Did you mean retention.ms?"),
             ("redpanda.remote.wirte", "true", "Did you mean redpanda.remote.write?"),

@@ -31,7 +31,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("-1"),
         Between(-1, 9),
         Some("compression.gzip.level"),
-        "Level of gzip where the broker compresses; -1 is the library's default.",
+        "The gzip level for broker-side compression; -1 is the library's default.",
     ),
     setting(
         "compression.lz4.level",
@@ -39,7 +39,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("9"),
         Between(1, 17),
         Some("compression.lz4.level"),
-        "Level of lz4 where the broker compresses.",
+        "The lz4 level for broker-side compression.",
     ),
     setting(
         "compression.type",
@@ -55,7 +55,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("3"),
         Between(-131_072, 22),
         Some("compression.zstd.level"),
-        "Level of zstd where the broker compresses.",
+        "The zstd level for broker-side compression.",
     ),
     setting(
         "delete.retention.ms",
@@ -71,7 +71,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("60000"),
         AtLeast(0),
         Some("log.segment.delete.delay.ms"),
-        "Accepted. Files go once no reader and no checkpoint names them.",
+        "No effect. A file is deleted once no reader or checkpoint refers to it.",
     ),
     setting(
         "flush.messages",
@@ -79,7 +79,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("9223372036854775807"),
         AtLeast(1),
         Some("log.flush.interval.messages"),
-        "Accepted. Every acknowledged write is already on disk.",
+        "No effect. Every acknowledged write is already on disk.",
     ),
     setting(
         "flush.ms",
@@ -87,7 +87,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("9223372036854775807"),
         AtLeast(0),
         None,
-        "Accepted. Every acknowledged write is already on disk.",
+        "No effect. Every acknowledged write is already on disk.",
     ),
     setting(
         "follower.replication.throttled.replicas",
@@ -95,7 +95,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some(""),
         Replicas,
         None,
-        "Accepted. All partitions are replicated through one log.",
+        "No effect. All partitions are replicated through one log.",
     ),
     setting(
         "index.interval.bytes",
@@ -103,7 +103,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("4096"),
         AtLeast(0),
         Some("log.index.interval.bytes"),
-        "Accepted. 4096 bytes of records lie between two entries of a segment's index.",
+        "No effect. 4096 bytes of records lie between two entries of a segment's index.",
     ),
     setting(
         "katomic.dedupe.header",
@@ -111,7 +111,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some(""),
         Any,
         None,
-        "Records with an equal value of this header are stored once within the window; empty: all are stored.",
+        "The record header to deduplicate by: each value is stored once per window. Empty turns deduplication off.",
     ),
     setting(
         "katomic.dedupe.window.ms",
@@ -119,7 +119,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("600000"),
         AtLeast(1),
         None,
-        "For how long a record's duplicates are known, from the time at which it was written.",
+        "How long after a record is written its duplicates are dropped.",
     ),
     setting(
         "katomic.restore.state",
@@ -135,7 +135,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some(""),
         Replicas,
         None,
-        "Accepted. All partitions are replicated through one log.",
+        "No effect. All partitions are replicated through one log.",
     ),
     setting(
         "local.retention.bytes",
@@ -167,7 +167,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("2147483639"),
         AtLeast(256 << 20),
         None,
-        "Accepted. A batch that decompresses to more than 256 MiB is refused.",
+        "No effect. A batch that decompresses to more than 256 MiB is refused.",
     ),
     setting(
         "max.message.bytes",
@@ -175,7 +175,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("1048588"),
         Between(0, BATCH_BYTES_MAX as i64),
         Some("message.max.bytes"),
-        "Greatest record batch, header included. One above 16 MiB needs feature level 1.",
+        "Size limit of a record batch, header included. A batch above 16 MiB needs feature level 1.",
     ),
     setting(
         "message.timestamp.after.max.ms",
@@ -183,7 +183,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("3600000"),
         AtLeast(0),
         Some("log.message.timestamp.after.max.ms"),
-        "How far a record's time may lie ahead of the broker's.",
+        "How far a record's timestamp may be ahead of the broker's clock.",
     ),
     setting(
         "message.timestamp.before.max.ms",
@@ -191,7 +191,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("9223372036854775807"),
         AtLeast(0),
         Some("log.message.timestamp.before.max.ms"),
-        "How far a record's time may lie behind the broker's. Of a batch, the first and the latest record count.",
+        "How far a record's timestamp may be behind the broker's clock.",
     ),
     setting(
         "message.timestamp.difference.max.ms",
@@ -199,7 +199,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         None,
         AtLeast(0),
         Some("log.message.timestamp.difference.max.ms"),
-        "Kafka 3's name for both limits on a record's time. It applies where they are not set.",
+        "Kafka 3's setting: the fallback for message.timestamp.before.max.ms and message.timestamp.after.max.ms.",
     ),
     setting(
         "message.timestamp.type",
@@ -207,7 +207,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("CreateTime"),
         OneOf(&["CreateTime", "LogAppendTime"]),
         Some("log.message.timestamp.type"),
-        "Whose time a record carries: its producer's or the broker's.",
+        "Whether the producer or the broker sets a record's timestamp.",
     ),
     setting(
         "min.cleanable.dirty.ratio",
@@ -215,7 +215,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("0.5"),
         Ratio,
         Some("log.cleaner.min.cleanable.ratio"),
-        "Share of uncompacted bytes from which compaction is worth it.",
+        "Fraction of uncompacted bytes at which a partition is compacted.",
     ),
     setting(
         "min.compaction.lag.ms",
@@ -231,7 +231,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("1"),
         AtLeast(1),
         Some("min.insync.replicas"),
-        "With fewer nodes in sync, a Produce with acks=all gets NOT_ENOUGH_REPLICAS. At most all voters are needed.",
+        "In-sync nodes below which a Produce with acks=all gets NOT_ENOUGH_REPLICAS. Capped at the number of voters.",
     ),
     setting(
         "preallocate",
@@ -239,7 +239,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("false"),
         Any,
         Some("log.preallocate"),
-        "Accepted. Segments are not acknowledged from, so they are not preallocated.",
+        "No effect. Writes are acknowledged from the Raft log, so segments are not preallocated.",
     ),
     setting(
         "redpanda.remote.delete",
@@ -255,7 +255,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         None,
         Any,
         Some("katomic.default.remote.write"),
-        "Whether the topic is tiered, where remote.storage.enable and redpanda.storage.mode do not say.",
+        "Whether the topic is tiered, unless remote.storage.enable or redpanda.storage.mode is set.",
     ),
     setting(
         "redpanda.storage.mode",
@@ -311,7 +311,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         None,
         AtLeast(-1),
         None,
-        "Redpanda's name for local.retention.ms. Where no limit is set, Redpanda's names keep a day on disk.",
+        "Redpanda's name for local.retention.ms. A topic tiered by Redpanda's settings defaults to one day.",
     ),
     setting(
         "retention.ms",
@@ -335,7 +335,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("10485760"),
         AtLeast(4),
         Some("log.index.size.max.bytes"),
-        "Greatest size of a segment's index.",
+        "Maximum size of a segment's index.",
     ),
     setting(
         "segment.jitter.ms",
@@ -343,7 +343,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("0"),
         AtLeast(0),
         None,
-        "Accepted. Segments are closed by log entries, at the same place on every node.",
+        "No effect. Segments are closed by log entries, at the same place on every node.",
     ),
     setting(
         "segment.ms",
@@ -359,6 +359,6 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("false"),
         Any,
         Some("unclean.leader.election.enable"),
-        "Accepted. A leader that lacks acknowledged writes cannot be elected.",
+        "No effect. A leader that lacks acknowledged writes cannot be elected.",
     ),
 ];

@@ -75,7 +75,7 @@ impl Rpk {
 }
 
 #[test]
-fn what_is_not_supported_says_so() {
+fn unsupported_commands_and_flags_fail_with_an_explanation() {
     let rpk = Rpk::new(&[]);
     for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --dry", "profile edit a"] {
         rpk.fails(line, "is not supported by Katomic's rpk");

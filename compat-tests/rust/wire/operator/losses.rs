@@ -164,7 +164,7 @@ fn health_names_evicted_records_that_a_consumer_cannot_read_until_they_are_delet
 }
 
 #[test]
-fn what_was_evicted_at_feature_level_1_returns_to_the_disk_once_its_topic_is_not_tiered() {
+fn segments_evicted_at_feature_level_1_return_to_disk_when_tiering_is_turned_off() {
     let mut site = Site::new();
     site.start(0, NodeSettings { is_upgraded: false, ..BOTH }, &[0]);
     site.create_topic(ORDERS.0, TIERED);

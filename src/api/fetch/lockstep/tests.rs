@@ -114,7 +114,7 @@ fn is_released(hold: &mut Hold) -> bool {
 }
 
 #[test]
-fn who_has_shown_lockstep_is_held_but_for_the_probes_however_far_away() {
+fn a_lockstep_consumer_is_held_except_for_probes_at_any_latency() {
     let expected: Vec<u64> = (ROUNDS_SHOWN + 1..200).filter(|round| ![17, 81, 145].contains(round)).collect();
     assert_eq!(Worker::new().play(200, IN_LOCKSTEP), expected);
     assert_eq!(Worker::new().play(200, &[Answer(100), Commit(0), Pass(30)]), expected);
@@ -137,7 +137,7 @@ fn no_other_client_is_ever_held() {
 }
 
 #[test]
-fn who_fetches_in_the_background_is_not_held_for_what_a_race_shows() {
+fn a_prefetching_consumer_that_briefly_looks_like_lockstep_is_not_held() {
     let mut worker = Worker::new();
     for _ in 0..20 {
         assert_eq!(worker.play(ROUNDS_SHOWN - 1, IN_LOCKSTEP), [0; 0]);
@@ -146,20 +146,20 @@ fn who_fetches_in_the_background_is_not_held_for_what_a_race_shows() {
 }
 
 #[test]
-fn who_fetches_in_the_background_from_far_away_is_found_out_by_the_first_probe() {
+fn the_first_probe_detects_a_prefetching_consumer_with_high_latency() {
     // Its commit is answered while its next fetch is on the way.
     let held = Worker::new().play(8_000, &[Answer(100), Commit(0), Trip(20)]);
     assert_eq!(held, (9..17).chain(4_104..4_112).collect::<Vec<_>>());
 }
 
 #[test]
-fn who_only_looks_like_it_waits_in_vain_ever_more_seldom() {
+fn holds_that_time_out_back_off_exponentially() {
     // It waits for each record and commits that record's own offset, not the next.
     assert_eq!(Worker::new().play(10_000, &[Await(100), Commit(0)]), [9, 10, 11, 44, 173, 686, 2735]);
 }
 
 #[test]
-fn who_often_leaves_out_a_commit_is_soon_held_no_more() {
+fn a_consumer_that_often_skips_a_commit_is_soon_no_longer_held() {
     let mut worker = Worker::known();
     let waits_in_vain = |_: &u64| {
         worker.play(11, IN_LOCKSTEP);
@@ -217,7 +217,7 @@ fn a_request_behind_the_fetch_ends_its_hold() {
 }
 
 #[test]
-fn two_that_fetch_as_one_are_not_held_until_one_is_gone() {
+fn two_connections_with_one_client_identity_are_not_held_until_one_closes() {
     let mut worker = Worker::known();
     let twin = Worker::of(&worker.fetching, "worker");
     assert!(twin.ask().is_none());
@@ -227,7 +227,7 @@ fn two_that_fetch_as_one_are_not_held_until_one_is_gone() {
 }
 
 #[test]
-fn who_commits_behind_its_fetch_or_behind_a_commit_is_not_held() {
+fn a_consumer_whose_commit_queues_behind_another_request_is_not_held() {
     let mut worker = Worker::new();
     worker.committing = worker.fetching.clone();
     assert_eq!(worker.play(20, IN_LOCKSTEP), [0; 0]);
@@ -239,7 +239,7 @@ fn who_commits_behind_its_fetch_or_behind_a_commit_is_not_held() {
 }
 
 #[test]
-fn what_is_kept_is_bounded_by_the_connections() {
+fn lockstep_state_is_bounded_per_connection_and_freed_on_close() {
     let mut worker = Worker::known();
     let node = worker.fetching.for_connection();
     worker.fetch.partitions.extend((1..=PARTITIONS_MAX as i32).map(partition));

@@ -171,7 +171,7 @@ async fn a_leader_gets_no_batch_behind_one_that_was_refused_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_passed_on_once_is_not_passed_on_again() {
+async fn a_forwarded_request_is_not_forwarded_again() {
     let (_leader, follower) = cluster(proxy()).await;
     let mut header = BytesMut::new();
     RequestHeader::default()
@@ -214,12 +214,12 @@ async fn a_topic_asked_for_at_a_follower_is_created_by_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_has_the_leader_tell_what_topics_there_are() {
+async fn a_lagging_follower_gets_the_topic_list_from_the_leader() {
     let (leader, mut follower) = cluster(sample::settings()).await;
     let _: m::CreateTopicsResponse = ask(&leader, ApiKey::CreateTopics, &creating("new"), 7).await;
     let all = m::MetadataRequest::default().with_topics(None);
     let paged = m::DescribeTopicPartitionsRequest::default().with_response_partition_limit(100);
-    // Where nobody leads for long there is nobody to ask.
+    // Without a leader, the follower answers from its own state.
     for (caught_up, leader, is_told) in [(true, Some(2), false), (false, Some(2), true), (false, None, false)] {
         let status = follower.cluster.pretended.as_mut().unwrap();
         (status.caught_up, status.leader) = (caught_up, leader);
@@ -243,7 +243,7 @@ proptest! {
     #![proptest_config(cases(5_000))]
 
     #[test]
-    fn hostile_requests_are_looked_at_within_their_size(hostile in hostile()) {
+    fn routing_a_hostile_request_takes_memory_bounded_by_its_size(hostile in hostile()) {
         let bytes = Bytes::from(hostile.frame);
         let frame = Frame::parse(bytes.clone()).unwrap();
         let (_, held) = held_by(|| (is_answered_here(&frame), expects_no_answer(&frame)));

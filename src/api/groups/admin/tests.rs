@@ -125,7 +125,7 @@ fn a_group_that_is_named_twice_is_answered_once() {
 }
 
 #[test]
-fn partitions_that_do_not_exist_are_told_beside_the_others() {
+fn offset_delete_reports_errors_per_partition() {
     let topic = |name: &'static str, parts: &[i32]| {
         let part = |index: &i32| {
             kafka_protocol::messages::offset_delete_request::OffsetDeleteRequestPartition::default()

@@ -17,7 +17,7 @@ fn code(request: &ConsumerGroupHeartbeatRequest, version: i16) -> i16 {
 }
 
 #[test]
-fn what_makes_no_sense_by_itself_is_refused_as_in_kafka() {
+fn an_invalid_heartbeat_is_refused_as_in_kafka() {
     let (invalid, away) = (42, || joining().with_member_epoch(-2));
     let owned = Owned::default().with_partitions(vec![0]);
     let cases = [
@@ -49,7 +49,7 @@ fn what_makes_no_sense_by_itself_is_refused_as_in_kafka() {
 }
 
 #[test]
-fn a_pattern_is_for_whole_names_and_counts_as_what_it_takes() {
+fn a_subscription_pattern_matches_whole_names_and_its_memory_is_counted() {
     let of = |text: &str| checked(&joining().with_subscribed_topic_regex(Some(wire(text))), 1).map(|beat| beat.pattern);
     let small = of("orders|payments").unwrap().unwrap();
     assert!(small.regex.is_match("orders") && !small.regex.is_match("orders2") && !small.regex.is_match("my-payments"));
@@ -66,7 +66,7 @@ fn of(topic: u8, partition: i32) -> TopicPartition {
 }
 
 #[test]
-fn an_assignment_is_told_by_topic_and_left_out_where_it_is_as_before() {
+fn an_assignment_is_grouped_by_topic_and_omitted_if_unchanged() {
     let assignment = Some(vec![of(1, 0), of(1, 2), of(2, 1)]);
     let status =
         ConsumerGroupStatus { member_id: "m".into(), member_epoch: 4, heartbeat_interval_ms: 5_000, assignment };

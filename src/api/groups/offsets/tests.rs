@@ -78,7 +78,7 @@ fn codes(response: &OffsetCommitResponse) -> Vec<(String, i32, i16)> {
 }
 
 #[test]
-fn what_exists_is_committed_and_the_rest_is_3_in_its_place() {
+fn known_partitions_are_committed_and_others_get_unknown_topic_or_partition() {
     let topics = commit_topics();
     let found = locate_all(&machine(), &topics);
     let writes = writes(&topics, &found);

@@ -19,7 +19,7 @@ async fn codes(api: &Api) -> Vec<i16> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_in_step_tells_of_producers_and_of_nothing_that_it_may_not_have_yet() {
+async fn a_follower_describes_producers_only_while_in_sync_and_for_known_partitions() {
     let mut api = node(sample::settings()).await;
     assert_eq!(codes(&api).await, [0, 3, 3], "what is named twice is answered once");
     let follower = LogStatus { serving: false, ..sample::status(3, Some(2)) };
@@ -32,7 +32,7 @@ async fn a_follower_in_step_tells_of_producers_and_of_nothing_that_it_may_not_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_follows_lists_no_transactions_and_who_knows_no_leader_is_asked_again() {
+async fn list_transactions_is_empty_on_a_follower_and_retriable_without_a_serving_leader() {
     let mut api = node(sample::settings()).await;
     let asleep = StrBytes::from_static_str("Asleep");
     for (leader, code, unknown) in [(Some(2), 0, 1), (Some(1), 14, 0), (None, 14, 0)] {

@@ -61,14 +61,14 @@ const WHILE_COPYING: [(&str, Option<&str>); 10] = [
 pub(in crate::cli) struct RestoreTopicArgs {
     /// The topic's name in the backup.
     name: String,
-    /// The name to give it [default: its own]
+    /// The name of the restored topic [default: its name in the backup]
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
-    /// Replaces one of its settings, such as a retention that its records have outlived. May be repeated.
+    /// Overrides a topic setting, such as a retention that would delete the restored records. May be repeated.
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = topic::setting)]
     config: Vec<(String, String)>,
-    /// Where to create the scratch directory. It needs space for the topic, a base and the log since then [default:
-    /// TMPDIR, or /tmp]
+    /// Where to create the scratch directory. It needs space for the topic, a base backup and the Raft log since that
+    /// base [default: TMPDIR, or /tmp]
     #[arg(long, value_name = "DIR")]
     scratch_dir: Option<PathBuf>,
     #[command(flatten)]

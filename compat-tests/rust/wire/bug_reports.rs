@@ -34,7 +34,7 @@ fn listed(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> (i16, i6
 /// TX12: every end offset in a response respects the isolation level. TX13: only `read_committed` gets the list of
 /// aborted transactions. Katomic's list is empty; Kafka's is in the order in which they ended.
 #[test]
-fn open_and_aborted_transactions_move_no_end_for_those_who_read_committed() {
+fn open_and_aborted_transactions_are_invisible_to_read_committed() {
     let mut broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let before = batch_of(NOBODY, -1, &["before"], Compression::None, 1_000);
@@ -104,7 +104,7 @@ fn a_transaction_whose_topic_is_deleted_ends_whole_or_not_at_all_and_its_id_goes
 
 /// ID07: clients match responses to requests by their order.
 #[test]
-fn whatever_waits_in_front_answers_come_in_the_order_of_the_requests() {
+fn responses_keep_request_order_behind_any_waiting_request() {
     let broker = Broker::start();
     let (quiet, topic, mut client) = (broker.topic(1), broker.topic(1), broker.connect());
     let metadata = m::MetadataRequest::default().with_topics(Some(vec![]));
@@ -196,7 +196,7 @@ fn a_topic_stores_the_codec_that_it_asks_for() {
 
 /// FE07: a consumer that gets OFFSET_OUT_OF_RANGE for its saved end offset reads everything again.
 #[test]
-fn a_node_that_starts_never_says_that_its_log_is_shorter() {
+fn a_restarting_node_never_reports_a_lower_end_offset() {
     const END: i64 = 2_000;
     let mut broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), members::group(), broker.connect());
@@ -213,7 +213,7 @@ fn a_node_that_starts_never_says_that_its_log_is_shorter() {
     assert_eq!(producer.end(true, 5).error_code, 0);
     assert_eq!(client.ask(&members::commit_of(&group, &topic, END), 8).unwrap().topics[0].partitions[0].error_code, 0);
     if !broker.start_again() {
-        return; // its port and its data are not ours
+        return; // an external broker cannot be restarted
     }
     let (not_leader, refused) = (6, [14, 15, 16]);
     let mut told = [false; 3];
@@ -310,7 +310,7 @@ fn topics_that_come_and_go_leave_no_files_and_no_descriptors() {
 
 /// AD02: tools describe many resources in one request, and each resource gets its own result.
 #[test]
-fn settings_of_what_has_none_are_refused_one_by_one() {
+fn describe_configs_reports_errors_per_resource() {
     const TOPIC: i8 = 2;
     const BROKER: i8 = 4;
     let broker = Broker::start();

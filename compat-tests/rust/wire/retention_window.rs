@@ -131,7 +131,7 @@ fn the_bytes_of_a_group_run_out_as_its_topic_is_written() {
 }
 
 #[test]
-fn partitions_that_a_group_has_not_started_are_told_and_have_no_series() {
+fn partitions_without_a_committed_offset_are_reported_but_have_no_series() {
     let Some(broker) = started() else { return };
     let (group, time) = (m::GroupId(fresh("group")), now_ms() - HOUR_MS / 2);
     let (topic, mut client) = (broker.topic_with(3, &[("retention.ms", "3600000")]), broker.connect());
@@ -155,7 +155,7 @@ fn partitions_that_a_group_has_not_started_are_told_and_have_no_series() {
 }
 
 #[test]
-fn a_question_that_is_not_understood_is_refused_and_no_offset_is_no_row() {
+fn an_unknown_query_parameter_is_refused_and_an_unknown_group_has_no_rows() {
     let Some(broker) = started() else { return };
     let (code, body) = broker.page("/v1/groups/retention?gruop=g").expect("ours");
     assert_eq!((code, &parsed(&body)["code"]), (400, &400.into()), "{body}");
@@ -166,7 +166,7 @@ fn a_question_that_is_not_understood_is_refused_and_no_offset_is_no_row() {
 }
 
 #[test]
-fn the_leader_tells_and_the_others_say_who_it_is() {
+fn only_the_leader_reports_retention_and_followers_name_it() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let (topic, group) = (cluster.topic_by(1), m::GroupId(fresh("group")));
     for value in ["a", "b"] {
@@ -175,7 +175,7 @@ fn the_leader_tells_and_the_others_say_who_it_is() {
     cluster::commit(&cluster, &group, &topic, 1);
     let path = format!("/v1/groups/retention?group={}", group.0.as_str());
     let ask = |cluster: &Cluster, node: usize| page_of(&cluster.admin[node - 1], &path).expect("it runs");
-    // The node that tells; each of the others that run says so.
+    // The leader reports the windows, and every other running node names the leader.
     let told_by = |cluster: &Cluster, running: &[usize]| {
         let answers: Vec<_> = running.iter().map(|node| (*node, ask(cluster, *node))).collect();
         let (leader, (_, body)) = answers.iter().find(|(_, (code, _))| *code == 200)?;
@@ -218,7 +218,7 @@ fn the_leader_tells_and_the_others_say_who_it_is() {
 
 /// Deleted groups and topics leave no series, and no series is per client (OB01, OB03 in `compat-tests/cases-log.md`).
 #[test]
-fn what_is_gone_has_no_series_and_clients_never_had_any() {
+fn deleted_groups_deleted_topics_and_client_ids_have_no_series() {
     let Some(broker) = started() else { return };
     let mut client = broker.connect().named("one-of-thousands");
     let (topic, group) = (broker.topic(2), m::GroupId(fresh("a \"group\" of")));
