@@ -6,6 +6,7 @@
 //! are not run: the test checks that they and their flags exist.
 
 mod store;
+mod tutorial;
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -66,10 +67,10 @@ fn pages() -> Vec<PathBuf> {
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }
 
-/// Returns the commands outside [`PROCEDURES`], [`SECURED`] and the sections that need an object store.
+/// Returns the commands outside the tutorial, [`PROCEDURES`], [`SECURED`] and the sections that need an object store.
 fn commands() -> Vec<Line> {
     let is_ordinary = |section: &str| !PROCEDURES.contains(&section) && section != SECURED;
-    let all = all_commands().into_iter();
+    let all = all_commands().into_iter().filter(|(_, line)| !tutorial::covers(line));
     all.filter(|(section, line)| is_ordinary(section) && !store::covers(section, line)).map(|it| it.1).collect()
 }
 
@@ -258,7 +259,7 @@ fn ports_with_a_digit_behind() -> String {
 }
 
 #[test]
-fn three_nodes_start_as_the_readme_says_and_another_takes_the_place_of_one() {
+fn three_nodes_start_and_one_is_replaced_as_the_manual_says() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

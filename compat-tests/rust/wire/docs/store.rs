@@ -52,8 +52,8 @@ fn wait_for_metric(terminal: &Terminal, name: &str, is_right: fn(f64) -> bool) {
     });
 }
 
-/// Waits until the backup has the present moment.
-fn await_backup(terminal: &Terminal) {
+/// Waits until the backup has the present moment. Writes to the topic `other`.
+pub(super) fn await_backup(terminal: &Terminal) {
     // A moment can be restored only after the first base, and only if a later entry follows it.
     until("the backup has a base", || terminal.works("katomic backup verify --from backup"));
     let moment = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis() + 1;

@@ -1,0 +1,101 @@
+//! Runs the commands of `tutorial.md` in order, on free ports, and checks the records that they print.
+//!
+//! The transaction needs a Python with confluent-kafka. Without one, that section is skipped.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::super::client::{port, until};
+use super::store::await_backup;
+use super::{Line, Terminal, all_commands, has_status, ports_with_a_digit_behind};
+
+/// Returns whether a command belongs to this test.
+pub(super) fn covers(line: &Line) -> bool {
+    line.page.ends_with("tutorial.md")
+}
+
+/// Returns a Python that has confluent-kafka: the one on the path, or that of the client suites.
+fn python() -> Option<PathBuf> {
+    let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
+    let cache = std::env::var_os("XDG_CACHE_HOME").map_or_else(|| home.join(".cache"), PathBuf::from);
+    [PathBuf::from("python3"), cache.join("katomic-compat/venv/bin/python")].into_iter().find(|python| {
+        Command::new(python).args(["-c", "import confluent_kafka"]).output().is_ok_and(|it| it.status.success())
+    })
+}
+
+/// Repeats a command until it succeeds, because a node may still be starting or electing a leader.
+fn retry(terminal: &Terminal, command: &str) {
+    until(&format!("`{command}` works"), || {
+        let works = terminal.works(command);
+        if !works {
+            eprintln!("`{command}` fails: {}", terminal.said());
+        }
+        works
+    });
+}
+
+/// Saves the page's Python program, with the address of the terminal's node.
+fn save_program(terminal: &Terminal, page: &Path) {
+    let text = std::fs::read_to_string(page).expect("the page is readable");
+    let program = text.split("```").find_map(|block| block.strip_prefix("python\n")).expect("the page has a program");
+    std::fs::write(terminal.dir.path().join("pay.py"), program.replace("127.0.0.1:9092", &terminal.kafka))
+        .expect("the directory is writable");
+}
+
+/// Returns the lines that `topic consume` prints in a section, sorted.
+fn expected_records(section: &str) -> &'static [&'static str] {
+    match section {
+        "Run one node" => &["order 1"],
+        "Commit a transaction" => &["0 order 1", "0 payment 3", "1 order 3"],
+        _ => &["after the crash", "before the crash"],
+    }
+}
+
+#[test]
+fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
+    if std::env::var("BOOTSTRAP").is_ok() {
+        return;
+    }
+    let python = python();
+    let [kafka, admin, rpc] = std::array::from_fn(|_| ports_with_a_digit_behind());
+    let mut terminal = Terminal::new(&port(), &port());
+    let mut reads = 0;
+    for (section, Line { page, text }) in all_commands().into_iter().filter(|(_, line)| covers(line)) {
+        let command =
+            text.replace("127.0.0.1:909", &kafka).replace("127.0.0.1:964", &admin).replace("127.0.0.1:3314", &rpc);
+        if section == "Commit a transaction" && python.is_none() {
+            eprintln!("skipped without confluent-kafka: {command}");
+        } else if let Some((python, program)) = python.as_ref().zip(command.strip_prefix("python3 ")) {
+            save_program(&terminal, &page);
+            terminal.must_work(&format!("timeout 120 '{}' {program}", python.display()), &page);
+        } else if let Some(flags) = command.strip_prefix("katomic serve ") {
+            (terminal.kafka, terminal.admin) = (port(), port());
+            let serve = format!("katomic serve --kafka-addr {} --admin-addr {}", terminal.kafka, terminal.admin);
+            // The shell stays, and reaps the node when the page kills it.
+            terminal.running.push(terminal.start(&format!("{serve} {flags}; wait")));
+        } else if command.starts_with("for ") {
+            terminal.running.push(terminal.start(&format!("{command}; wait")));
+            until("three nodes are ready", || (1..=3).all(|n| has_status(&format!("{admin}{n}"), "ready")));
+        } else if let Some(addresses) = command.strip_prefix("export KATOMIC_BOOTSTRAP=") {
+            addresses.clone_into(&mut terminal.kafka);
+        } else if command.starts_with("kill ") || command.starts_with("katomic restore") {
+            terminal.must_work(&command, &page);
+        } else if command.starts_with("katomic backup verify") {
+            retry(&terminal, "katomic topic create other --if-not-exists");
+            await_backup(&terminal);
+            retry(&terminal, &command);
+        } else if command.starts_with("katomic topic consume") {
+            retry(&terminal, &command);
+            let output = terminal.said();
+            let mut records: Vec<&str> = output.lines().collect();
+            records.sort_unstable();
+            // A write that was retried during an election can be stored twice.
+            records.dedup();
+            assert_eq!(records, expected_records(&section), "{section}");
+            reads += 1;
+        } else {
+            retry(&terminal, &command);
+        }
+    }
+    assert_eq!(reads, 3 + usize::from(python.is_some()), "the page reads its records back");
+}
