@@ -7,7 +7,7 @@
 #   --target        what is tested (default katomic)
 #   --nodes         of each cluster (default 1); with 3 the failover cases run too
 #   --failover      with three nodes: only the failover cases
-#   --write-matrix  with `all`: writes the result of every client and case into README.md
+#   --write-matrix  with `all`: writes the result of every client and case into results.md
 #   --keep          leaves the brokers' data and output where they are, and says where
 #
 #   CASE=name       only that case        KATOMIC_BIN=path   do not build        KAFKA_PEER=dir   launcher of Kafka
@@ -102,5 +102,5 @@ for suite in "${wanted[@]}"; do
   [ "$(wc -l <"$RESULTS")" -gt "$before" ] || printf '%s\tsuite\tfail\tit reported no case\n' "$suite" >>"$RESULTS"
 done
 
-[ -z "$matrix" ] || python3 "$COMPAT/results.py" matrix --target "$target-$nodes" "$RESULTS" "$COMPAT/README.md"
+[ -z "$matrix" ] || python3 "$COMPAT/results.py" matrix --target "$target-$nodes" "$RESULTS" "$COMPAT/results.md"
 python3 "$COMPAT/results.py" summary "$RESULTS"

@@ -196,7 +196,10 @@ def all_tables(results: Results) -> dict[str, str]:
 def fill_in(page: str, tables: dict[str, str]) -> str:
     """Replaces the table after each `<!-- table: NAME -->` line."""
 
+    def without_targets(text: str) -> str:
+        return re.sub(r"(?m)^((?:\|[^|\n]*){4})\|[^|\n]*", r"\1", text) if "| ratio | target |" in text else text
+
     def replaced(found: re.Match[str]) -> str:
-        return f"{found[1]}\n{tables[found[2]]}" if found[2] in tables else found[0]
+        return f"{found[1]}\n{without_targets(tables[found[2]])}" if found[2] in tables else found[0]
 
     return re.sub(r"(<!-- table: (\S+) -->\n)\n?(?:\|.*\n)*", replaced, page)

@@ -172,7 +172,6 @@ mod tests {
         for (name, value, own, stored) in [
             ("Transaction.Max.Timeout.MS ", " 1h", "transaction.max.timeout.ms", "3600000"),
             ("redpanda.delete_retention_ms", "-1", "log.retention.ms", "-1"),
-            ("kafka_nodelete_topics", "['a',b]", "katomic.delete.topic.protected", "a,b"),
             ("retention_bytes", "null", "log.retention.bytes", "-1"),
             ("log.retention.bytes", "10GB", "log.retention.bytes", "10000000000"),
             ("auto_create_topics_enabled", "False", "auto.create.topics.enable", "false"),

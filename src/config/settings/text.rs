@@ -18,9 +18,6 @@ impl Settings {
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let key = key.trim().strip_prefix("redpanda.").unwrap_or(key);
         let (key, value) = &names::renamed(BROKER_NAMES, key, value);
-        // Redpanda's rpk passes a list on as it was typed. No topic has these characters in its name.
-        let list = (key == "katomic.delete.topic.protected").then(|| value.replace(['[', ']', '"', '\''], ""));
-        let value = list.as_ref().unwrap_or(value);
         self.others.given_retention.extend(crate::config::retention::name_of(key));
         if (Self::is_reset(key, value) && Self::is_known(key)) || self.security.set(key, value) {
             return Ok(());
