@@ -162,5 +162,5 @@ fn every_name_of_kafka_and_redpanda_has_a_meaning() {
 fn describe_configs_lists_every_setting_that_can_be_set() {
     let is_described = |name: &str| BROKER_SETTINGS.iter().any(|setting| setting.name == name);
     let missing: Vec<_> = Settings::names().filter(|name| !is_described(name)).collect();
-    assert!(missing.is_empty(), "src/types/settings/broker_table.rs lacks {missing:?}");
+    assert!(missing.is_empty(), "src/types/settings/broker_table/mod.rs lacks {missing:?}");
 }

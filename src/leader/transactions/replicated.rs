@@ -1,4 +1,4 @@
-//! Writes a logged transaction to the Raft log in steps, so that it survives this leader (see `state/stages.rs`).
+//! Writes a logged transaction to the Raft log in steps, so that it survives this leader (see `state/stages/mod.rs`).
 //!
 //! A step is an entry with everything that the transaction staged since the previous step. Each acknowledgement waits
 //! until its step is applied. A few steps of a stage can be in flight, and requests that arrive beyond those share

@@ -40,7 +40,7 @@ static READERS: Semaphore = Semaphore::const_new(2);
 /// The Content-Security-Policy: only the page's inline script and style run, and it connects only to this node.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
 
-const PAGE: &str = concat!(include_str!("page.html"), "<script>\n", include_str!("page/script.js"), "</script>\n");
+const PAGE: &str = concat!(include_str!("../page.html"), "<script>\n", include_str!("script.js"), "</script>\n");
 
 type Reply = (StatusCode, Json<Value>);
 type Params<T> = Result<Query<T>, QueryRejection>;

@@ -16,7 +16,7 @@ mod oracle;
 mod relay;
 mod replicas;
 mod rig;
-#[path = "../../sim/rng.rs"]
+#[path = "../../../sim/rng.rs"]
 mod rng;
 mod world;
 
