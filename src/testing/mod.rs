@@ -2,4 +2,5 @@
 
 pub(crate) mod fuzz;
 pub(crate) mod golden;
+mod layers;
 mod tidy;

@@ -101,7 +101,7 @@ fn is_test(path: &str) -> bool {
     name == "tests.rs"
         || name.ends_with("_tests.rs")
         || path.contains("/tests/")
-        || name == "testing/tidy.rs"
+        || path == "testing/layers.rs"
         || name == "golden.rs"
 }
 
