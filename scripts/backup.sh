@@ -38,4 +38,4 @@ if [ "$1" = latency ]; then
   "$driver" help >/dev/null
   export BENCH_DRIVER=$driver
 fi
-PYTHONPATH=$ROOT/scripts/bench exec python3 -B scripts/backup/main.py "$@"
+PYTHONPATH=$ROOT/scripts/lib:$ROOT/scripts/bench exec python3 -B scripts/backup/main.py "$@"

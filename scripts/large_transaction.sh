@@ -34,5 +34,5 @@ binary=$(katomic_bin)
 own_cluster large "the nodes' data and output"
 "$cluster" --dir "$dir" up --nodes "$nodes" --binary "$binary" --no-namespaces --no-disks --no-clock >/dev/null
 # -B keeps byte code out of the tree. Not exec: the trap of own_cluster takes the cluster down.
-"$python" -B "$COMPAT/python/large/large_transaction.py" --script "$cluster" --dir "$dir" --nodes "$nodes" \
-  ${options[@]+"${options[@]}"}
+PYTHONPATH=$ROOT/scripts/lib "$python" -B "$COMPAT/python/large/large_transaction.py" \
+  --script "$cluster" --dir "$dir" --nodes "$nodes" ${options[@]+"${options[@]}"}

@@ -77,6 +77,6 @@ case $target in
 esac
 
 # -B keeps byte code out of the tree.
-python=("$CACHE/venv/bin/python" -B)
+python=(env PYTHONPATH="$ROOT/scripts/lib" "$CACHE/venv/bin/python" -B)
 output=$(cd "$HERE/driver" && "${python[@]}" -m unittest test_records 2>&1) || die "the checker fails its own tests: $output"
 exec "${python[@]}" "$HERE/driver/main.py" --target "$target" --program "$program" --cache "$CACHE" "${options[@]}" "${apps[@]}"

@@ -9,19 +9,15 @@ import shutil
 import socket
 import subprocess
 import time
-import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import harness
+from harness import BEGAN, Failure, T, admin_page
+
 MIB, GIB = 1 << 20, 1 << 30
-LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-BEGAN = time.monotonic()
 given_ports: set[int] = set()
-
-
-class Failure(Exception):
-    pass
 
 
 def say(text: str) -> None:
@@ -44,15 +40,8 @@ def free_address() -> str:
                 return f"127.0.0.1:{port}"
 
 
-def until(what: str, is_true: Callable[[], object], seconds: float = 120, every: float = 0.02) -> None:
-    began = said = time.monotonic()
-    while not is_true():
-        if time.monotonic() > began + seconds:
-            raise Failure(f"waited {seconds:.0f} s in vain until {what}")
-        if time.monotonic() > said + 10:
-            said = time.monotonic()
-            say(f"waiting until {what}")
-        time.sleep(every)
+def until(what: str, probe: Callable[[], T | None], seconds: float = 120, every: float = 0.02) -> T:
+    return harness.until(what, probe, seconds, every, report=say)
 
 
 def run(*words: object, stdin: str = "", seconds: float = 900) -> str:
@@ -91,26 +80,15 @@ def disk_bytes(path: Path) -> int:
     return 1024 * int(sizes[0]) if sizes else 0
 
 
-class Node:
+class Node(harness.Node):
     def __init__(self, node_id: int, directory: Path, settings: Sequence[str]) -> None:
-        self.id, self.directory, self.settings = node_id, directory, list(settings)
-        self.kafka, self.admin, self.rpc = free_address(), free_address(), free_address()
-        self.seeds: list[str] = []
-        self.process: subprocess.Popen[bytes] | None = None
+        super().__init__(os.environ["BACKUP_KATOMIC"], node_id, directory, (free_address() for _ in range(3)))
+        self.settings = list(settings)
 
     @property
     def pid(self) -> int:
         assert self.process
         return self.process.pid
-
-    def start(self, serve: Sequence[str] = ()) -> None:
-        serve = serve or ["serve", "--node-id", str(self.id), "--data-dir", str(self.directory)]
-        words = [os.environ["BACKUP_KATOMIC"], *serve]
-        words += ["--kafka-addr", self.kafka, "--admin-addr", self.admin, *(f"--set={it}" for it in self.settings)]
-        if self.seeds:
-            words += ["--rpc-addr", self.rpc, "--seeds", ",".join(self.seeds)]
-        with self.directory.with_suffix(".log").open("ab") as log:
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill(self) -> None:
         if self.process:
@@ -123,11 +101,7 @@ class Node:
         if self.process and self.process.poll() is not None:
             log = self.directory.with_suffix(".log").read_text(errors="replace")
             raise Failure(f"node {self.id} ended with {self.process.returncode}:\n{log[-2000:]}")
-        try:
-            with LOCAL.open(f"http://{self.admin}{path}", timeout=10) as response:
-                return str(response.read().decode())
-        except OSError:
-            return None
+        return admin_page(self.admin, path, 10)
 
     def wait_for(self, status: str) -> None:
         until(f"node {self.id} is {status}", lambda: self.get(f"/v1/status/{status}") is not None)
@@ -143,16 +117,10 @@ class Node:
         return 1024 * int(Path(f"/proc/{self.pid}/status").read_text().partition("VmHWM:")[2].split()[0])
 
 
-class Cluster:
+class Cluster(harness.Cluster[Node]):
     def __init__(self, directory: Path, count: int, settings: Sequence[str]) -> None:
         self.directory, self.settings = directory, settings
-        self.nodes = [Node(number, directory / str(number), settings) for number in range(1, count + 1)]
-        for node in self.nodes:
-            node.seeds = [seed.rpc for seed in self.nodes]
-
-    @property
-    def bootstrap(self) -> str:
-        return ",".join(node.kafka for node in self.nodes)
+        super().__init__(Node(number, directory / str(number), settings) for number in range(1, count + 1))
 
     def start(self) -> None:
         for node in self.nodes:
@@ -179,15 +147,11 @@ class Cluster:
         return node
 
     def leader(self) -> Node:
-        found: list[Node] = []
-
-        def is_found() -> bool:
+        def leaders() -> list[Node]:
             views = ((node, node.get("/v1/cluster/health_overview")) for node in self.nodes)
-            found.extend(node for node, view in views if view and json.loads(view)["controller_id"] == node.id)
-            return bool(found)
+            return [node for node, view in views if view and json.loads(view)["controller_id"] == node.id]
 
-        until("a node leads", is_found)
-        return found[0]
+        return until("a node leads", leaders)[0]
 
     def transfer(self, to: Node) -> None:
         def leads() -> bool:

@@ -5,23 +5,15 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
+from harness import admin_page
 
 README = Path(__file__).resolve().parents[2] / "README.md"
-LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+ADMIN = "127.0.0.1:9644"
 TRANSACTIONS = 1000
 WITHIN_SECONDS = 300
-
-
-def page(path: str) -> str | None:
-    try:
-        with LOCAL.open(f"http://127.0.0.1:9644{path}", timeout=30) as response:
-            return str(response.read().decode())
-    except OSError:
-        return None
 
 
 def read(topic: str) -> list[bytes | None]:
@@ -34,7 +26,7 @@ def read(topic: str) -> list[bytes | None]:
 
 def check(node: subprocess.Popen[bytes]) -> None:
     deadline = time.monotonic() + WITHIN_SECONDS
-    while page("/v1/status/ready") is None:
+    while admin_page(ADMIN, "/v1/status/ready", 30) is None:
         if node.poll() is not None or time.monotonic() > deadline:
             sys.exit("example: FAIL the node does not start")
         time.sleep(0.05)
@@ -43,7 +35,7 @@ def check(node: subprocess.Popen[bytes]) -> None:
     for kind in ("order", "payment"):
         if read(f"{kind}s") != [f"{kind} {n}".encode() for n in range(TRANSACTIONS)]:
             sys.exit(f"example: FAIL the topic {kind}s does not have the committed records")
-    entries = int(re.findall(r"\nkatomic_txn_raft_entries_total (\d+)", page("/metrics") or "")[0])
+    entries = int(re.findall(r"\nkatomic_txn_raft_entries_total (\d+)", admin_page(ADMIN, "/metrics", 30) or "")[0])
     if not 2 * TRANSACTIONS <= entries < 2.2 * TRANSACTIONS:
         sys.exit(f"example: FAIL {entries} log entries are not what the README says")
     print(f"example: PASS {TRANSACTIONS} transactions in {entries} log entries")

@@ -10,4 +10,4 @@ need ip "apt-get install iproute2"
 python=$(python_venv)
 namespaces=(--net --pid --kill-child --mount-proc)
 [ "$(id -u)" = 0 ] || namespaces+=(--map-root-user)
-exec unshare "${namespaces[@]}" "$python" -B "$ROOT/scripts/release/example.py" "$@"
+PYTHONPATH=$ROOT/scripts/lib exec unshare "${namespaces[@]}" "$python" -B "$ROOT/scripts/release/example.py" "$@"

@@ -6,17 +6,15 @@ import shlex
 import signal
 import subprocess
 import time
-import urllib.request
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from case import COMPAT, HOST, Case, Failure, addresses
+from harness import admin_page
 from records import PARTITIONS, client_config
 
-# No proxy of the environment stands between the driver and loopback.
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # broker.sh follows SIGTERM with SIGKILL after so many seconds.
 STOP_SECONDS = 20
 
@@ -61,11 +59,7 @@ class ReadmeNode(Cluster):
         self.case.wait("the node to be ready", self.is_ready)
 
     def is_ready(self) -> bool:
-        try:
-            with HTTP.open(f"http://{HOST}:{self.admin_ports[0]}/v1/status/ready", timeout=2):
-                return True
-        except OSError:
-            return False
+        return admin_page(f"{HOST}:{self.admin_ports[0]}", "/v1/status/ready", 2) is not None
 
     def stop_leader(self) -> None:
         self.process.check_running()

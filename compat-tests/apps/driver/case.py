@@ -11,6 +11,8 @@ import subprocess
 import time
 from collections.abc import Callable, Sequence
 
+from harness import Failure
+
 APPS = pathlib.Path(__file__).resolve().parent.parent
 COMPAT = APPS.parent
 HOST = "127.0.0.1"
@@ -18,10 +20,6 @@ PORTS = range(23000, 23990)
 # Kafka's controllers listen this far above its brokers.
 CONTROLLER_OFFSET = 1000
 JVM = ["java", "-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.net.preferIPv4Stack=true"]
-
-
-class Failure(Exception):
-    """The case has failed; the message says why."""
 
 
 @dataclasses.dataclass(frozen=True)

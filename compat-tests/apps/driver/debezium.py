@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from application import Application
-from brokers import HTTP
 from case import HOST, Failure, Process
+from harness import LOCAL
 from postgres import ROLE, start_postgres
 from records import KEYS
 
@@ -68,7 +68,7 @@ class Debezium(Application):
         data = json.dumps(body).encode() if body else None
         request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
         try:
-            with HTTP.open(request, timeout=30) as response:
+            with LOCAL.open(request, timeout=30) as response:
                 return json.load(response)
         except OSError:
             return None

@@ -18,6 +18,7 @@ from pathlib import Path
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
+from harness import BEGAN, Failure, retry, say, until
 
 LARGE_TOPIC, SMALL_TOPIC = "large", "small"
 PARTITIONS = 4
@@ -26,26 +27,10 @@ MIB = 1 << 20
 # How long any single wait may take, in seconds.
 PATIENCE = 300
 NOISE = random.Random(1).randbytes(MIB)
-STARTED = time.monotonic()
-
-
-class CheckError(Exception):
-    """The broker did not do what the script expects."""
-
-
-def say(text: str) -> None:
-    print(f"{time.monotonic() - STARTED:6.1f} s  {text}", flush=True)
 
 
 def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        with contextlib.suppress(KafkaException, subprocess.CalledProcessError):
-            if condition():
-                return
-        if time.monotonic() > deadline:
-            raise CheckError(f"waited {PATIENCE} s in vain until {what}")
-        time.sleep(0.2)
+    until(what, condition, PATIENCE, 0.2, ignore=(KafkaException, subprocess.CalledProcessError))
 
 
 def large_value(number: int) -> bytes:
@@ -112,17 +97,8 @@ class Cluster:
         return sum(any(self.folder.glob(f"node-{node}/data/katomic/topics/@stage-*")) for node in self.peak_mib)
 
 
-def retry(call: Callable[[float], object]) -> None:
-    """Repeats a transactional call for as long as librdkafka says that it may be repeated."""
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        try:
-            call(30)
-        except KafkaException as error:
-            if not error.args[0].retriable() or time.monotonic() > deadline:
-                raise
-        else:
-            return
+def retried(call: Callable[[float], object]) -> None:
+    retry(lambda: call(30), KafkaException, PATIENCE)
 
 
 class SmallWriter:
@@ -135,7 +111,7 @@ class SmallWriter:
         self.committed: list[bytes] = []
         self.commit_times: list[float] = []
         self.aborted = 0
-        retry(self.producer.init_transactions)
+        retried(self.producer.init_transactions)
 
     def run(self, over: threading.Event) -> None:
         self.commit_times.append(time.monotonic())
@@ -144,11 +120,11 @@ class SmallWriter:
             try:
                 self.producer.begin_transaction()
                 self.producer.produce(self.topic, value, partition=0)
-                retry(self.producer.commit_transaction)
+                retried(self.producer.commit_transaction)
             except KafkaException as error:
                 if not error.args[0].txn_requires_abort():
                     raise
-                retry(self.producer.abort_transaction)
+                retried(self.producer.abort_transaction)
                 self.aborted += 1
                 continue
             self.committed.append(value)
@@ -158,7 +134,7 @@ class SmallWriter:
 
     def worst_gap(self) -> tuple[float, float]:
         """Returns the longest time between two commits, and when it began."""
-        return max((after - before, before - STARTED) for before, after in itertools.pairwise(self.commit_times))
+        return max((after - before, before - BEGAN) for before, after in itertools.pairwise(self.commit_times))
 
 
 def write_large(cluster: Cluster, pool: ThreadPoolExecutor, records: int, options: argparse.Namespace) -> None:
@@ -175,7 +151,7 @@ def write_large(cluster: Cluster, pool: ThreadPoolExecutor, records: int, option
             "log_level": 0,
         }
     )
-    retry(producer.init_transactions)
+    retried(producer.init_transactions)
     producer.begin_transaction()
     leader, restarts = 0, []
     for number in range(records):
@@ -197,10 +173,10 @@ def write_large(cluster: Cluster, pool: ThreadPoolExecutor, records: int, option
     producer.flush(PATIENCE)
     say(f"all is acknowledged; {cluster.nodes_with_a_stage_on_disk()} nodes have the transaction on disk")
     if any(True for _ in read_all(cluster.bootstrap, LARGE_TOPIC, range(1, PARTITIONS))):
-        raise CheckError("records of the open transaction are visible")
+        raise Failure("records of the open transaction are visible")
     leader = cluster.leader()
     began = time.monotonic()
-    retry(producer.commit_transaction)
+    retried(producer.commit_transaction)
     say(f"committed in {time.monotonic() - began:.2f} s")
     if options.kill_in_copy:
         cluster.kill(leader)
@@ -217,7 +193,7 @@ def read_all(bootstrap: str, topic: str, partitions: range) -> Iterator[Message]
     with contextlib.closing(consumer):
         while unfinished:
             if time.monotonic() - progressed > PATIENCE:
-                raise CheckError(f"partitions {unfinished} of {topic} cannot be read to their end")
+                raise Failure(f"partitions {unfinished} of {topic} cannot be read to their end")
             for message in consumer.consume(1000, 0.1):
                 error = message.error()
                 if error is None:
@@ -240,13 +216,13 @@ def check_large(bootstrap: str, records: int) -> None:
             continue
         number = expected[partition]
         if value != large_value(number) or offset != first_offsets.setdefault(partition, offset) + number // PARTITIONS:
-            raise CheckError(f"offset {offset} of partition {partition} is not record {number} in its place")
+            raise Failure(f"offset {offset} of partition {partition} is not record {number} in its place")
         expected[partition] += PARTITIONS
         count += 1
         if count % max(1, records // 4) == 0:
             say(f"read and checked {count * RECORD_BYTES // MIB} MiB")
     if count != records:
-        raise CheckError(f"{count} of {records} records are there")
+        raise Failure(f"{count} of {records} records are there")
 
 
 def check_small(bootstrap: str, writer: SmallWriter, kills: int) -> None:
@@ -258,10 +234,10 @@ def check_small(bootstrap: str, writer: SmallWriter, kills: int) -> None:
         f"worst gap {gap:.2f} s (from {at:.1f} s on)"
     )
     if stored != writer.committed:
-        raise CheckError(f"{writer.topic}/0 has {len(stored)} small records that differ from the committed ones")
+        raise Failure(f"{writer.topic}/0 has {len(stored)} small records that differ from the committed ones")
     # A crash may abort the one transaction that a busy producer has in the leader's memory.
     if writer.aborted > kills:
-        raise CheckError(f"{writer.aborted} small transactions to {writer.topic} were aborted by {kills} kills")
+        raise Failure(f"{writer.aborted} small transactions to {writer.topic} were aborted by {kills} kills")
 
 
 def run(options: argparse.Namespace) -> str:
@@ -287,7 +263,7 @@ def run(options: argparse.Namespace) -> str:
         check_small(cluster.bootstrap, writer, 1 + options.kill_in_copy)
     cluster.sample_memory()
     if not all(0 < peak < options.resident_mib for peak in cluster.peak_mib.values()):
-        raise CheckError(f"peak resident memory is {cluster.memory()} MiB, and the limit is {options.resident_mib}")
+        raise Failure(f"peak resident memory is {cluster.memory()} MiB, and the limit is {options.resident_mib}")
     small, gap = sum(len(writer.committed) for writer in writers), max(writer.worst_gap()[0] for writer in writers)
     return f"gib={options.gib:g} resident_mib={cluster.memory()} small={small} worst_gap_s={gap:.2f}"
 
@@ -303,7 +279,7 @@ def main() -> int:
     parser.add_argument("--kill-in-copy", action="store_true")
     try:
         print(f"large_transaction: PASS {run(parser.parse_args())}")
-    except (CheckError, KafkaException, subprocess.CalledProcessError) as error:
+    except (Failure, KafkaException, subprocess.CalledProcessError) as error:
         print(f"large_transaction: FAIL {error}")
         return 1
     return 0

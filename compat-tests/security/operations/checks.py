@@ -3,34 +3,23 @@
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
+import harness
+from harness import Failure, T
+
 ROOT = Path(__file__).resolve().parents[3]
 PATIENCE_S = 60
-BEGAN = time.monotonic()
-
-
-class Failed(Exception):
-    """A check has failed."""
-
-
-def say(text: str) -> None:
-    print(f"{time.monotonic() - BEGAN:6.1f} s  {text}", flush=True)
 
 
 def expect(what: str, got: object, wanted: object) -> None:
     if got != wanted:
-        raise Failed(f"{what}: expected {wanted!r}, got {got!r}")
+        raise Failure(f"{what}: expected {wanted!r}, got {got!r}")
 
 
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_S
-    while not holds():
-        if time.monotonic() > deadline:
-            raise Failed(f"not within {PATIENCE_S} s: {what}")
-        time.sleep(0.1)
+def until(what: str, probe: Callable[[], T | None]) -> T:
+    return harness.until(what, probe, PATIENCE_S, 0.1, failure="not within {seconds} s: {what}")
 
 
 def attempt(*command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
@@ -41,7 +30,7 @@ def run(*command: str, stdin: str = "") -> str:
     """Returns the output of a command that must succeed."""
     done = attempt(*command, stdin=stdin)
     if done.returncode != 0:
-        raise Failed(f"`{' '.join(command)}` exits with {done.returncode}: {done.stdout}{done.stderr}")
+        raise Failure(f"`{' '.join(command)}` exits with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout
 
 
@@ -62,7 +51,7 @@ def main(name: str, test: Callable[[int], str]) -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         summary = test(int(sys.argv[1]))
-    except Failed as failure:
+    except Failure as failure:
         print(f"{name}: FAIL {failure}")
         sys.exit(1)
     print(f"{name}: PASS {summary}")

@@ -2,12 +2,12 @@
 
 import logging
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable
 
-from checks import PATIENCE_S, Failed, expect, until
+from checks import PATIENCE_S, expect, until
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from harness import Failure, retry
 
 TOPIC, PARTITIONS, ABORT_EVERY = "orders", 3, 5
 # librdkafka reports these while a node restarts, and recovers from them by itself.
@@ -16,15 +16,7 @@ LOG = logging.getLogger("clients")
 
 
 def retried(call: Callable[[float], object]) -> None:
-    """Repeats a transactional call for as long as librdkafka says that it can be repeated."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            call(PATIENCE_S)
-            return
-        except KafkaException as error:
-            if not error.args[0].retriable() or time.monotonic() > deadline:
-                raise
+    retry(lambda: call(PATIENCE_S), KafkaException, PATIENCE_S)
 
 
 class Load:
@@ -128,7 +120,7 @@ class Load:
         expect("records that were read but not committed", [one for one in self.read if one not in committed], [])
         expect("records that were read twice", [one for one, times in self.read.items() if times > 1], [])
         if self.failed:
-            raise Failed(f"{len(self.failed)} of {self.begun} transactions failed: {self.failed}")
+            raise Failure(f"{len(self.failed)} of {self.begun} transactions failed: {self.failed}")
 
 
 def records_of(number: int) -> list[bytes]:

@@ -6,8 +6,9 @@ import signal
 import subprocess
 from pathlib import Path
 
-from checks import PATIENCE_S, ROOT, Failed, attempt, expect, main, say, secured_client, until
+from checks import PATIENCE_S, ROOT, attempt, expect, main, secured_client, until
 from confluent_kafka import Consumer, KafkaError, Producer
+from harness import Failure, say
 
 # A reader sees the node come up before typing the next block.
 WAIT_FOR_NODE = """\
@@ -28,7 +29,7 @@ def first_record(client: dict[str, str]) -> bytes | None:
         consumer.subscribe(["orders"])
         message = consumer.poll(PATIENCE_S)
         if message is None or message.error():
-            raise Failed(f"app reads no record of orders: {message.error() if message is not None else 'timeout'}")
+            raise Failure(f"app reads no record of orders: {message.error() if message is not None else 'timeout'}")
         return message.value()
     finally:
         consumer.close()
@@ -59,7 +60,7 @@ def check_node() -> None:
     login = ("--tls-ca", "ca.pem", "--user", "app", "--password", "app-password")
     listed = attempt("katomic", "acl", "list", *login)
     if listed.returncode == 0 or "clusterauthorizationfailed" not in listed.stderr.lower().replace("_", ""):
-        raise Failed(f"app lists ACLs: exit code {listed.returncode}, {listed.stdout}{listed.stderr}")
+        raise Failure(f"app lists ACLs: exit code {listed.returncode}, {listed.stdout}{listed.stderr}")
     say("app is denied another topic, and the list of ACLs")
 
 
@@ -75,7 +76,7 @@ def test(port: int) -> str:
     try:
         until("the blocks end", lambda: Path("typed").exists() or shell.poll() is not None)
         if not Path("typed").exists():
-            raise Failed("a command has failed:\n" + "\n".join(Path("shell.log").read_text().splitlines()[-8:]))
+            raise Failure("a command has failed:\n" + "\n".join(Path("shell.log").read_text().splitlines()[-8:]))
         say(f"{len(blocks)} blocks have run")
         check_node()
     finally:

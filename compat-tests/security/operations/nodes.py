@@ -4,12 +4,11 @@ import json
 import socket
 import subprocess
 import urllib.error
-import urllib.request
 from dataclasses import dataclass, field
+from pathlib import Path
 
+import harness
 from checks import PATIENCE_S, attempt, expect, until
-
-HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def address(port: int) -> str:
@@ -24,22 +23,18 @@ class Setup:
     settings: dict[str, str] = field(default_factory=dict)
 
 
-class Node:
-    def __init__(self, number: int, first_port: int) -> None:
-        self.number = number
-        self.plain, self.secure, self.rpc, self.admin = range(first_port, first_port + 4)
-        self.process: subprocess.Popen[bytes] | None = None
+class Node(harness.Node):
+    def __init__(self, node_id: int, first_port: int) -> None:
+        self.plain, self.secure, self.rpc_port, admin = range(first_port, first_port + 4)
+        super().__init__("katomic", node_id, Path(f"node-{node_id}"), map(address, (self.plain, self.rpc_port, admin)))
 
-    def start(self, setup: Setup, seeds: str) -> None:
+    def start_with(self, setup: Setup) -> None:
         ports = {"plain": self.plain, "secure": self.secure}
         named = ",".join(f"{name}://{address(ports[name])}" for name in setup.listeners)
         # An open cluster has usually not named its only listener.
-        listeners = address(self.plain) if setup.listeners == ("plain",) else named
-        command = ["katomic", "serve", f"--node-id={self.number}", f"--data-dir=node-{self.number}", f"--seeds={seeds}"]
-        command += [f"--kafka-addr={listeners}", f"--rpc-addr={address(self.rpc)}"]
-        command += [f"--admin-addr={address(self.admin)}", *(f"--set={k}={v}" for k, v in setup.settings.items())]
-        with open(f"node-{self.number}.log", "a") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.kafka = address(self.plain) if setup.listeners == ("plain",) else named
+        self.settings = [f"{name}={value}" for name, value in setup.settings.items()]
+        self.start()
 
     def stop(self) -> int | None:
         """Returns the exit code, if the node was started."""
@@ -53,13 +48,13 @@ class Node:
             return self.process.wait()
 
     def is_ready(self) -> bool:
-        expect(f"the exit code of node {self.number}", self.process and self.process.poll(), None)
-        return attempt("katomic", "health", "--admin-addr", address(self.admin)).returncode == 0
+        expect(f"the exit code of node {self.id}", self.process and self.process.poll(), None)
+        return attempt("katomic", "health", "--admin-addr", self.admin).returncode == 0
 
     def get(self, path: str) -> tuple[int, str]:
         """Asks the admin port without a password."""
         try:
-            with HTTP.open(f"http://{address(self.admin)}{path}", timeout=PATIENCE_S) as response:
+            with harness.LOCAL.open(f"http://{self.admin}{path}", timeout=PATIENCE_S) as response:
                 return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
@@ -71,18 +66,17 @@ class Node:
         return sum(float(line.split()[-1]) for line in lines)
 
 
-class Cluster:
+class Cluster(harness.Cluster[Node]):
     def __init__(self, first_port: int) -> None:
         """Takes 12 ports."""
-        self.nodes = [Node(index + 1, first_port + 4 * index) for index in range(3)]
-        self.seeds = ",".join(address(node.rpc) for node in self.nodes)
+        super().__init__(Node(index + 1, first_port + 4 * index) for index in range(3))
         self.admin_login: tuple[str, ...] = ()
 
     def leader_if_well(self) -> Node | None:
         """Returns the leader if all nodes are ready and name it, and no member is down or behind."""
         leaders = set()
         for node in self.nodes:
-            at = ("--admin-addr", address(node.admin), *self.admin_login)
+            at = ("--admin-addr", node.admin, *self.admin_login)
             if not node.is_ready() or (done := attempt("katomic", "cluster", "status", "--json", *at)).returncode:
                 return None
             status = json.loads(done.stdout)
@@ -93,14 +87,8 @@ class Cluster:
 
     def settle(self) -> tuple[Node, list[Node]]:
         """Waits until the cluster is well. Returns the leader and the followers."""
-        found: list[Node] = []
-
-        def is_well() -> bool:
-            found.extend(filter(None, [self.leader_if_well()]))
-            return bool(found)
-
-        until("all nodes are in sync", is_well)
-        return found[0], [node for node in self.nodes if node is not found[0]]
+        leader = until("all nodes are in sync", self.leader_if_well)
+        return leader, [node for node in self.nodes if node is not leader]
 
     def denials(self) -> float:
         return sum(node.denials() for node in self.nodes)

@@ -1,7 +1,8 @@
 """Follows "Turn it on in a running cluster" of docs/security.md, steps 2 to 5, under load. See run.sh."""
 
 import wire
-from checks import Failed, attempt, expect, main, run, say, secured_client
+from checks import attempt, expect, main, run, secured_client
+from harness import Failure, say
 from load import PARTITIONS, TOPIC, Load
 from nodes import Cluster, Setup, address, plain_greeting
 
@@ -36,7 +37,7 @@ class Rollout:
     def __init__(self, port: int) -> None:
         self.cluster, self.load = Cluster(port), Load()
         self.greeting = plain_greeting(port + 12)
-        self.plain = ",".join(address(node.plain) for node in self.cluster.nodes)
+        self.plain = self.cluster.bootstrap
         self.secure = ",".join(address(node.secure) for node in self.cluster.nodes)
         self.login: tuple[str, str] | None = None
         self.restarts = 0
@@ -44,7 +45,7 @@ class Rollout:
 
     def start_open(self) -> None:
         for node in self.cluster.nodes:
-            node.start(Setup(), self.cluster.seeds)
+            node.start()
         self.cluster.settle()
         run("katomic", "topic", "create", TOPIC, f"--partitions={PARTITIONS}", f"--bootstrap={self.plain}")
         self.load.start({"bootstrap.servers": self.plain})
@@ -55,19 +56,19 @@ class Rollout:
         """Restarts the followers and then the leader, as docs/operations.md says."""
         leader, followers = self.cluster.settle()
         for node in [*followers, leader]:
-            expect(f"{what}: the exit code of node {node.number}", node.stop(), 0)
-            node.start(setup, self.cluster.seeds)
+            expect(f"{what}: the exit code of node {node.id}", node.stop(), 0)
+            node.start_with(setup)
             self.restarts += 1
             for follower in self.cluster.settle()[1]:
-                name = f"restart-{self.restarts}-through-{follower.number}"
+                name = f"restart-{self.restarts}-through-{follower.id}"
                 code = wire.create_topic(follower.secure if self.login else follower.plain, name, self.login)
-                expect(f"{what}: CreateTopics at follower {follower.number} after node {node.number}", code, 0)
+                expect(f"{what}: CreateTopics at follower {follower.id} after node {node.id}", code, 0)
                 self.topics.append(name)
             self.load.wait_for_progress()
         say(f"{what}: {len(self.load.committed)} transactions committed, {len(self.load.failed)} failed")
 
     def peers_answer_plain(self) -> list[bool]:
-        replies = [wire.reply_to(node.rpc, self.greeting) for node in self.cluster.nodes]
+        replies = [wire.reply_to(node.rpc_port, self.greeting) for node in self.cluster.nodes]
         return [reply[:1] not in (b"", TLS_ALERT) for reply in replies]
 
     def secure_peers(self) -> None:
@@ -85,7 +86,7 @@ class Rollout:
     def move_clients(self) -> None:
         audited = self.denials_during_load()
         if audited <= 0:
-            raise Failed("katomic_acl_denials_total does not rise while anonymous clients work")
+            raise Failure("katomic_acl_denials_total does not rise while anonymous clients work")
         for user, password in (ADMIN, APP):
             run("katomic", "user", "create", user, f"--bootstrap={self.plain}", stdin=password + "\n")
         for right in (
@@ -109,7 +110,7 @@ class Rollout:
         expect("created topics that are missing", [name for name in self.topics if name not in listed], [])
         expect("peer ports that answer a plain greeting", self.peers_answer_plain(), [False] * 3)
         for node in self.cluster.nodes:
-            at = f"node {node.number}"
+            at = f"node {node.id}"
             expect(f"{at} answers Metadata after a login", wire.answers_metadata(node.secure, APP), True)
             expect(f"{at} answers Metadata without a login", wire.answers_metadata(node.secure, None), False)
             expect(f"{at}: CreateTopics by app", wire.create_topic(node.secure, "denied", APP), 29)

@@ -26,6 +26,6 @@ unset "${!KATOMIC_@}" RP_BOOTSTRAP_USER
 mkdir "$dir/bin"
 ln -s "$program" "$dir/bin/katomic"
 status=0
-(cd "$dir" && PATH=$dir/bin:$PATH exec "$python" -B "$here/$1.py" "$port") || status=$?
+(cd "$dir" && PATH=$dir/bin:$PATH PYTHONPATH=$ROOT/scripts/lib exec "$python" -B "$here/$1.py" "$port") || status=$?
 if [ "$status" = 0 ] && [ $# = 1 ]; then rm -rf "$dir"; else echo "kept: $dir" >&2; fi
 exit "$status"
