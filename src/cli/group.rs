@@ -15,10 +15,9 @@ use kafka_protocol::protocol::Decodable;
 use serde_json::{Value, json};
 
 use super::Broker;
-use super::client::{Client, check, refusal, text, topic_name};
-use super::output::{Output, end, warn};
+use super::client::{Client, LATEST, Outcome, check, offsets, refusal, text, topic_name};
+use super::output::{Output, distinct, end, summary, warn};
 use super::records::position::{Found, Position};
-use super::topic::{LATEST, Outcome, distinct, offsets, summary};
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]

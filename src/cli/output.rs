@@ -1,5 +1,6 @@
 //! Prints the output of commands, as a table or as JSON.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
@@ -119,6 +120,23 @@ pub fn write_stderr(text: &str) {
 /// Writes a warning or a note on progress to standard error.
 pub fn warn(message: &str) {
     write_stderr(&format!("katomic: {}\n", escape::message(message)));
+}
+
+/// Returns the names in order, without repetitions.
+pub(super) fn distinct(names: &[String]) -> impl Iterator<Item = &String> {
+    let mut seen = BTreeSet::new();
+    names.iter().filter(move |name| seen.insert(*name))
+}
+
+/// Joins the results for several names. An error also says what was done.
+pub(super) fn summary(results: impl Iterator<Item = Result<String, String>>) -> Result<Output, String> {
+    let (mut done, mut errors) = (Vec::new(), Vec::new());
+    results.for_each(|result| result.map_or_else(|error| errors.push(error), |message| done.push(message)));
+    match (errors.join("; "), done.join("; ")) {
+        (errors, done) if errors.is_empty() => Ok(Output::Done(done)),
+        (errors, done) if done.is_empty() => Err(errors),
+        (errors, done) => Err(format!("{errors} ({done})")),
+    }
 }
 
 #[cfg(test)]

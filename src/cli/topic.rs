@@ -1,37 +1,18 @@
 //! `katomic topic`: lists, describes, creates and deletes topics, adds partitions, and changes settings.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
-    IncrementalAlterConfigsRequest,
-};
 use serde_json::{Value, json};
 
 use super::Broker;
-use super::client::{Client, check, refusal, text, topic_name};
+use super::client::topics::{self, APPEND, DELETE, NewTopic, SET, SUBTRACT, setting, settings};
+use super::client::{Client, check, refusal};
 pub use super::client::{EARLIEST, LATEST, offsets};
-use super::output::{Output, end};
+use super::output::{Output, distinct, end, summary};
 use super::records::{consume, produce};
-
-/// How long the cluster may take for a change.
-const CHANGE_WITHIN_MS: i32 = 30_000;
-/// Kafka's `ConfigResource.Type.TOPIC`.
-const TOPIC: i8 = 2;
-/// Kafka's `AlterConfigOp.OpType`.
-pub(super) const SET: i8 = 0;
-pub(super) const DELETE: i8 = 1;
-pub(super) const APPEND: i8 = 2;
-pub(super) const SUBTRACT: i8 = 3;
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -120,12 +101,6 @@ struct ConfigsArgs {
     subtract: Vec<(String, String)>,
 }
 
-/// Parses `name=value`.
-pub(super) fn setting(typed: &str) -> Result<(String, String), String> {
-    let (name, value) = typed.split_once('=').ok_or("it has the form name=value")?;
-    Ok((name.to_owned(), value.to_owned()))
-}
-
 /// Runs the command, and prints any error to standard error.
 pub fn run(args: &TopicArgs) -> ExitCode {
     let (at, as_json) = (args.broker.bootstrap.as_str(), args.broker.json);
@@ -147,42 +122,6 @@ pub fn run(args: &TopicArgs) -> ExitCode {
     end(result, as_json)
 }
 
-/// The broker's result for one topic or group.
-#[derive(Clone, Debug)]
-pub(super) struct Outcome {
-    /// Kafka's error code, or 0.
-    pub code: i16,
-    pub message: Option<String>,
-}
-
-impl Outcome {
-    pub fn new(code: i16, message: Option<&str>) -> Self {
-        Self { code, message: message.filter(|message| !message.is_empty()).map(str::to_owned) }
-    }
-
-    /// Returns the error with the name of what it is about, if there is one.
-    pub fn check(&self, name: &str) -> Result<(), String> {
-        check(self.code, self.message.as_deref()).map_err(|error| format!("{name}: {error}"))
-    }
-}
-
-/// Returns the names in order, without repetitions.
-pub(super) fn distinct(names: &[String]) -> impl Iterator<Item = &String> {
-    let mut seen = BTreeSet::new();
-    names.iter().filter(move |name| seen.insert(*name))
-}
-
-/// Joins the results for several names. An error also says what was done.
-pub(super) fn summary(results: impl Iterator<Item = Result<String, String>>) -> Result<Output, String> {
-    let (mut done, mut errors) = (Vec::new(), Vec::new());
-    results.for_each(|result| result.map_or_else(|error| errors.push(error), |message| done.push(message)));
-    match (errors.join("; "), done.join("; ")) {
-        (errors, done) if errors.is_empty() => Ok(Output::Done(done)),
-        (errors, done) if done.is_empty() => Err(errors),
-        (errors, done) => Err(format!("{errors} ({done})")),
-    }
-}
-
 /// Returns a row for each topic, by name.
 pub(super) fn list(client: &mut Client) -> Result<Vec<Value>, String> {
     let metadata = client.metadata(None)?;
@@ -198,13 +137,6 @@ pub(super) fn list(client: &mut Client) -> Result<Vec<Value>, String> {
     Ok(rows)
 }
 
-/// What a topic is created with. -1 stands for the cluster's default.
-pub(super) struct NewTopic<'a> {
-    pub partitions: i32,
-    pub replicas: i16,
-    pub config: &'a [(String, String)],
-}
-
 /// Creates a topic.
 pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]) -> Result<Output, String> {
     create_all(at, &[name.to_owned()], &NewTopic { partitions, replicas: -1, config }, false)
@@ -213,29 +145,12 @@ pub fn create(at: &str, name: &str, partitions: i32, config: &[(String, String)]
 fn create_all(at: &str, names: &[String], new: &NewTopic<'_>, if_not_exists: bool) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     summary(distinct(names).map(|name| {
-        let (outcome, partitions) = create_one(&mut client, name, new)?;
+        let (outcome, partitions) = topics::create_one(&mut client, name, new)?;
         if if_not_exists && outcome.code == ResponseError::TopicAlreadyExists.code() {
             return Ok(format!("topic {name} exists already"));
         }
         outcome.check(name).map(|()| format!("topic {name} has {partitions} partitions"))
     }))
-}
-
-/// Creates a topic, and returns the result with its number of partitions.
-pub(super) fn create_one(client: &mut Client, name: &str, new: &NewTopic<'_>) -> Result<(Outcome, i32), String> {
-    let config = new
-        .config
-        .iter()
-        .map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(new.partitions)
-        .with_replication_factor(new.replicas)
-        .with_configs(config.collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_WITHIN_MS);
-    let response = client.request(&request, 7)?;
-    let created = response.topics.first().ok_or("the answer names no topic")?;
-    Ok((Outcome::new(created.error_code, created.error_message.as_deref()), created.num_partitions))
 }
 
 fn describe(at: &str, names: &[String]) -> Result<Output, String> {
@@ -280,7 +195,7 @@ pub fn delete(at: &str, names: &[String]) -> Result<Output, String> {
 fn delete_all(at: &str, names: &[String], if_exists: bool) -> Result<Output, String> {
     let (mut client, mut deleted, mut others) = (Client::leader(at)?, Vec::new(), Vec::new());
     for name in distinct(names) {
-        match delete_one(&mut client, name) {
+        match topics::delete_one(&mut client, name) {
             Ok(outcome) if outcome.code == 0 => deleted.push(name.as_str()),
             Ok(outcome) if if_exists && outcome.code == ResponseError::UnknownTopicOrPartition.code() => {
                 others.push(Ok(format!("there is no topic {name}")));
@@ -293,36 +208,16 @@ fn delete_all(at: &str, names: &[String], if_exists: bool) -> Result<Output, Str
     summary(deleted.into_iter().chain(others))
 }
 
-/// Deletes a topic.
-pub(super) fn delete_one(client: &mut Client, name: &str) -> Result<Outcome, String> {
-    let request = DeleteTopicsRequest::default()
-        .with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
-        .with_topic_names(vec![topic_name(name)])
-        .with_timeout_ms(CHANGE_WITHIN_MS);
-    let response = client.request(&request, 6)?;
-    let result = response.responses.first().ok_or("the answer names no topic")?;
-    Ok(Outcome::new(result.error_code, result.error_message.as_deref()))
-}
-
 fn add_partitions(at: &str, names: &[String], more: i32, total: Option<i32>) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     summary(distinct(names).map(|name| {
         let count = i32::try_from(client.partitions(name, &[])?.len()).unwrap_or(i32::MAX);
         let total = total.unwrap_or(count.saturating_add(more));
         if total != count {
-            grow(&mut client, name, total)?.check(name)?;
+            topics::grow(&mut client, name, total)?.check(name)?;
         }
         Ok(format!("topic {name} has {total} partitions"))
     }))
-}
-
-/// Raises the number of a topic's partitions to `total`.
-pub(super) fn grow(client: &mut Client, name: &str, total: i32) -> Result<Outcome, String> {
-    let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(total).with_assignments(None);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_WITHIN_MS);
-    let response = client.request(&request, 3)?;
-    let result = response.results.first().ok_or("the answer names no topic")?;
-    Ok(Outcome::new(result.error_code, result.error_message.as_deref()))
 }
 
 fn configs(at: &str, args: &ConfigsArgs) -> Result<Output, String> {
@@ -332,7 +227,7 @@ fn configs(at: &str, args: &ConfigsArgs) -> Result<Output, String> {
         changes.extend(pairs.iter().map(|(name, value)| (operation, name.as_str(), Some(value.as_str()))));
     }
     if !changes.is_empty() {
-        alter(&mut client, &args.name, &changes)?.check(&args.name)?;
+        topics::alter(&mut client, &args.name, &changes)?.check(&args.name)?;
     }
     // Kafka's `ConfigSource`: 1 is this topic's own setting.
     let row = |config: &DescribeConfigsResourceResult| {
@@ -340,30 +235,4 @@ fn configs(at: &str, args: &ConfigsArgs) -> Result<Output, String> {
         json!({ "name": config.name.to_string(), "value": value, "set_here": config.config_source == 1 })
     };
     Ok(Output::Rows(&["name", "value", "set_here"], settings(&mut client, &args.name)?.iter().map(row).collect()))
-}
-
-/// Changes settings of a topic. A change is an operation such as [`SET`], a setting's name and a value.
-pub(super) fn alter(client: &mut Client, name: &str, changes: &[(i8, &str, Option<&str>)]) -> Result<Outcome, String> {
-    let changes = changes.iter().map(|(operation, name, value)| {
-        AlterableConfig::default().with_name(text(name)).with_config_operation(*operation).with_value(value.map(text))
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(name))
-        .with_configs(changes.collect());
-    let response = client.request(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1)?;
-    let result = response.responses.first().ok_or("the answer names no topic")?;
-    Ok(Outcome::new(result.error_code, result.error_message.as_deref()))
-}
-
-/// Returns all settings of a topic.
-pub(super) fn settings(client: &mut Client, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, String> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(name))
-        .with_configuration_keys(None);
-    let response = client.request(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4)?;
-    let result = response.results.into_iter().next().ok_or("the answer names no topic")?;
-    Outcome::new(result.error_code, result.error_message.as_deref()).check(name)?;
-    Ok(result.configs)
 }

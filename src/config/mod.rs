@@ -267,10 +267,16 @@ impl Config {
     }
 
     /// Warns about the ports that need no login and listen beyond loopback.
-    pub fn warn_of_strangers(&self) {
+    pub fn warn_of_open_ports(&self) {
         if let Ok(security) = security::Security::of(self) {
             security.warn_of_open_ports(self);
         }
+    }
+
+    /// The name of [`Self::warn_of_open_ports`] in earlier releases.
+    #[doc(hidden)]
+    pub fn warn_of_strangers(&self) {
+        self.warn_of_open_ports();
     }
 
     /// Returns the keys in which `other` differs, ignoring the log filter and the settings that can be read by name.

@@ -50,7 +50,7 @@ row that matches counts. An empty value and `null` are accepted for every name t
 /// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.
 fn field_docs() -> BTreeMap<String, String> {
     let (mut docs, mut text) = (BTreeMap::new(), String::new());
-    for line in include_str!("settings.rs").lines().map(str::trim) {
+    for line in include_str!("settings/mod.rs").lines().map(str::trim) {
         if let Some(more) = line.strip_prefix("/// ") {
             text = format!("{text} {more}");
             continue;

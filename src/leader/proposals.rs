@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::groups::ClientKey;
-use super::request::Token;
+use super::request::{ClientKey, Token};
 use super::{Action, EventContext, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};

@@ -23,11 +23,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::archive::Archived;
 use super::compaction::jobs::Pending;
 use super::files::Files;
 use super::format::offset_index::read_exact;
 use super::format::segment::{Compacted, Roll, Segment};
+use super::partition::Archived;
 use super::{Checkpoint, SegmentError};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
@@ -244,7 +244,7 @@ pub(super) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Loaded>, Segmen
     };
     let len = usize::try_from(file.len().map_err(io_error)?).unwrap_or(usize::MAX);
     let mut bytes = BytesMut::zeroed(len);
-    read_exact(&file, &mut bytes, 0).map_err(io_error)?;
+    read_exact(&*file, &mut bytes, 0).map_err(io_error)?;
     let (manifest, mut checkpoint) = decode(&path, bytes.freeze())?;
     checkpoint.written = file.modified().ok();
     Ok(Some(Loaded { manifest, checkpoint, file, len: len as u64 }))

@@ -41,11 +41,12 @@ use crate::os::thread::{self, JoinHandle};
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
 
-pub(crate) use archive::{Active, Evictable, LocalLimits, Sealed, Upload};
+pub(crate) use archive::{Active, LocalLimits, Sealed, Upload};
 use compaction::Compactor;
 use files::Files;
 use format::segment::Roll;
 pub(crate) use linked::{EntryPlace, Locate};
+pub(crate) use partition::Evictable;
 use partition::Partition;
 use pins::Pins;
 pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
@@ -120,6 +121,11 @@ pub enum SegmentError {
     /// No such partition.
     #[error("unknown partition")]
     UnknownPartition,
+}
+
+fn io_error(path: &Path) -> impl Fn(std::io::Error) -> SegmentError {
+    let path = path.to_owned();
+    move |source| SegmentError::Io { path: path.clone(), source }
 }
 
 /// The readable offsets of a partition at a visible index.

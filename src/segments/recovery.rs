@@ -17,7 +17,7 @@ use super::format::walk::{Rules, Walk};
 use super::manifest::{self, Manifest};
 use super::partition::Partition;
 use super::transfer::send::Offer;
-use super::{Checkpoint, SegmentError, Segments};
+use super::{Checkpoint, SegmentError, Segments, io_error};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, TopicId, TopicPartition};
@@ -89,11 +89,6 @@ fn remove_folder(disk: &dyn Disk, path: &Path) -> Result<(), SegmentError> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(path)(error)),
         Ok(()) | Err(_) => Ok(()),
     }
-}
-
-fn io_error(path: &Path) -> impl Fn(io::Error) -> SegmentError {
-    let path = path.to_owned();
-    move |source| SegmentError::Io { path: path.clone(), source }
 }
 
 /// Returns whether a name is that of a partition folder: `<topic>-<number>` or `<id>-<number>.delete`.
@@ -219,7 +214,7 @@ fn indexes_match(disk: &dyn Disk, folder: &Path, segment: &Segment, active: bool
         }
         if active {
             let mut content = vec![0; usize::try_from(wanted).expect("an index is smaller than its segment")];
-            super::format::offset_index::read_exact(&file, &mut content, 0).map_err(io_error(&path))?;
+            super::format::offset_index::read_exact(&*file, &mut content, 0).map_err(io_error(&path))?;
             if crc32c(&content) != derived.crc {
                 return Ok(false);
             }

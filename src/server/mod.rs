@@ -119,7 +119,7 @@ pub(crate) fn run_from(
     when_locked: &dyn Fn(&Path) -> std::io::Result<()>,
 ) -> Result<(), ServerError> {
     end_on_panic();
-    config.warn_of_strangers();
+    config.warn_of_open_ports();
     config.warn_of_traps();
     let as_given = config.clone();
     resources::fit_open_files(&mut config.settings, raise_open_files()?);

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::command::DeletedOffsets;
 use super::ordered::ordered;
 use crate::types::TopicPartition;
 
@@ -203,12 +202,10 @@ impl GroupsTable {
         }
     }
 
-    /// Removes the empty groups that DeleteGroups names, in the same entry as their offsets.
-    pub(super) fn apply_delete(&mut self, deleted: &[DeletedOffsets]) {
-        for DeletedOffsets { group, partitions } in deleted {
-            if partitions.is_none() && self.get(group).is_some_and(|stored| stored.members.is_empty()) {
-                self.groups.remove(group.as_str());
-            }
+    /// Removes a group that DeleteGroups names if it is empty, in the same entry as its offsets.
+    pub(super) fn apply_delete(&mut self, group: &str) {
+        if self.get(group).is_some_and(|stored| stored.members.is_empty()) {
+            self.groups.remove(group);
         }
     }
 

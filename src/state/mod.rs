@@ -151,7 +151,7 @@ impl Machine {
             Command::TrimPartitions(trims) => self.apply_trim(trims, effects),
             Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
             Command::DeleteOffsets(gone) => {
-                self.groups.apply_delete(gone);
+                gone.iter().filter(|it| it.partitions.is_none()).for_each(|it| self.groups.apply_delete(&it.group));
                 done(self.group_offsets.apply_delete(gone))
             }
             Command::Compact(list) => done(self.apply_compact(list, effects)),

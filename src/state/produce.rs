@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::command::{Appended, Batch, Effects, Gap, Outcome, ProduceOutcome};
+use super::command::{Appended, Batch, BatchRef, CommittedRun, Effects, Gap, Location, Outcome, ProduceOutcome};
 use super::dedupe::Originals;
 use super::producers::{Verdict, WrittenBatch, judge_behind};
-use super::stage_storage::{BatchRef, CommittedRun, Location, hidden_partition};
+use super::stage_storage::hidden_partition;
 use super::{At, Machine};
 use crate::types::{BatchKeys, LogIndex, Offset, Refusal, TopicPartition};
 

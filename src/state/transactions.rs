@@ -118,7 +118,7 @@ pub struct StageChunks {
     pub count: u32,
     /// CRC-32C over their batches so far.
     pub crc: u32,
-    /// Their batches. The checkpoint includes the record bytes (`snapshot.rs` writes them after the metadata).
+    /// Their batches. The checkpoint includes the record bytes (`snapshot` writes them after the metadata).
     pub batches: Vec<Batch>,
 }
 
@@ -135,7 +135,7 @@ pub struct Transactions {
     pub(super) chunks: imbl::OrdMap<LogIndex, Arc<StageChunks>>,
     /// The handover lists of the latest planned leader transfers.
     pub(super) handed: Handed,
-    /// Stages that survive a leader change. `snapshot.rs` writes them separately.
+    /// Stages that survive a leader change. `snapshot` writes them separately.
     #[serde(skip)]
     pub(super) stages: Stages,
     /// The term that gave each grant ([`super::grants`]). State format 6 stores them.

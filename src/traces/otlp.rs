@@ -4,6 +4,7 @@
 //! is read, so no code generator is used. The wire test decodes them with OpenTelemetry's own types.
 
 use super::spans::{Span, Value};
+use crate::types::varint;
 
 const INTERNAL: u64 = 1;
 const SERVER: u64 = 2;
@@ -19,12 +20,8 @@ const SIZED: u64 = 2;
 struct Message(Vec<u8>);
 
 impl Message {
-    fn varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.0.push((value as u8) | 0x80);
-            value >>= 7;
-        }
-        self.0.push(value as u8);
+    fn varint(&mut self, value: u64) {
+        varint::write(value, |byte| self.0.push(byte));
     }
 
     fn number(&mut self, field: u64, value: u64) {

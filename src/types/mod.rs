@@ -15,6 +15,7 @@ pub mod records;
 pub mod refusal;
 pub mod segment_facts;
 pub mod settings;
+pub(crate) mod varint;
 
 pub use ids::{
     ConnectionId, LogIndex, Now, Offset, PartitionId, Position, ProducerIdAndEpoch, Term, TopicId, TopicPartition,

@@ -1,6 +1,7 @@
 //! A small Kafka client for the CLI, with one blocking connection.
 
 mod secure;
+pub(super) mod topics;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -136,7 +137,7 @@ impl Client {
         let leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id);
         // A topic that is being restored shows no leader, although there is one.
         let mut is_being_restored = || {
-            let settings = metadata.topics[0].name.as_ref().and_then(|name| super::topic::settings(self, name).ok());
+            let settings = metadata.topics[0].name.as_ref().and_then(|name| topics::settings(self, name).ok());
             settings
                 .into_iter()
                 .flatten()
@@ -359,4 +360,23 @@ pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) ->
 fn is_final(error: &str) -> bool {
     ["TLS", "login", "plaintext", "address"].iter().any(|what| error.contains(&format!("{what} {}:", secure::REFUSED)))
         || error.contains("received fatal alert")
+}
+
+/// The broker's result for one topic or group.
+#[derive(Clone, Debug)]
+pub(super) struct Outcome {
+    /// Kafka's error code, or 0.
+    pub code: i16,
+    pub message: Option<String>,
+}
+
+impl Outcome {
+    pub fn new(code: i16, message: Option<&str>) -> Self {
+        Self { code, message: message.filter(|message| !message.is_empty()).map(str::to_owned) }
+    }
+
+    /// Returns the error with the name of what it is about, if there is one.
+    pub fn check(&self, name: &str) -> Result<(), String> {
+        check(self.code, self.message.as_deref()).map_err(|error| format!("{name}: {error}"))
+    }
 }

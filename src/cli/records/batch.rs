@@ -8,6 +8,8 @@ use crate::types::RecordBatch;
 use crate::types::checksum::crc32c;
 use crate::types::codec::{self, CodecChoice};
 use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
+use crate::types::records::Walk;
+use crate::types::varint::{put_signed, put_sized, signed_len, take_signed};
 
 /// Size limit of a batch's decompressed records.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
@@ -31,8 +33,8 @@ impl<'a> Content<'a> {
 
     /// Returns the name and value of each header, in order.
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
-        let mut rest = Reader(self.encoded_headers);
-        let count = rest.varint().unwrap_or(0);
+        let mut rest = Walk(self.encoded_headers);
+        let count = take_signed(&mut rest.0).unwrap_or(0);
         (0..count).map_while(move |_| Some((rest.sized()??, rest.sized()?)))
     }
 
@@ -57,7 +59,7 @@ pub struct Record<'a> {
 /// Encodes headers for [`Content`].
 pub(super) fn encode_headers(headers: &[(Vec<u8>, Option<Vec<u8>>)]) -> Vec<u8> {
     let mut out = Vec::new();
-    put_varint(&mut out, headers.len() as i64);
+    put_signed(&mut out, headers.len() as i64);
     for (name, value) in headers {
         put_sized(&mut out, Some(name));
         put_sized(&mut out, value.as_deref());
@@ -100,12 +102,12 @@ impl Default for Builder {
 impl Builder {
     /// Appends a record.
     pub fn push(&mut self, content: Content<'_>) {
-        let length_of = |bytes: Option<&[u8]>| varint_bytes(bytes.map_or(-1, |bytes| bytes.len() as i64));
-        let lengths = varint_bytes(self.count.into()) + length_of(content.key) + length_of(content.value);
-        put_varint(&mut self.bytes, (2 + lengths + content.size_bytes()) as i64);
+        let length_of = |bytes: Option<&[u8]>| signed_len(bytes.map_or(-1, |bytes| bytes.len() as i64));
+        let lengths = signed_len(self.count.into()) + length_of(content.key) + length_of(content.value);
+        put_signed(&mut self.bytes, (2 + lengths + content.size_bytes()) as i64);
         // No attributes, and a timestamp delta of 0.
         self.bytes.extend_from_slice(&[0, 0]);
-        put_varint(&mut self.bytes, self.count.into());
+        put_signed(&mut self.bytes, self.count.into());
         put_sized(&mut self.bytes, content.key);
         put_sized(&mut self.bytes, content.value);
         self.bytes.extend_from_slice(content.encoded_headers);
@@ -181,9 +183,10 @@ pub(super) fn each_record(
 ) -> Result<(), String> {
     let records = codec::unpacked_whole(batch, DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
     let records = records.ok_or("a batch decompresses to more than 1 GiB")?;
-    let mut rest = Reader(&records);
+    let mut rest = Walk(&records);
     for _ in 0..batch.record_count() {
-        let (timestamp_delta, offset_delta, content) = rest.record().ok_or_else(|| codec::malformed().to_string())?;
+        let (timestamp_delta, offset_delta, content) =
+            next_record(&mut rest).ok_or_else(|| codec::malformed().to_string())?;
         let created = batch.base_timestamp().wrapping_add(timestamp_delta);
         let timestamp = if batch.is_log_append_time() { batch.max_timestamp() } else { created };
         visit(&Record { topic, partition, offset: base_offset.wrapping_add(offset_delta), timestamp, content, batch });
@@ -191,53 +194,11 @@ pub(super) fn each_record(
     Ok(())
 }
 
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
-fn varint_bytes(value: i64) -> usize {
-    (zigzag(value) | 1).ilog2() as usize / 7 + 1
-}
-
-pub(in crate::cli) fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
-
-fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varint(out, bytes.map_or(-1, |bytes| bytes.len() as i64));
-    out.extend_from_slice(bytes.unwrap_or_default());
-}
-
-/// The unread bytes of records. Its functions return `None` for malformed ones.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    /// Reads a record's timestamp delta, offset delta and content.
-    fn record(&mut self) -> Option<(i64, i64, Content<'a>)> {
-        // The first byte holds attributes, which Kafka does not use.
-        let mut record = Reader(self.sized()??.get(1..)?);
-        let (timestamp_delta, offset_delta) = (record.varint()?, record.varint()?);
-        let (key, value) = (record.sized()?, record.sized()?);
-        Some((timestamp_delta, offset_delta, Content { key, value, encoded_headers: record.0 }))
-    }
-
-    fn varint(&mut self) -> Option<i64> {
-        let last = self.0.iter().take(10).position(|byte| byte & 0x80 == 0)?;
-        let raw = self.0.split_off(..=last)?.iter().rev().fold(0, |raw, byte| (raw << 7) | u64::from(byte & 0x7f));
-        Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
-    }
-
-    fn sized(&mut self) -> Option<Option<&'a [u8]>> {
-        match usize::try_from(self.varint()?) {
-            Ok(length) => self.0.split_off(..length).map(Some),
-            Err(_) => Some(None),
-        }
-    }
+/// Reads a record's timestamp delta, offset delta and content. Returns `None` if it is malformed.
+fn next_record<'a>(records: &mut Walk<'a>) -> Option<(i64, i64, Content<'a>)> {
+    let mut record = records.record()?;
+    let (key, value) = (record.rest.sized()?, record.rest.sized()?);
+    Some((record.timestamp_delta, record.offset_delta, Content { key, value, encoded_headers: record.rest.0 }))
 }
 
 #[cfg(test)]

@@ -12,8 +12,7 @@ use super::format::{Format, print};
 use super::position::{Position, Range};
 use crate::cli::client::{Client, RETRY_AFTER, check, is_transient, topic_name};
 use crate::cli::group::{self, Committed};
-use crate::cli::output::{Output, warn};
-use crate::cli::topic::distinct;
+use crate::cli::output::{Output, distinct, warn};
 
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;

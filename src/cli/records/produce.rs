@@ -13,10 +13,9 @@ use super::format::{Format, print, unescape};
 use super::input::{Lines, looks_like_utf16, read_stdin};
 use super::partitioner::partition_of;
 use super::sender::Sender;
-use crate::cli::client::Client;
+use crate::cli::client::{Client, topics};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn};
-use crate::cli::topic;
 use crate::config::limits::REQUEST_BYTES_MAX;
 
 /// How long a record waits for further input that could share its batch.
@@ -229,7 +228,7 @@ impl Producer<'_> {
             self.sender.flush()?;
             // The topic's limit applies after compression. If it cannot be read, the broker's refusal will name it.
             let is_plain = self.args.compression == Codec::None;
-            let settings = is_plain.then(|| topic::settings(&mut self.sender.client, &self.args.name).ok()).flatten();
+            let settings = is_plain.then(|| topics::settings(&mut self.sender.client, &self.args.name).ok()).flatten();
             let limit = settings.into_iter().flatten().find(|setting| setting.name.as_str() == "max.message.bytes");
             self.line_bytes_max = Some(limit.and_then(|limit| limit.value?.parse().ok()).unwrap_or(usize::MAX));
         }

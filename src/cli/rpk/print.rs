@@ -4,8 +4,9 @@ use clap::{Args, ValueEnum};
 use kafka_protocol::error::ResponseError;
 use serde_json::{Value, json};
 
+use crate::cli::client::Outcome;
 use crate::cli::output;
-use crate::cli::topic::{Outcome, distinct};
+use crate::cli::output::distinct;
 
 /// What a command prints, and its exit code.
 pub(super) struct Reply {

@@ -8,13 +8,9 @@ use serde_json::{Value, json};
 use super::print::{Format, Reply, check, plain, sections, statuses, table};
 use super::{Flags, key_and_value, matching, offsets, records};
 use crate::cli::client::Client;
-use crate::cli::topic::{self, NewTopic};
+use crate::cli::client::topics::{self, APPEND, DELETE, NewTopic, SET, SUBTRACT};
+use crate::cli::topic;
 
-/// Kafka's `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
 /// Kafka's `ConfigSource`, from 1 on.
 const SOURCES: [&str; 5] = [
     "DYNAMIC_TOPIC_CONFIG",
@@ -166,7 +162,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         Command::Delete { topics, regex } => {
             let mut client = Client::leader(at)?;
             let names = select(&mut client, &topics, regex)?;
-            Ok(statuses("TOPIC", &names, |name| topic::delete_one(&mut client, name)))
+            Ok(statuses("TOPIC", &names, |name| topics::delete_one(&mut client, name)))
         }
         Command::Describe(args) => describe(&mut Client::leader(at)?, &args).map(Reply::from),
         Command::AlterConfig(args) => alter(&mut Client::leader(at)?, &args),
@@ -174,7 +170,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
             let mut client = Client::leader(at)?;
             Ok(statuses("TOPIC", &topics, |name| {
                 let count = i32::try_from(client.partitions(name, &[])?.len()).unwrap_or(i32::MAX);
-                topic::grow(&mut client, name, count.saturating_add(num))
+                topics::grow(&mut client, name, count.saturating_add(num))
             }))
         }
         Command::TrimPrefix(args) => args.run(&mut Client::leader(at)?),
@@ -197,7 +193,7 @@ fn create(client: &mut Client, mut args: Create) -> Reply {
     }
     let new = NewTopic { partitions: args.partitions, replicas: args.replicas, config: &args.topic_config };
     statuses("TOPIC", &args.topics, |name| {
-        let (mut outcome, _) = topic::create_one(client, name, &new)?;
+        let (mut outcome, _) = topics::create_one(client, name, &new)?;
         if args.if_not_exists && outcome.code == ResponseError::TopicAlreadyExists.code() {
             outcome.code = 0;
         }
@@ -213,7 +209,7 @@ fn alter(client: &mut Client, args: &Alter) -> Result<Reply, String> {
     if changes.is_empty() {
         return Err("give --set, --delete, --append or --subtract".to_owned());
     }
-    Ok(statuses("TOPIC", &args.topics, |name| topic::alter(client, name, &changes)))
+    Ok(statuses("TOPIC", &args.topics, |name| topics::alter(client, name, &changes)))
 }
 
 /// Returns the topics in the form of `topic list --detailed --format json`, sorted by name.
@@ -279,7 +275,7 @@ fn describe(client: &mut Client, args: &Describe) -> Result<String, String> {
 }
 
 fn configs(client: &mut Client, name: &str) -> Result<String, String> {
-    let mut all = topic::settings(client, name)?;
+    let mut all = topics::settings(client, name)?;
     all.sort_by(|one, other| one.name.cmp(&other.name));
     let source = |code: i8| (1..).zip(SOURCES).find(|(known, _)| *known == code).map_or("UNKNOWN", |(_, name)| name);
     let rows = all.iter().map(|of| json!([of.name.as_str(), of.value.as_deref(), source(of.config_source)]));

@@ -59,7 +59,7 @@ pub(in crate::cli) fn run(
     let resolved = sources::resolve(&args);
     start_logging(Some("warn"));
     warn_of_unused(ignored, &resolved);
-    resolved.config.warn_of_strangers();
+    resolved.config.warn_of_open_ports();
     resolved.config.warn_of_traps();
     let problems = resolved.all_problems();
     problems.iter().for_each(|problem| warn(problem));

@@ -12,12 +12,9 @@ use super::{Context, Groups, consumer};
 use crate::leader::Action;
 use crate::leader::groups::classic::rebalance;
 use crate::leader::groups::consumer_protocol;
-use crate::leader::request::Client;
+use crate::leader::request::{Client, ClientKey};
 use crate::state::Machine;
 use crate::types::{Now, TopicPartition};
-
-/// Principal and `client.id`.
-pub(in crate::leader) type ClientKey = (Arc<str>, Arc<str>);
 
 /// What a member was assigned: topic names and partition numbers.
 pub(in crate::leader) type Assigned = BTreeSet<(String, i32)>;
@@ -64,13 +61,10 @@ impl Groups {
 
     /// Returns the client of a member, or `None` if the member is unknown.
     pub(in crate::leader) fn client_of(&self, group: &str, member_id: &str) -> Option<Client> {
-        let ((principal, client_id), host) = match self.consumers.get(group) {
-            Some(group) => group.members.get(member_id).map(|member| (member.client(), &member.client.host))?,
-            None => {
-                self.table.get(group)?.members.get(member_id).map(|member| (member.client(), &member.client.host))?
-            }
-        };
-        Some(Client { principal, client_id, host: Arc::clone(host) })
+        match self.consumers.get(group) {
+            Some(group) => Some(group.members.get(member_id)?.client.clone()),
+            None => Some(self.table.get(group)?.members.get(member_id)?.client.clone()),
+        }
     }
 
     /// Returns a member's current assignment. For a classic group, returns `None` unless the group is Stable and the

@@ -39,7 +39,7 @@ use crate::types::{Now, Refusal};
 use classic::group::{Group, State, protocols_bytes};
 use classic::rebalance;
 use clients::Clients;
-pub(in crate::leader) use clients::{Assigned, ClientKey, Synced};
+pub(in crate::leader) use clients::{Assigned, Synced};
 use consumer::{ConsumerGroup, migration};
 use timers::{Timer, Timers};
 use view::GroupView;

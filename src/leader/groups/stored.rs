@@ -41,7 +41,7 @@ impl Groups {
         let protocol_type = header.protocol_type.clone().unwrap_or_default();
         for (member_id, member) in &stored.members {
             let Some(member) = Member::load(member_id, member) else { continue };
-            self.shared.clients.add_member(id, member.client(), member_id);
+            self.shared.clients.add_member(id, member.client.key(), member_id);
             group.add(member, &protocol_type);
             group.state = State::Stable;
         }

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use super::{Arming, Change, Fallback, MovedOn, Outbox, PendingArm, Taint, Worker, key, worker_id};
 use crate::config::limits;
-use crate::leader::groups::{Assigned, ClientKey, Synced};
+use crate::leader::groups::{Assigned, Synced};
 use crate::leader::proposals::Purpose;
-use crate::leader::request::{Caller, OffsetFetch, Response, Token};
+use crate::leader::request::{Caller, ClientKey, OffsetFetch, Response, Token};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, FusedArm, FusedForget, Outcome};

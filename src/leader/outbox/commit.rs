@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use super::{Arming, Change, Commit, Fallback, InFlight, MovedOn, Outbox, Taint, key};
 use crate::config::limits;
-use crate::leader::groups::ClientKey;
 use crate::leader::groups::offsets::ValidatedOffsets;
-use crate::leader::request::{Caller, OffsetCommit, OffsetFetch, Response, Token};
+use crate::leader::request::{Caller, ClientKey, OffsetCommit, OffsetFetch, Response, Token};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::command::{GroupOffsets, Outcome};
 use crate::types::{ConnectionId, Refusal, TopicPartition};

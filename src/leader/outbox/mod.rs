@@ -42,8 +42,8 @@ mod produce;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::groups::{Assigned, ClientKey};
-use super::request::{Caller, OffsetFetch, Token};
+use super::groups::Assigned;
+use super::request::{Caller, ClientKey, OffsetFetch, Token};
 use super::{Action, EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::Machine;

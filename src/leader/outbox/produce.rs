@@ -7,11 +7,9 @@ use std::sync::Arc;
 
 use super::{Change, Fallback, InFlight, MovedOn, Outbox, Stage, Taint, Worker, key, worker_id};
 use crate::config::limits;
-use crate::leader::groups::ClientKey;
-use crate::leader::produce::sequences::Admitted;
+use crate::leader::produce::sequences::{Admitted, staged};
 use crate::leader::proposals::Purpose;
-use crate::leader::request::{Acked, Caller, Produce};
-use crate::leader::transactions::writes::staged;
+use crate::leader::request::{Acked, Caller, ClientKey, Produce};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::command::{Batch, Command, Fused, GroupOffsets};
 use crate::types::{ConnectionId, RecordBatch, Refusal, SentKeys, TopicPartition};

@@ -1,4 +1,4 @@
-//! The request and response of ConsumerGroupHeartbeat (KIP-848).
+//! The request and response of ConsumerGroupHeartbeat (KIP-848), and the response of ConsumerGroupDescribe.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,4 +91,46 @@ pub struct ConsumerGroupStatus {
     pub heartbeat_interval_ms: i32,
     /// Its assignment; `None` if unchanged.
     pub assignment: Option<Vec<TopicPartition>>,
+}
+
+/// A group in a ConsumerGroupDescribe response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedConsumerGroup {
+    /// Kafka's name of its state: Empty, Assigning, Reconciling or Stable.
+    pub state: &'static str,
+    /// Its group epoch.
+    pub epoch: i32,
+    /// The epoch of its members' targets.
+    pub assignment_epoch: i32,
+    /// Its assignor.
+    pub assignor: &'static str,
+    /// Its members, in the order of their ids.
+    pub members: Vec<DescribedConsumer>,
+}
+
+/// A member in a ConsumerGroupDescribe response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedConsumer {
+    /// Its id.
+    pub id: Arc<str>,
+    /// `group.instance.id` of a static member.
+    pub instance_id: Option<Arc<str>>,
+    /// Its `client.rack`.
+    pub rack_id: Option<Arc<str>>,
+    /// Its `client.id`.
+    pub client_id: Arc<str>,
+    /// Its address.
+    pub host: Arc<str>,
+    /// Its epoch.
+    pub epoch: i32,
+    /// The topics that it subscribes to by name.
+    pub topics: Vec<Arc<str>>,
+    /// The pattern that it subscribes to; empty for none.
+    pub pattern: Arc<str>,
+    /// The partitions that it owns, including those that it has yet to revoke.
+    pub assigned: Vec<TopicPartition>,
+    /// Its target assignment.
+    pub target: Vec<TopicPartition>,
+    /// Whether it uses the classic protocol.
+    pub classic: bool,
 }

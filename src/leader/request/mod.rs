@@ -4,9 +4,9 @@
 //! ([`RecordBatch::check`](crate::types::RecordBatch::check)). Each request gets one response, whose parts are in the
 //! order of the request's parts.
 
+mod caller;
 mod classes;
 pub(super) mod consumer_group;
-mod software;
 pub(super) mod transactions;
 
 use std::collections::BTreeMap;
@@ -15,10 +15,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use super::groups::consumer::assignor::Assignor;
-pub use super::groups::consumer::describe::{DescribedConsumer, DescribedConsumerGroup};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
-use crate::types::{ConnectionId, Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
+use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
+pub(super) use caller::ClientKey;
+pub use caller::{Caller, Client};
 pub use consumer_group::{ConsumerGroupHeartbeat, ConsumerGroupStatus, TopicPattern};
+pub use consumer_group::{DescribedConsumer, DescribedConsumerGroup};
 pub use transactions::{DescribedTransaction, ListedTransactions};
 
 // The names of earlier releases.
@@ -28,58 +30,6 @@ pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
 /// Identifies a request until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
-
-/// The sender of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Caller {
-    /// The connection. Connections are numbered in accept order.
-    pub connection: ConnectionId,
-    /// `client_software_name` of ApiVersions v3+, empty if none was sent. Old librdkafka versions get a suffix.
-    pub software: Arc<str>,
-    /// `client_id` of the request header, empty if null.
-    pub client_id: Arc<str>,
-    /// The principal, in Kafka's notation.
-    pub principal: Arc<str>,
-    /// The peer's address, as Kafka shows it: `/127.0.0.1`.
-    pub host: Arc<str>,
-}
-
-impl Caller {
-    /// Returns the caller of a request that this node makes itself.
-    pub fn this_node() -> Self {
-        let empty: Arc<str> = "".into();
-        Self {
-            connection: ConnectionId(0),
-            software: empty.clone(),
-            client_id: empty.clone(),
-            principal: empty.clone(),
-            host: empty,
-        }
-    }
-}
-
-/// Identifies a client across its connections, as far as a broker can.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Client {
-    /// See [`Caller::principal`].
-    pub principal: Arc<str>,
-    /// See [`Caller::client_id`].
-    pub client_id: Arc<str>,
-    /// See [`Caller::host`].
-    pub host: Arc<str>,
-}
-
-impl Client {
-    /// Returns the client that sent a request.
-    pub fn of(caller: &Caller) -> Self {
-        Self { principal: caller.principal.clone(), client_id: caller.client_id.clone(), host: caller.host.clone() }
-    }
-
-    /// Returns whether this client sent the request.
-    pub fn is(&self, caller: &Caller) -> bool {
-        self.client_id == caller.client_id && self.principal == caller.principal && self.host == caller.host
-    }
-}
 
 /// A request that the leader decides.
 #[derive(Clone, Debug, PartialEq)]

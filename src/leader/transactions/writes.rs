@@ -14,13 +14,14 @@ use super::stage::{Inserted, Stage, StagedOffset, offset_cost};
 use super::{TxnCaller, validate_producer};
 use crate::config::limits;
 use crate::leader::produce::check_size;
+use crate::leader::produce::sequences::{duplicate, staged};
 use crate::leader::request::{
     Acked, AddOffsetsToTxn, AddPartitionsToTxn, Caller, Produce, Response, Token, TxnOffsetCommit,
 };
 use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::{FeatureLevel, OffsetWrite};
-use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
+use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// Produce up to this version is TV1 (KIP-890).
 const PRODUCE_TV1_MAX: i16 = 11;
@@ -328,16 +329,5 @@ fn validate_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<Pr
 /// Returns the original ack if the batch is a late retry of one that an earlier transaction of this epoch committed.
 fn committed_before(machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Option<Acked> {
     let written = machine.producers().at(batch.producer_id(), at)?.find(batch)?;
-    Some(Acked::Written(crate::leader::produce::sequences::duplicate(machine, at, batch, written.base_offset)))
-}
-
-/// Returns the ack for a staged batch.
-pub(in crate::leader) fn staged(
-    machine: &Machine,
-    at: TopicPartition,
-    batch: &RecordBatch,
-    least_offset: Option<Offset>,
-) -> Acked {
-    let log_start_offset = machine.topics().partition(at).map_or(Offset(-1), |partition| partition.log_start_offset);
-    Acked::Staged { log_start_offset, record_count: batch.record_count(), least_offset }
+    Some(Acked::Written(duplicate(machine, at, batch, written.base_offset)))
 }

@@ -1,25 +1,14 @@
 //! Brings the files of an evicted segment back to this node, from the store or from another replica.
 
 use std::io;
-use std::sync::Arc;
 
 use super::Sealed;
 use crate::os::mpsc;
 use crate::segments::compaction::Draft;
-use crate::segments::format::segment::{Kind, Segment};
-use crate::segments::partition::Partition;
+use crate::segments::format::segment::Kind;
 use crate::segments::repair::RemoteLog;
-use crate::segments::writer::queue::{ArchiveJob, Job};
+use crate::segments::writer::queue::{ArchiveJob, Fetched, Job};
 use crate::segments::{Replicas, Segments};
-
-/// Asks the segment writer to put the files of an evicted segment in place.
-pub(in crate::segments) struct Fetched {
-    pub partition: Arc<Partition>,
-    pub segment: Segment,
-    pub draft: Draft,
-    /// Receives whether it did.
-    pub done: mpsc::Sender<bool>,
-}
 
 impl Segments {
     /// Copies a segment to this node's disk, unless it is there. Blocks. Only one call may run at a time.

@@ -2,10 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use super::Archived;
 use crate::segments::Segments;
+use crate::segments::partition::{Archived, Evictable};
 use crate::segments::writer::queue::{ArchiveJob, Job};
-use crate::state::archive::BundleId;
 use crate::types::{Offset, TopicPartition};
 
 /// How much of a partition stays on the local disk. A negative value means no limit.
@@ -13,24 +12,6 @@ use crate::types::{Offset, TopicPartition};
 pub(crate) struct LocalLimits {
     pub ms: i64,
     pub bytes: i64,
-}
-
-/// An archived segment.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Evictable {
-    pub of: TopicPartition,
-    pub base: i64,
-    pub next: Offset,
-    pub bundle: BundleId,
-    pub bundle_len: u64,
-    pub bytes: u64,
-    /// The time of its last entry.
-    pub written_ms: i64,
-    /// Whether it is beyond the local limits.
-    pub is_due: bool,
-    /// Whether this node has its files.
-    pub is_local: bool,
-    pub is_damaged: bool,
 }
 
 impl Segments {

@@ -9,73 +9,23 @@ mod local;
 mod upload;
 
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::format::segment::{Kind, Segment};
-use super::partition::{Partition, SegmentList};
+use super::partition::{Archived, Partition, SegmentList};
 use super::reader::Reading;
 use super::{ReadBatches, SegmentError, Segments, Shared};
 use crate::disk::File;
-use crate::state::archive::BundleId;
 use crate::store::{BLOCK_BYTES, Cache};
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Offset, TopicPartition};
-pub(super) use fetch::Fetched;
-pub(crate) use local::{Evictable, LocalLimits};
+pub(crate) use local::LocalLimits;
 pub(crate) use upload::{Active, Sealed, Upload};
-
-/// Where a segment is in the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::segments) struct Archived {
-    pub bundle: BundleId,
-    pub bundle_len: u64,
-    /// Where its offset index starts in the bundle. The time index and the log file follow.
-    pub position: u64,
-    /// The greatest timestamp in its batches that have no MaxTimestamp.
-    pub unstamped_max: Option<i64>,
-    /// Whether this node has its files too.
-    pub is_local: bool,
-}
-
-impl Archived {
-    /// Returns where one of the segment's files is in the bundle.
-    pub fn range(&self, segment: &Segment, kind: Kind) -> Range<u64> {
-        let time_index = self.position + segment.index_len();
-        let log = time_index + segment.time_index_len();
-        match kind {
-            Kind::Index => self.position..time_index,
-            Kind::TimeIndex => time_index..log,
-            Kind::Log => log..log + segment.len,
-        }
-    }
-}
 
 /// Returns a checksum of everything that the metadata says of a segment's files.
 pub(super) fn digest(segment: &Segment) -> u32 {
     let files = (segment, segment.compacted.written_by, segment.compacted.crc);
     crc32c(&postcard::to_stdvec(&files).expect("plain data encodes into a growing vector"))
-}
-
-impl SegmentList {
-    /// Returns whether this node has the files of the segment with this base offset.
-    pub(in crate::segments) fn is_local(&self, base: i64) -> bool {
-        self.archived.get(&base).is_none_or(|archived| archived.is_local)
-    }
-
-    /// Returns the live segments whose files this node has.
-    pub(in crate::segments) fn local(&self) -> impl DoubleEndedIterator<Item = &Segment> {
-        self.live().iter().filter(|segment| self.is_local(segment.base))
-    }
-}
-
-impl Partition {
-    /// Returns where a segment is in the store, if its files are evicted.
-    pub(in crate::segments) fn evicted(&self, base: i64) -> Option<Archived> {
-        self.files.lock().archived.get(&base).copied().filter(|archived| !archived.is_local)
-    }
 }
 
 impl Shared {

@@ -1,8 +1,12 @@
-//! What the partitions and the writer hold of a compaction: its request, and the steps that it hands over.
+//! What other parts of `segments` hold of a compaction: its request, its results, and a guard that delays them.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replaced;
+use super::Draft;
+use crate::segments::Shared;
+use crate::segments::format::segment::{Segment, SegmentName};
 use crate::types::LogIndex;
 
 /// A compaction that an entry requested and that this node has not finished.
@@ -31,6 +35,39 @@ pub(in crate::segments) enum Step {
     Unreadable,
     /// A file cannot be written, and the node must stop.
     Failed(String),
+}
+
+/// The result of compacting one segment.
+#[derive(Debug)]
+pub(in crate::segments) struct Replaced {
+    /// The segment that is replaced.
+    pub old: SegmentName,
+    /// Its replacement, or None if no record remains.
+    pub new: Option<Segment>,
+    /// The new files, if the segment was rewritten.
+    pub draft: Option<Draft>,
+}
+
+/// Prevents segments from being replaced. A node that receives a checkpoint relies on the segments that it already has.
+pub(in crate::segments) struct Hold(Arc<Shared>);
+
+impl Hold {
+    pub(in crate::segments) fn new(shared: &Arc<Shared>) -> Self {
+        *shared.compactor.held.lock() += 1;
+        Self(shared.clone())
+    }
+}
+
+impl std::fmt::Debug for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hold")
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        *self.0.compactor.held.lock() -= 1;
+    }
 }
 
 impl crate::segments::Segments {

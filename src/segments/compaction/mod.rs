@@ -23,23 +23,13 @@ use metrics::{Unit, describe_counter};
 use parking_lot::Mutex;
 
 use super::Shared;
-use super::format::segment::{Segment, SegmentName};
+use super::format::segment::Segment;
 use super::partition::Partition;
 use super::writer::queue::Job;
 use crate::os::{Condvar, Instant};
+pub(super) use jobs::{Hold, Replaced};
 use pass::{Ended, Passes};
 pub(super) use rewrite::{Draft, Rewriting};
-
-/// The result of compacting one segment.
-#[derive(Debug)]
-pub(super) struct Replaced {
-    /// The segment that is replaced.
-    pub old: SegmentName,
-    /// Its replacement, or None if no record remains.
-    pub new: Option<Segment>,
-    /// The new files, if the segment was rewritten.
-    pub draft: Option<Draft>,
-}
 
 /// A compaction for the thread to run.
 pub(super) struct Work {
@@ -66,28 +56,6 @@ pub(super) struct Compactor {
     wake: Condvar,
     /// The number of live [`Hold`]s. The segment writer keeps this locked while it replaces a segment.
     pub held: Mutex<usize>,
-}
-
-/// Prevents segments from being replaced. A node that receives a checkpoint relies on the segments that it already has.
-pub(super) struct Hold(Arc<Shared>);
-
-impl Hold {
-    pub(super) fn new(shared: &Arc<Shared>) -> Self {
-        *shared.compactor.held.lock() += 1;
-        Self(shared.clone())
-    }
-}
-
-impl std::fmt::Debug for Hold {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Hold")
-    }
-}
-
-impl Drop for Hold {
-    fn drop(&mut self) {
-        *self.0.compactor.held.lock() -= 1;
-    }
 }
 
 impl Compactor {

@@ -56,7 +56,7 @@ pub(super) fn bisect<const N: usize>(
     let (mut low, mut high, mut found) = (0, entries as usize, None);
     while high - low > AT_ONCE_BYTES / N {
         let (middle, mut entry) = (low.midpoint(high), [0; N]);
-        read_exact(file, &mut entry, middle as u64 * N as u64)?;
+        read_exact(&**file, &mut entry, middle as u64 * N as u64)?;
         if is_before(&entry) {
             (low, found) = (middle + 1, Some(entry));
         } else {
@@ -64,13 +64,13 @@ pub(super) fn bisect<const N: usize>(
         }
     }
     let rest = &mut [0; AT_ONCE_BYTES][..(high - low) * N];
-    read_exact(file, rest, low as u64 * N as u64)?;
+    read_exact(&**file, rest, low as u64 * N as u64)?;
     let (rest, _) = rest.as_chunks();
     Ok(rest[..rest.partition_point(is_before)].last().copied().or(found))
 }
 
 /// Fills `buf` or fails with `UnexpectedEof`.
-pub(in crate::segments) fn read_exact(file: &Arc<dyn File>, buf: &mut [u8], position: u64) -> io::Result<()> {
+pub(in crate::segments) fn read_exact(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<()> {
     let mut done = 0;
     while done < buf.len() {
         match file.read_at(&mut buf[done..], position + done as u64)? {

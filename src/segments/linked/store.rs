@@ -78,7 +78,7 @@ pub(super) fn read_list(disk: &dyn Disk, path: &Path) -> Result<List, SegmentErr
         file => file.map_err(failed)?,
     };
     let mut bytes = vec![0; file.len().map_err(failed)?.min(LIST_BYTES_MAX) as usize];
-    read_exact(&file, &mut bytes, 0).map_err(failed)?;
+    read_exact(&*file, &mut bytes, 0).map_err(failed)?;
     let parts = bytes.strip_prefix(HEAD).and_then(<[u8]>::split_first_chunk::<4>);
     let body = parts.filter(|(crc, body)| crc32c(body).to_le_bytes() == **crc);
     body.and_then(|(_, body)| postcard::from_bytes(body).ok()).ok_or_else(|| SegmentError::Damaged {

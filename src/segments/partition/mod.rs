@@ -9,6 +9,8 @@
 //! and readers clone references. Under `files`, the writer publishes what it has written, and readers copy a segment's
 //! metadata.
 
+mod archived;
+pub(super) mod scans;
 pub(super) mod staged_run;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,13 +21,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 
-use super::archive::Archived;
 use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
 use super::{Bounds, ReadBatches};
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
+pub(super) use archived::Archived;
+pub(crate) use archived::Evictable;
 use staged_run::{StagedRun, is_hidden};
 
 /// A consumer that keeps up reads one of the last few batches, so this many are scanned before a binary search. They
@@ -376,7 +379,7 @@ pub(super) struct Partition {
     /// The segments. Only the writer thread adds and removes them.
     pub files: Mutex<SegmentList>,
     /// What scans for batches without a MaxTimestamp have found.
-    pub unstamped: Mutex<super::reader::unstamped::UnstampedScans>,
+    pub unstamped: Mutex<BTreeMap<i64, scans::Scanned>>,
 }
 
 impl Partition {

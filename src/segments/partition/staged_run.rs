@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Partition;
-use crate::state::stage_storage::{BatchRef, CommittedRun, stage_of};
+use crate::state::command::{BatchRef, CommittedRun};
+use crate::state::stage_storage::stage_of;
 use crate::types::{LogIndex, TopicId};
 
 /// Returns whether a topic holds the batches of a stage.

@@ -16,12 +16,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::archive::Archived;
 use super::files::keep_cached;
 use super::format::segment::{Kind, Segment};
 use super::format::walk::{Fault, Header, Rules, Walk};
 use super::format::{offset_index, time_index};
-use super::partition::Partition;
+use super::partition::{Archived, Partition};
 use super::repair::damage::{Finding, is_damage};
 use super::{ReadBatches, ReadPiece, SegmentError, Shared};
 use crate::disk::File;
@@ -38,13 +37,7 @@ const ANCHORS_MAX: usize = 64;
 /// Reads exactly `len` bytes.
 pub(super) fn read(file: &dyn File, position: u64, len: usize) -> io::Result<Bytes> {
     let mut buf = BytesMut::zeroed(len);
-    let mut done = 0;
-    while done < len {
-        match file.read_at(&mut buf[done..], position + done as u64)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            read => done += read,
-        }
-    }
+    offset_index::read_exact(file, &mut buf, position)?;
     Ok(buf.freeze())
 }
 

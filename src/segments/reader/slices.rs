@@ -48,7 +48,7 @@ impl FileRange {
     /// Reads the range into memory.
     fn load(&self) -> io::Result<Bytes> {
         let mut buf = BytesMut::zeroed(self.len);
-        crate::segments::format::offset_index::read_exact(&self.file, &mut buf, self.position)?;
+        crate::segments::format::offset_index::read_exact(&*self.file, &mut buf, self.position)?;
         Ok(buf.freeze())
     }
 

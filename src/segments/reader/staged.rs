@@ -16,7 +16,7 @@ use crate::segments::format::segment::{Kind, Roll, SegmentName};
 use crate::segments::partition::staged_run::StagedRun;
 use crate::segments::partition::{Partition, TailBatch, patched};
 use crate::segments::{ReadBatches, SegmentError, Segments, reader};
-use crate::state::stage_storage::BatchRef;
+use crate::state::command::BatchRef;
 use crate::types::{LogIndex, RecordBatch};
 
 /// The segments of a hidden partition roll by size alone. They are small under test, so that reads cross them.

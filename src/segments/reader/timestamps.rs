@@ -7,8 +7,8 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use crate::config::limits::{UNPACKED_BLOCK_BYTES_MAX, UNPACKED_BYTES_MAX};
-use crate::types::RecordBatch;
 use crate::types::codec::{malformed, unpacked};
+use crate::types::{RecordBatch, varint};
 
 /// Returns (timestamp, offset delta) of the first record whose delta is at least `from` and whose timestamp satisfies
 /// `wanted`.
@@ -52,11 +52,11 @@ pub(super) fn greatest_from(batch: &RecordBatch, from: i64) -> io::Result<Option
 fn walk(batch: &RecordBatch, mut visit: impl FnMut(i64, i64) -> bool) -> io::Result<()> {
     let mut records = BufReader::new(unpacked(batch, UNPACKED_BLOCK_BYTES_MAX)?.take(UNPACKED_BYTES_MAX));
     for _ in 0..batch.record_count() {
-        let size = u64::try_from(varint(&mut records)?.0).map_err(|_| malformed())?;
+        let size = u64::try_from(read_signed(&mut records)?.0).map_err(|_| malformed())?;
         // Kafka defines no record attributes.
-        let [_] = read_array(&mut records)?;
-        let (timestamp_delta, timestamp_bytes) = varint(&mut records)?;
-        let (offset_delta, offset_bytes) = varint(&mut records)?;
+        read_byte(&mut records)?;
+        let (timestamp_delta, timestamp_bytes) = read_signed(&mut records)?;
+        let (offset_delta, offset_bytes) = read_signed(&mut records)?;
         let timestamp = batch.base_timestamp().wrapping_add(timestamp_delta);
         if !visit(timestamp, offset_delta) {
             return Ok(());
@@ -67,23 +67,16 @@ fn walk(batch: &RecordBatch, mut visit: impl FnMut(i64, i64) -> bool) -> io::Res
     Ok(())
 }
 
-fn read_array<const N: usize>(from: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    from.read_exact(&mut bytes)?;
-    Ok(bytes)
+/// Reads a zigzag varint of up to 64 bits (protobuf's sint64). Returns it with its length in bytes.
+fn read_signed(from: &mut impl Read) -> io::Result<(i64, u64)> {
+    let mut bytes = 0;
+    let raw = varint::read(varint::LONG_BYTES_MAX, || read_byte(from).inspect(|_| bytes += 1), malformed)?;
+    Ok((varint::unzigzag(raw), bytes))
 }
 
-/// Reads a zigzag varint of up to 64 bits (protobuf's sint64). Returns it with its length in bytes.
-fn varint(from: &mut impl Read) -> io::Result<(i64, u64)> {
-    let mut raw = 0u64;
-    for (shift, bytes) in (0..64).step_by(7).zip(1..) {
-        let [byte] = read_array(from)?;
-        raw |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(((raw >> 1) as i64 ^ -((raw & 1) as i64), bytes));
-        }
-    }
-    Err(malformed())
+fn read_byte(from: &mut impl Read) -> io::Result<u8> {
+    let mut byte = [0];
+    from.read_exact(&mut byte).map(|()| byte[0])
 }
 
 fn skip(from: &mut impl BufRead, mut count: u64) -> io::Result<()> {

@@ -5,36 +5,15 @@
 //! greatest timestamp miss such batches. The files are not corrected, because replicas of every build must write the
 //! same bytes. Instead a segment is scanned when needed, and the result is kept in memory.
 
-use std::collections::BTreeMap;
-
 use super::Reading;
 use crate::segments::SegmentError;
-use crate::segments::format::walk::{Fault, Place, Walk};
+use crate::segments::format::walk::{Fault, Walk};
+use crate::segments::partition::scans::{Greatest, Scanned};
 use crate::segments::reader::by_time::{first_record_at, greatest_from};
 use crate::types::Offset;
 
 /// A time query scans a segment up to this size without any sign of unstamped batches.
 const ALWAYS_SCAN_BYTES: u64 = if cfg!(test) { 1_000 } else { 4 << 20 };
-
-/// The greatest timestamp of some unstamped batches, with the base and last offset of the first batch that has it.
-#[derive(Clone, Copy, Debug)]
-struct Greatest {
-    timestamp: i64,
-    base: i64,
-    last: i64,
-}
-
-/// The result of scanning a segment up to `end`.
-#[derive(Clone, Copy, Debug, Default)]
-struct Scanned {
-    written_by: u64,
-    end: Option<Place>,
-    greatest: Option<Greatest>,
-}
-
-/// The scanned segments of one partition, by base offset.
-#[derive(Debug, Default)]
-pub(in crate::segments) struct UnstampedScans(BTreeMap<i64, Scanned>);
 
 impl Reading<'_> {
     /// Returns the first record at or after `timestamp_ms` in the unstamped batches from `from` on and below `until`.
@@ -104,7 +83,7 @@ impl Reading<'_> {
 
     fn scanned(&self) -> Scanned {
         let written_by = self.segment.compacted.written_by;
-        let known = self.partition.unstamped.lock().0.get(&self.segment.base).copied();
+        let known = self.partition.unstamped.lock().get(&self.segment.base).copied();
         known.filter(|known| known.written_by == written_by).unwrap_or(Scanned { written_by, ..Scanned::default() })
     }
 
@@ -119,7 +98,7 @@ impl Reading<'_> {
         let greatest =
             greatest_unstamped(&mut walk, 0, i64::MAX, before.greatest).map_err(|fault| self.report(fault))?;
         let first_base = self.partition.segment_from(0).map_or(0, |first| first.base);
-        let scans = &mut self.partition.unstamped.lock().0;
+        let scans = &mut *self.partition.unstamped.lock();
         *scans = scans.split_off(&first_base);
         scans.insert(self.segment.base, Scanned { end: Some(walk.place()), greatest, ..before });
         Ok(greatest)

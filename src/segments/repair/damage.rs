@@ -227,7 +227,7 @@ pub(super) fn index_matches(
         return Ok(());
     }
     let mut content = vec![0; usize::try_from(len).expect("an index is smaller than its segment")];
-    read_exact(&open()?, &mut content, 0)?;
+    read_exact(&*open()?, &mut content, 0)?;
     if crc32c(&content) == crc {
         return Ok(());
     }

@@ -28,7 +28,6 @@ use crate::types::record_batch::PATCHED_BYTES;
 use damage::{Finding, Key, index_matches};
 pub(super) use remote::RemoteLog;
 pub(crate) use remote::{RepairRequest, Replicas};
-pub(super) use replace::ReplaceJob;
 
 /// Bytes of repaired batches that are collected for one write.
 const WRITE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 4 << 20 };
@@ -162,7 +161,7 @@ impl Mending<'_> {
 
     fn has(&self, bytes: &[u8], position: u64) -> bool {
         let mut own = vec![0; bytes.len()];
-        read_exact(&self.log, &mut own, position).is_ok() && own == bytes
+        read_exact(&*self.log, &mut own, position).is_ok() && own == bytes
     }
 }
 

@@ -5,7 +5,6 @@
 //! writer installs each one like a local compaction result, so a crash leaves the old files or the new ones.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::Repair;
@@ -15,22 +14,11 @@ use crate::segments::Shared;
 use crate::segments::compaction::{Draft, Replaced, Rewriting};
 use crate::segments::format::segment::Segment;
 use crate::segments::format::walk::{Source, Walk};
-use crate::segments::partition::Partition;
-use crate::segments::writer::queue::Job;
+use crate::segments::writer::queue::{Job, ReplaceJob};
 
 /// How long to wait for this node to apply what the other replica has applied.
 const APPLY_WITHIN: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 2_000 });
 const APPLY_POLL: Duration = Duration::from_millis(10);
-
-/// Asks the segment writer to put another replica's compaction result in place.
-pub(in crate::segments) struct ReplaceJob {
-    pub partition: Arc<Partition>,
-    /// The local segment, which must not have changed.
-    pub before: Segment,
-    pub replaced: Replaced,
-    /// Receives whether it was replaced.
-    pub done: mpsc::Sender<bool>,
-}
 
 /// A local segment, and what compaction made of it on the other replica: None if it left no record.
 type Change = (Segment, Option<Segment>);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::queue::ArchiveJob;
+use super::queue::{ArchiveJob, Fetched};
 use super::{Stop, Writer};
-use crate::segments::archive::{Archived, Evictable, Fetched, digest};
+use crate::segments::archive::digest;
 use crate::segments::format::segment::IndexBytes;
-use crate::segments::partition::Partition;
+use crate::segments::partition::{Archived, Evictable, Partition};
 use crate::state::archive::{ArchiveEffect, BundleId, Row};
 
 impl Writer {

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::queue::ReplaceJob;
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
 use crate::segments::compaction::jobs::{Pending, Step};
 use crate::segments::compaction::{Draft, Replaced};
 use crate::segments::format::segment::{Kind, Segment};
 use crate::segments::partition::{Partition, SegmentList};
-use crate::segments::repair::ReplaceJob;
 use crate::types::{TopicId, TopicPartition};
 
 /// The waiting and running compactions.

@@ -104,7 +104,7 @@ impl Writer {
         for range in &holes.ranges {
             let mut bytes = vec![0; (range.end - range.start) as usize];
             let file = self.files().get(partition, name, Kind::Log, false);
-            let file = match file.and_then(|file| read_exact(&file, &mut bytes, range.start).map(|()| file)) {
+            let file = match file.and_then(|file| read_exact(&*file, &mut bytes, range.start).map(|()| file)) {
                 Ok(file) => file,
                 Err(error) => {
                     tracing::warn!(file = %path.display(), %error, "cannot copy a batch from its linked log file");

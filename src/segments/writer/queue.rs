@@ -17,12 +17,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
-use crate::os::{Condvar, Instant};
+use crate::os::{Condvar, Instant, mpsc};
 use crate::segments::compaction::jobs::{Pending, Step};
-use crate::segments::format::segment::Roll;
+use crate::segments::compaction::{Draft, Replaced};
+use crate::segments::format::segment::{Roll, Segment};
 use crate::segments::partition::staged_run::StagedRun;
-use crate::segments::partition::{Partition, TailBatch};
-use crate::segments::repair::ReplaceJob;
+use crate::segments::partition::{Evictable, Partition, TailBatch};
 use crate::segments::transfer::receive::Staged;
 use crate::segments::{OnInstalled, SegmentError};
 use crate::types::{LogIndex, Term, TopicId};
@@ -46,14 +46,33 @@ pub(in crate::segments) struct InstallJob {
     pub done: OnInstalled,
 }
 
+/// Asks the segment writer to put another replica's compaction result in place.
+pub(in crate::segments) struct ReplaceJob {
+    pub partition: Arc<Partition>,
+    /// The local segment, which must not have changed.
+    pub before: Segment,
+    pub replaced: Replaced,
+    /// Receives whether it was replaced.
+    pub done: mpsc::Sender<bool>,
+}
+
+/// Asks the segment writer to put the files of an evicted segment in place.
+pub(in crate::segments) struct Fetched {
+    pub partition: Arc<Partition>,
+    pub segment: Segment,
+    pub draft: Draft,
+    /// Receives whether it did.
+    pub done: mpsc::Sender<bool>,
+}
+
 /// A change of which segments are archived or local.
 pub(in crate::segments) enum ArchiveJob {
     /// Follow an entry.
     Follow(Vec<crate::state::archive::ArchiveEffect>),
     /// Evict these segments. Each node decides that for itself.
-    Evict(Vec<crate::segments::Evictable>),
+    Evict(Vec<Evictable>),
     /// Make an evicted segment local again.
-    PutBack(Box<crate::segments::archive::Fetched>),
+    PutBack(Box<Fetched>),
 }
 
 /// A job for the writer. Jobs run in log order.

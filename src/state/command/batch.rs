@@ -75,17 +75,10 @@ impl Batch {
     }
 }
 
-impl Command {
-    /// Returns the command's batches, in the order in which their bytes follow the metadata.
-    pub fn batches(&self) -> &[Batch] {
-        match self {
-            Command::Produce(batches) => batches,
-            Command::TxnChunk(chunk) => &chunk.batches,
-            Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => &commit.batches,
-            Command::ProduceBehind(produce) => &produce.batches,
-            Command::Fused(fused) | Command::StampedFused(_, fused) => &fused.batches,
-            Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
-            Command::OffsetCommit(_)
+/// Matches the commands that have no batches. Unlike `_`, it makes a new command fail to compile until it is listed.
+macro_rules! without_batches {
+    () => {
+        Command::OffsetCommit(_)
             | Command::InitProducerId(_)
             | Command::TxnBegin(_)
             | Command::TxnAbort(_)
@@ -109,7 +102,21 @@ impl Command {
             | Command::Security(_)
             | Command::Archive(_)
             | Command::RaiseTieredOffsets(_)
-            | Command::Group(_) => &[],
+            | Command::Group(_)
+    };
+}
+
+impl Command {
+    /// Returns the command's batches, in the order in which their bytes follow the metadata.
+    pub fn batches(&self) -> &[Batch] {
+        match self {
+            Command::Produce(batches) => batches,
+            Command::TxnChunk(chunk) => &chunk.batches,
+            Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => &commit.batches,
+            Command::ProduceBehind(produce) => &produce.batches,
+            Command::Fused(fused) | Command::StampedFused(_, fused) => &fused.batches,
+            Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
+            without_batches!() => &[],
         }
     }
 
@@ -122,31 +129,7 @@ impl Command {
             Command::ProduceBehind(produce) => &mut produce.batches,
             Command::Fused(fused) | Command::StampedFused(_, fused) => &mut fused.batches,
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &mut step.batches,
-            Command::OffsetCommit(_)
-            | Command::InitProducerId(_)
-            | Command::TxnBegin(_)
-            | Command::TxnAbort(_)
-            | Command::CreateTopics(_)
-            | Command::DeleteTopics(_)
-            | Command::AlterConfigs(_)
-            | Command::Expire(_)
-            | Command::DropStages(_)
-            | Command::TrimPartitions(_)
-            | Command::HandOver(_)
-            | Command::CreatePartitions(_)
-            | Command::DeleteRecords(_)
-            | Command::DeleteOffsets(_)
-            | Command::Compact(_)
-            | Command::FusedArm(_)
-            | Command::FusedForget(_)
-            | Command::TxnStaging { .. }
-            | Command::RaiseFeatureLevel(_)
-            | Command::RevokeGrants(_)
-            | Command::StampedOffsetCommit(..)
-            | Command::Security(_)
-            | Command::Archive(_)
-            | Command::RaiseTieredOffsets(_)
-            | Command::Group(_) => &mut [],
+            without_batches!() => &mut [],
         }
     }
 }

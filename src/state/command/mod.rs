@@ -8,15 +8,17 @@
 
 mod batch;
 mod feature_level;
+mod stage_effects;
 mod step;
 
 use serde::{Deserialize, Serialize};
 
 pub use super::groups::GroupChange;
-pub use super::stage_storage::StageEffects;
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 pub use batch::Batch;
 pub use feature_level::FeatureLevel;
+pub use stage_effects::StageEffects;
+pub(crate) use stage_effects::{BatchRef, CommittedRun, Location};
 pub use step::{MemberOffsets, StagingMember, StampedStep, TxnStep, chunks_crc};
 
 /// A command with the leader's time. Replicas apply it without any other input.

@@ -19,10 +19,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use super::command::TxnStep;
-use super::command::{Batch, StagingMember};
+use super::command::{Batch, Location, StagingMember};
 use super::ordered::ordered;
 use super::producers::{Producers, sequences_between};
-use super::stage_storage::{Location, StageStorage};
+use super::stage_storage::StageStorage;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Term};
 pub use stage::ReplicatedStage;
 

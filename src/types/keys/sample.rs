@@ -5,40 +5,25 @@ use bytes::{BufMut, BytesMut};
 use crate::types::RecordBatch;
 use crate::types::codec::packed_like;
 use crate::types::record_batch::{self, HEADER_BYTES};
+use crate::types::varint::{put_signed, put_sized};
 
 /// The header's name.
 pub const HEADER: &str = "id";
 
-/// Appends a zigzag variable-length integer.
-pub fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut raw = ((value << 1) ^ (value >> 63)) as u64;
-    while raw >= 0x80 {
-        out.push(raw as u8 | 0x80);
-        raw >>= 7;
-    }
-    out.push(raw as u8);
-}
-
-/// Appends a length and as many bytes; null is −1.
-pub fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varint(out, bytes.map_or(-1, |bytes| bytes.len() as i64));
-    out.extend_from_slice(bytes.unwrap_or_default());
-}
-
 /// One record: its number in the batch is its offset delta and, in milliseconds, its timestamp delta.
 pub fn record(delta: i64, value: &[u8], headers: &[(&str, Option<&[u8]>)]) -> Vec<u8> {
     let mut body = vec![0];
-    put_varint(&mut body, delta);
-    put_varint(&mut body, delta);
+    put_signed(&mut body, delta);
+    put_signed(&mut body, delta);
     put_sized(&mut body, Some(b"key"));
     put_sized(&mut body, Some(value));
-    put_varint(&mut body, headers.len() as i64);
+    put_signed(&mut body, headers.len() as i64);
     for (name, header) in headers {
         put_sized(&mut body, Some(name.as_bytes()));
         put_sized(&mut body, *header);
     }
     let mut out = Vec::new();
-    put_varint(&mut out, body.len() as i64);
+    put_signed(&mut out, body.len() as i64);
     out.extend(body);
     out
 }

@@ -7,6 +7,7 @@ pub(crate) mod validate;
 
 use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
+use super::varint::take_signed;
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -50,11 +51,11 @@ pub enum Filtered {
 impl<'a> Walk<'a> {
     /// Reads the next record. Returns `None` if it is malformed.
     pub fn record(&mut self) -> Option<Record<'a>> {
-        let length = usize::try_from(self.varint()?).ok()?;
+        let length = usize::try_from(take_signed(&mut self.0)?).ok()?;
         let mut record = Walk(self.take(length)?);
         // Skip the record's attributes, which Kafka does not use.
         record.take(1)?;
-        let (timestamp_delta, offset_delta) = (record.varint()?, record.varint()?);
+        let (timestamp_delta, offset_delta) = (take_signed(&mut record.0)?, take_signed(&mut record.0)?);
         Some(Record { timestamp_delta, offset_delta, rest: record })
     }
 
@@ -64,22 +65,9 @@ impl<'a> Walk<'a> {
         Some(taken)
     }
 
-    /// Reads a zigzag variable-length integer of up to 64 bits (protocol buffers' sint64).
-    fn varint(&mut self) -> Option<i64> {
-        let mut raw = 0u64;
-        for (at, byte) in self.0.iter().enumerate().take(10) {
-            raw |= u64::from(byte & 0x7f) << (7 * at);
-            if byte & 0x80 == 0 {
-                self.0 = &self.0[at + 1..];
-                return Some((raw >> 1) as i64 ^ -((raw & 1) as i64));
-            }
-        }
-        None
-    }
-
     /// Reads length-prefixed bytes. A negative length means null.
-    fn sized(&mut self) -> Option<Option<&'a [u8]>> {
-        let length = self.varint()?;
+    pub(crate) fn sized(&mut self) -> Option<Option<&'a [u8]>> {
+        let length = take_signed(&mut self.0)?;
         if length < 0 { Some(None) } else { self.take(usize::try_from(length).ok()?).map(Some) }
     }
 }
@@ -91,7 +79,7 @@ impl<'a> Record<'a> {
         self.rest.sized()?;
         self.rest.sized()?;
         let mut found = None;
-        for _ in 0..self.rest.varint()? {
+        for _ in 0..take_signed(&mut self.rest.0)? {
             let (named, value) = (self.rest.sized()??, self.rest.sized()?);
             if named == name.as_bytes() {
                 found = value;

@@ -4,8 +4,8 @@ use bytes::{BufMut, BytesMut};
 
 use crate::types::RecordBatch;
 use crate::types::codec::packed_like;
-use crate::types::keys::sample::{put_sized, put_varint};
 use crate::types::record_batch;
+use crate::types::varint::{put_signed, put_sized};
 
 /// A key and a value; None is null.
 pub type Pair<'a> = (Option<&'a str>, Option<&'a str>);
@@ -15,12 +15,12 @@ pub fn batch(time_ms: i64, codec: i16, pairs: &[Pair<'_>]) -> RecordBatch {
     let mut records = Vec::new();
     for (delta, (key, value)) in (0..).zip(pairs) {
         let mut body = vec![0];
-        put_varint(&mut body, delta);
-        put_varint(&mut body, delta);
+        put_signed(&mut body, delta);
+        put_signed(&mut body, delta);
         put_sized(&mut body, key.map(str::as_bytes));
         put_sized(&mut body, value.map(str::as_bytes));
-        put_varint(&mut body, 0);
-        put_varint(&mut records, body.len() as i64);
+        put_signed(&mut body, 0);
+        put_signed(&mut records, body.len() as i64);
         records.extend(body);
     }
     let count = pairs.len() as i32;

@@ -20,11 +20,11 @@ use tokio::runtime::Runtime;
 
 use super::restore::{self, Scratch};
 use super::source::{Backup, Moment, Source};
-use crate::cli::client::{Client, check};
+use crate::cli::client::topics::{self, DELETE, NewTopic, SET};
+use crate::cli::client::{Client, Outcome, check};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn, write_stderr};
 use crate::cli::records::{now_ms, position::date};
-use crate::cli::topic::{self, DELETE, NewTopic, SET};
 use crate::disk::{Disk, RealDisk};
 use crate::log::offline::restore::deletion::Search;
 use crate::log::offline::restore::{RestoreOptions, RestoreReport, Tiered, Until};
@@ -65,7 +65,7 @@ pub(in crate::cli) struct RestoreTopicArgs {
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     /// Overrides a topic setting, such as a retention that would delete the restored records. May be repeated.
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = topic::setting)]
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = topics::setting)]
     config: Vec<(String, String)>,
     /// Where to create the scratch directory. It needs space for the topic, a base backup and the Raft log since that
     /// base [default: TMPDIR, or /tmp]
@@ -200,12 +200,12 @@ fn id_of(client: &mut Client, name: &str) -> Fallible<Option<TopicId>> {
     if topic.error_code == ResponseError::UnknownTopicOrPartition.code() {
         return Ok(None);
     }
-    topic::Outcome::new(topic.error_code, None).check(name)?;
+    Outcome::new(topic.error_code, None).check(name)?;
     Ok(Some(TopicId(topic.topic_id.into_bytes())))
 }
 
 fn setting(client: &mut Client, topic: &str, name: &str) -> Fallible<Option<String>> {
-    Ok(topic::settings(client, topic)?
+    Ok(topics::settings(client, topic)?
         .into_iter()
         .find(|it| &*it.name == name)
         .and_then(|it| Some(it.value?.to_string())))
@@ -225,7 +225,7 @@ fn create(bootstrap: &str, name: &str, (from, settings): (&Restored, &Settings),
     config.insert(RESTORE_STATE.to_owned(), format!("{} {state}", producer.producer_id.0));
     let new =
         NewTopic { partitions: from.topic.partitions.len() as i32, replicas: -1, config: &Vec::from_iter(config) };
-    topic::create_one(&mut client, name, &new)?.0.check(name)?;
+    topics::create_one(&mut client, name, &new)?.0.check(name)?;
     Ok(producer.producer_id.0)
 }
 
@@ -235,7 +235,7 @@ fn finish(bootstrap: &str, name: &str, settings: &Settings, oldest_ms: Option<i6
     let removed = temporary.filter(|name| !settings.contains_key(*name)).map(|name| (DELETE, name, None));
     let changes: Vec<_> = removed.chain(settings.iter().map(|(name, value)| (SET, &**name, Some(&**value)))).collect();
     let mut client = Client::leader(bootstrap)?;
-    topic::alter(&mut client, name, &changes)?.check(name)?;
+    topics::alter(&mut client, name, &changes)?.check(name)?;
     let mut value = |of| setting(&mut client, name, of).ok().flatten().unwrap_or_default();
     let kept_ms =
         value("retention.ms").parse::<i64>().ok().filter(|ms| *ms >= 0 && value("cleanup.policy").contains("delete"));

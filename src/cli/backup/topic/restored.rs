@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Fallible, Progress};
-use crate::cli::records::batch::put_varint;
 use crate::disk::Disk;
 use crate::log::offline::restore::segment_options;
 use crate::segments::Segments;
@@ -18,6 +17,7 @@ use crate::state::command::OffsetWrite;
 use crate::state::topics::Topic;
 use crate::types::record_batch::LENGTH_PREFIX_BYTES;
 use crate::types::records::Walk;
+use crate::types::varint::put_signed;
 use crate::types::{Offset, RecordBatch, TopicPartition, codec};
 
 const READ_BYTES: usize = 1 << 20;
@@ -146,9 +146,9 @@ fn without_gaps(batch: RecordBatch, start: i64) -> std::io::Result<(RecordBatch,
         let record = walk.record().ok_or_else(codec::malformed)?;
         if base + record.offset_delta >= start {
             let mut head = vec![0];
-            put_varint(&mut head, record.timestamp_delta);
-            put_varint(&mut head, offsets.len() as i64);
-            put_varint(&mut kept, (head.len() + record.rest.0.len()) as i64);
+            put_signed(&mut head, record.timestamp_delta);
+            put_signed(&mut head, offsets.len() as i64);
+            put_signed(&mut kept, (head.len() + record.rest.0.len()) as i64);
             kept.extend(head.iter().chain(record.rest.0));
             offsets.push(base + record.offset_delta);
             latest = latest.max(batch.base_timestamp().saturating_add(record.timestamp_delta));

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::leader::groups::ClientKey;
 use crate::leader::request::{Caller, Client, MemberRef, Token};
 use crate::types::{ConnectionId, Refusal};
 
@@ -95,11 +94,6 @@ impl Member {
             syncing: None,
             commit_connection: ConnectionId::default(),
         }
-    }
-
-    /// Returns its principal and client id.
-    pub(in crate::leader) fn client(&self) -> ClientKey {
-        (Arc::clone(&self.client.principal), Arc::clone(&self.client.client_id))
     }
 
     /// Returns whether its JoinGroup is parked.

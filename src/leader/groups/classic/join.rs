@@ -113,7 +113,7 @@ fn add(group: &mut Group, caller: &Caller, token: Token, id: Arc<str>, request: 
     if group.state == State::PreparingRebalance && group.generation == 0 {
         group.new_member_added = true;
     }
-    cx.shared.clients.add_member(&group.id, member.client(), &id);
+    cx.shared.clients.add_member(&group.id, member.client.key(), &id);
     group.add(member, &request.protocol_type);
     group.park_join(&id, token);
     rebalance::start_first_session(group, &id, cx);
@@ -173,12 +173,12 @@ fn replace_static(
     let old_leader = group.leader.clone();
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(old_id)));
     if let Some(old) = group.members.get(old_id) {
-        cx.shared.clients.remove_member(&group.id, &old.client(), old_id);
+        cx.shared.clients.remove_member(&group.id, &old.client.key(), old_id);
     }
     let (joining, syncing) = group.replace(old_id, &new_id);
     group.update_client(&new_id, caller);
     if let Some(member) = group.members.get(&new_id) {
-        cx.shared.clients.add_member(&group.id, member.client(), &new_id);
+        cx.shared.clients.add_member(&group.id, member.client.key(), &new_id);
     }
     for fenced in joining.into_iter().chain(syncing) {
         cx.refuse(fenced, Refusal::FencedInstanceId);

@@ -266,7 +266,7 @@ pub(in crate::leader) fn expel(group: &mut Group, member_id: &Arc<str>, cx: &mut
 pub(in crate::leader) fn remove_member(group: &mut Group, member_id: &Arc<str>, cx: &mut Context<'_>) {
     cx.shared.timers.cancel(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)));
     let Some((member, joining)) = group.remove(member_id) else { return };
-    cx.shared.clients.remove_member(&group.id, &member.client(), member_id);
+    cx.shared.clients.remove_member(&group.id, &member.client.key(), member_id);
     cx.shared.writes.mark_group(&group.id);
     for token in joining.into_iter().chain(member.syncing) {
         cx.refuse(token, Refusal::UnknownMemberId);

@@ -211,8 +211,8 @@ pub(super) fn replace_static(
     cancel_timers(group, old_id, cx);
     note_expelled(group, old_id, cx);
     if let Some(old) = group.members.get(old_id) {
-        cx.shared.clients.remove_member(&group.id, &old.client(), old_id);
-        cx.shared.clients.add_member(&group.id, old.client(), new_id);
+        cx.shared.clients.remove_member(&group.id, &old.client.key(), old_id);
+        cx.shared.clients.add_member(&group.id, old.client.key(), new_id);
     }
     group.replace(machine, old_id, new_id);
     cx.shared.writes.mark_member(&group.id, old_id);
@@ -222,10 +222,10 @@ pub(super) fn replace_static(
 /// Updates the member's client id, principal and host, which may change when it restarts.
 pub(super) fn update_client(member: &mut Member, caller: &Caller, group: &Arc<str>, cx: &mut Context<'_>) {
     if member.client.client_id != caller.client_id || member.client.principal != caller.principal {
-        cx.shared.clients.remove_member(group, &member.client(), &member.id);
+        cx.shared.clients.remove_member(group, &member.client.key(), &member.id);
         member.client.client_id = Arc::clone(&caller.client_id);
         member.client.principal = Arc::clone(&caller.principal);
-        cx.shared.clients.add_member(group, member.client(), &member.id);
+        cx.shared.clients.add_member(group, member.client.key(), &member.id);
     }
     if member.client.host != caller.host {
         member.client.host = Arc::clone(&caller.host);
@@ -313,7 +313,7 @@ pub(in crate::leader) fn remove_members(group: &mut ConsumerGroup, member_ids: &
     for member_id in member_ids {
         cancel_timers(group, member_id, cx);
         if let Some(member) = group.remove(member_id) {
-            cx.shared.clients.remove_member(&group.id, &member.client(), member_id);
+            cx.shared.clients.remove_member(&group.id, &member.client.key(), member_id);
             cx.shared.writes.mark_member(&group.id, member_id);
             gone = true;
         }

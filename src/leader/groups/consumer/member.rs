@@ -19,7 +19,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::assignor::Assignor;
-use crate::leader::groups::ClientKey;
 use crate::leader::request::{Client, TopicPattern};
 pub(in crate::leader) use crate::state::groups::MemberState;
 use crate::types::{ConnectionId, TopicPartition};
@@ -116,11 +115,6 @@ impl Member {
             target: BTreeSet::new(),
             commit_connection: ConnectionId::default(),
         }
-    }
-
-    /// Returns its principal and client id.
-    pub(in crate::leader) fn client(&self) -> ClientKey {
-        (Arc::clone(&self.client.principal), Arc::clone(&self.client.client_id))
     }
 
     /// Returns whether it has reached its target for this epoch.

@@ -47,7 +47,7 @@ impl Groups {
                 let timer = Timer::Rebalance(Arc::clone(id), Arc::clone(member_id));
                 self.shared.timers.set(timer, now.mono_ms + member.rebalance_timeout_ms);
             }
-            self.shared.clients.add_member(id, member.client(), member_id);
+            self.shared.clients.add_member(id, member.client.key(), member_id);
             group.insert(machine, member);
         }
         group.subscriptions.refresh(machine, self.shared.topic_changes);

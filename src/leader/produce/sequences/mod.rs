@@ -12,6 +12,7 @@ mod gaps;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::leader::Ticket;
+use crate::leader::request::Acked;
 use crate::state::Machine;
 use crate::state::command::ProduceOutcome;
 use crate::state::producers::{PartitionProducer, Verdict, WrittenBatch, judge_behind};
@@ -230,4 +231,15 @@ pub(in crate::leader) fn duplicate(
         log_append_time_ms: written.filter(|_| log_append_time).map_or(-1, |written| written.timestamp_ms),
         log_start_offset: machine.topics().partition(at).map_or(Offset(-1), |partition| partition.log_start_offset),
     }
+}
+
+/// Returns the ack for a staged batch.
+pub(in crate::leader) fn staged(
+    machine: &Machine,
+    at: TopicPartition,
+    batch: &RecordBatch,
+    least_offset: Option<Offset>,
+) -> Acked {
+    let log_start_offset = machine.topics().partition(at).map_or(Offset(-1), |partition| partition.log_start_offset);
+    Acked::Staged { log_start_offset, record_count: batch.record_count(), least_offset }
 }

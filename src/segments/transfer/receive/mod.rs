@@ -30,7 +30,7 @@ use crate::segments::format::walk::Rules;
 use crate::segments::manifest::{self, Manifest};
 use crate::segments::partition::Partition;
 use crate::segments::repair::{Mending, Replicas};
-use crate::segments::{Checkpoint, SegmentError, Segments};
+use crate::segments::{Checkpoint, SegmentError, Segments, io_error};
 use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
 use clean::clean;
@@ -143,11 +143,6 @@ pub struct Incoming {
     /// Keeps compaction from replacing the local segments that the transfer relies on.
     hold: Hold,
     replicas: Option<Box<dyn Replicas>>,
-}
-
-fn io_error(path: &Path) -> impl Fn(io::Error) -> SegmentError {
-    let path = path.to_owned();
-    move |source| SegmentError::Io { path: path.clone(), source }
 }
 
 impl Incoming {
@@ -267,7 +262,7 @@ impl Incoming {
             };
             let mut here = vec![0; want.len as usize];
             let from = own.as_ref().map_or(Some(&file), |own| own.as_ref().ok());
-            let read = from.is_some_and(|from| read_exact(from, &mut here, want.position).is_ok());
+            let read = from.is_some_and(|from| read_exact(&**from, &mut here, want.position).is_ok());
             if !read || crc32c(&here) != piece.crc {
                 self.again.push(PieceRequest { want: Want { bytes: true, ..*want }, ..*asked });
                 return Ok(());
@@ -470,7 +465,7 @@ impl Plan {
         }
         if let Some(derived) = self.derived {
             let mut content = vec![0; usize::try_from(self.len).expect("an index is smaller than its segment")];
-            read_exact(file, &mut content, 0).map_err(&error)?;
+            read_exact(&**file, &mut content, 0).map_err(&error)?;
             if crc32c(&content) != derived.crc {
                 return Ok(false);
             }

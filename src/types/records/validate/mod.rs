@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use crate::types::RecordBatch;
 use crate::types::codec::decompress_strictly;
 use crate::types::record_batch::HEADER_BYTES;
+use crate::types::varint::{self, INT_BYTES_MAX, LONG_BYTES_MAX};
 
 /// Snappy decompresses a block whole, and most clients send a batch as one block. This is also zstd's largest window.
 const BLOCK_BYTES_MAX: u64 = 128 << 20;
@@ -82,8 +83,8 @@ impl<R: BufRead> RecordReader<R> {
         self.left = usize::MAX;
         self.left = self.length()?;
         let _attributes = self.byte()?;
-        let timestamp_delta = self.zigzag(10)?;
-        if self.zigzag(5)? != i64::from(index) {
+        let timestamp_delta = self.zigzag(LONG_BYTES_MAX)?;
+        if self.zigzag(INT_BYTES_MAX)? != i64::from(index) {
             return Err(RecordFault::OffsetDelta);
         }
         self.skip_nullable()?;
@@ -104,29 +105,21 @@ impl<R: BufRead> RecordReader<R> {
         Ok(byte)
     }
 
-    /// Reads a zigzag integer of at most `bytes_max` bytes: 5 for a varint, 10 for a varlong.
+    /// Reads a zigzag integer of at most `bytes_max` bytes.
     #[inline]
     fn zigzag(&mut self, bytes_max: u32) -> Result<i64, RecordFault> {
-        let mut raw = 0u64;
-        for at in 0..bytes_max {
-            let byte = self.byte()?;
-            raw |= u64::from(byte & 0x7f) << (7 * at);
-            if byte & 0x80 == 0 {
-                return Ok((raw >> 1) as i64 ^ -((raw & 1) as i64));
-            }
-        }
-        Err(RecordFault::OutOfRange)
+        varint::read(bytes_max, || self.byte(), || RecordFault::OutOfRange).map(varint::unzigzag)
     }
 
     #[inline]
     fn length(&mut self) -> Result<usize, RecordFault> {
-        usize::try_from(self.zigzag(5)?).map_err(|_| RecordFault::OutOfRange)
+        usize::try_from(self.zigzag(INT_BYTES_MAX)?).map_err(|_| RecordFault::OutOfRange)
     }
 
     /// Skips a key or a value. Only -1 is null: Kafka takes any negative length, but clients other than Java's do not.
     #[inline]
     fn skip_nullable(&mut self) -> Result<(), RecordFault> {
-        match self.zigzag(5)? {
+        match self.zigzag(INT_BYTES_MAX)? {
             -1 => Ok(()),
             length => self.skip(usize::try_from(length).map_err(|_| RecordFault::OutOfRange)?),
         }

@@ -5,8 +5,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::codec::{CodecChoice, packed, packed_like};
-use crate::types::keys::sample::{batch_of, put_varint, record};
+use crate::types::keys::sample::{batch_of, record};
 use crate::types::records::each_key;
+use crate::types::varint::put_signed;
 
 /// Returns a batch of these records. Snappy is framed in small blocks, as Java's producer sends it.
 fn batch(codec: i16, records: &[Vec<u8>]) -> RecordBatch {
@@ -25,9 +26,9 @@ fn checked(batch: &RecordBatch) -> Result<(), RecordFault> {
 /// Returns a record made of these varints, after its length and attributes.
 fn of_varints(fields: &[i64]) -> Vec<u8> {
     let mut body = vec![0];
-    fields.iter().for_each(|field| put_varint(&mut body, *field));
+    fields.iter().for_each(|field| put_signed(&mut body, *field));
     let mut out = Vec::new();
-    put_varint(&mut out, body.len() as i64);
+    put_signed(&mut out, body.len() as i64);
     [out, body].concat()
 }
 

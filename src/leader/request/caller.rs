@@ -1,0 +1,112 @@
+//! The sender of a request: its identity, and what the software name in its ApiVersions request says about it.
+
+use std::sync::Arc;
+
+use crate::types::ConnectionId;
+
+/// Ends the stored name of a librdkafka client before version 2.
+const BEFORE_2: &str = "-before-2";
+
+/// The sender of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caller {
+    /// The connection. Connections are numbered in accept order.
+    pub connection: ConnectionId,
+    /// `client_software_name` of ApiVersions v3+, empty if none was sent. Old librdkafka versions get a suffix.
+    pub software: Arc<str>,
+    /// `client_id` of the request header, empty if null.
+    pub client_id: Arc<str>,
+    /// The principal, in Kafka's notation.
+    pub principal: Arc<str>,
+    /// The peer's address, as Kafka shows it: `/127.0.0.1`.
+    pub host: Arc<str>,
+}
+
+impl Caller {
+    /// Returns the caller of a request that this node makes itself.
+    pub fn this_node() -> Self {
+        let empty: Arc<str> = "".into();
+        Self {
+            connection: ConnectionId(0),
+            software: empty.clone(),
+            client_id: empty.clone(),
+            principal: empty.clone(),
+            host: empty,
+        }
+    }
+
+    /// Stores the software name of an ApiVersions request.
+    pub(crate) fn set_software(&mut self, name: &str, version: &str) {
+        self.software = name.into();
+        let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
+        if self.is_librdkafka() && major.is_none_or(|major| major < 2) {
+            self.software = format!("{name}{BEFORE_2}").into();
+        }
+    }
+
+    /// Returns whether the client is librdkafka or one of its wrappers.
+    pub(in crate::leader) fn is_librdkafka(&self) -> bool {
+        self.software.contains("rdkafka") || self.software.starts_with("confluent-kafka-")
+    }
+
+    /// Returns whether the client can only repeat a commit whose result it does not know. Other clients, and librdkafka
+    /// before version 2, let the application send an abort instead.
+    pub(in crate::leader) fn repeats_unconfirmed_commits(&self) -> bool {
+        &*self.software == "apache-kafka-java" || self.is_librdkafka() && !self.software.ends_with(BEFORE_2)
+    }
+}
+
+/// Identifies a client across its connections, as far as a broker can.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Client {
+    /// See [`Caller::principal`].
+    pub principal: Arc<str>,
+    /// See [`Caller::client_id`].
+    pub client_id: Arc<str>,
+    /// See [`Caller::host`].
+    pub host: Arc<str>,
+}
+
+impl Client {
+    /// Returns the client that sent a request.
+    pub fn of(caller: &Caller) -> Self {
+        Self { principal: caller.principal.clone(), client_id: caller.client_id.clone(), host: caller.host.clone() }
+    }
+
+    /// Returns whether this client sent the request.
+    pub fn is(&self, caller: &Caller) -> bool {
+        self.client_id == caller.client_id && self.principal == caller.principal && self.host == caller.host
+    }
+
+    /// Returns its principal and client id.
+    pub(in crate::leader) fn key(&self) -> ClientKey {
+        (Arc::clone(&self.principal), Arc::clone(&self.client_id))
+    }
+}
+
+/// Principal and `client.id`.
+pub(in crate::leader) type ClientKey = (Arc<str>, Arc<str>);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_java_and_librdkafka_2_are_known_to_repeat_an_unconfirmed_commit() {
+        let cases = [
+            ("apache-kafka-java", "2.8.2", true),
+            ("librdkafka", "2.12.1", true),
+            ("confluent-kafka-python", "2.16.1-rdkafka-2.16.1", true),
+            ("librdkafka", "1.9.2", false),
+            ("librdkafka", "unknown", false),
+            // A follower that passes an old client's requests on.
+            ("librdkafka-before-2", "2", false),
+            ("sarama", "2.0.0", false),
+        ];
+        for (name, version, repeats) in cases {
+            let mut caller = Caller::this_node();
+            caller.set_software(name, version);
+            assert_eq!(caller.repeats_unconfirmed_commits(), repeats, "{name} {version}");
+        }
+    }
+}
