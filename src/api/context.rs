@@ -1,16 +1,13 @@
 //! A handler's input ([`Call`]) and output ([`Reply`]), and the steps that all handlers share.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::error::ResponseError;
-use kafka_protocol::protocol::{Decodable, Encodable};
+use bytes::Bytes;
+use kafka_protocol::protocol::Decodable;
 use tokio::sync::oneshot;
 
-use super::security::access::Access;
+pub use super::reply::{Encoded, Malformed, Reply, answered, encode};
 use super::{Api, spans};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Handling;
@@ -18,8 +15,10 @@ pub use crate::read::{FileRange, ReadPiece};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::traces::RequestTrace;
-use crate::types::acl::{Operation, ResourceType};
 use crate::types::{Refusal, TopicId};
+
+/// The synchronous half of a handler. Anything that waits goes into [`Reply::Later`].
+pub type Handler = fn(Call<'_>) -> Result<Reply, Malformed>;
 
 /// One request of one connection.
 pub struct Call<'a> {
@@ -33,43 +32,6 @@ pub struct Call<'a> {
     pub body: Bytes,
     /// The request's trace, if requests are traced.
     pub trail: Option<Arc<RequestTrace>>,
-}
-
-/// A response body as a list of pieces, without the size and the response header.
-pub type Encoded = Vec<ReadPiece>;
-
-/// How a request is answered.
-pub enum Reply {
-    /// No response is sent (Produce with acks=0). False closes the connection, the only way to report an error.
-    Silent(Pin<Box<dyn Future<Output = bool> + Send>>),
-    /// The response is ready.
-    Now(Encoded),
-    /// The response comes from a future. None closes the connection.
-    Later(Pin<Box<dyn Future<Output = Option<Encoded>> + Send>>),
-}
-
-impl Reply {
-    /// Wraps a future that produces the response.
-    pub fn later(answer: impl Future<Output = Option<Encoded>> + Send + 'static) -> Self {
-        Reply::Later(Box::pin(answer))
-    }
-
-    /// Encodes a response that is ready.
-    pub fn now<R: Encodable>(response: &R, version: i16) -> Self {
-        Reply::Now(encode(response, version))
-    }
-}
-
-/// The request cannot be decoded: the connection is closed and the reason logged.
-#[derive(Debug, thiserror::Error)]
-#[error("malformed {api} v{version}: {reason}")]
-pub struct Malformed {
-    /// Which API.
-    pub api: &'static str,
-    /// Which version.
-    pub version: i16,
-    /// What is wrong.
-    pub reason: String,
 }
 
 impl Call<'_> {
@@ -86,8 +48,14 @@ impl Call<'_> {
     /// Returns the refusal to send if this node is not the serving leader.
     ///
     /// Call it before reading the state for a request that only the leader may answer.
-    pub fn elsewhere(&self) -> Option<Refusal> {
+    pub(crate) fn leadership_refusal(&self) -> Option<Refusal> {
         self.api.cluster.serving().err()
+    }
+
+    // The name of earlier releases.
+    #[doc(hidden)]
+    pub fn elsewhere(&self) -> Option<Refusal> {
+        self.leadership_refusal()
     }
 
     /// Submits a request to the leader, which decides requests in the order of these calls.
@@ -101,7 +69,7 @@ impl Call<'_> {
             spans::note_request(trail, &request);
         }
         let handling = Handling { within, trail: self.trail.clone() };
-        match self.elsewhere() {
+        match self.leadership_refusal() {
             None => self.api.log.submit_as(Arc::clone(self.caller), request, handling),
             Some(refusal) => refused(refusal),
         }
@@ -139,31 +107,6 @@ pub fn refused(refusal: Refusal) -> oneshot::Receiver<Response> {
     receiver
 }
 
-/// Wraps an encoded response in a reply. None closes the connection.
-pub fn answered(encoded: Option<Encoded>) -> Reply {
-    match encoded {
-        Some(encoded) => Reply::Now(encoded),
-        None => Reply::later(std::future::ready(None)),
-    }
-}
-
-/// Encodes a response body.
-///
-/// # Panics
-/// If the response sets a field that its version cannot carry, which is a bug in the handler.
-pub fn encode<R: Encodable>(response: &R, version: i16) -> Encoded {
-    let size = response.compute_size(version).expect("a handler fills only what the version has");
-    let mut body = BytesMut::with_capacity(size);
-    response.encode(&mut body, version).expect("a handler fills only what the version has");
-    vec![body.freeze().into()]
-}
-
-/// Returns all bytes of a response, for tests.
-#[cfg(test)]
-pub fn whole(encoded: &Encoded) -> Bytes {
-    encoded.iter().flat_map(|piece| piece.load().expect("a test's file can be read")).collect()
-}
-
 /// How a request names a topic: by name, or (KIP-516) by id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicRef<'a> {
@@ -180,23 +123,6 @@ impl TopicRef<'_> {
             TopicRef::Name(name) => machine.topics().named(name),
             TopicRef::Id(id) => machine.topics().get(*id),
         }
-    }
-
-    /// Returns the topic if it exists, unless the operation is denied. A name is checked whether it exists or not.
-    pub(super) fn resolve_for<'m>(
-        &self,
-        machine: &'m Machine,
-        access: Option<&Access>,
-        operation: Operation,
-    ) -> Result<Option<&'m Arc<Topic>>, ResponseError> {
-        let topic = self.resolve(machine);
-        let name = match self {
-            TopicRef::Name(name) => Some(*name),
-            TopicRef::Id(_) => topic.map(|topic| topic.name.as_str()),
-        };
-        let allowed =
-            access.zip(name).is_none_or(|(access, name)| access.allows(operation, (ResourceType::Topic, name)));
-        if allowed { Ok(topic) } else { Err(ResponseError::TopicAuthorizationFailed) }
     }
 }
 

@@ -6,8 +6,7 @@
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 
-use super::row::Role;
-use super::table::role;
+use super::catalog::{Role, role};
 use super::{metrics, spans};
 use crate::leader::request::Caller;
 use crate::types::Refusal;

@@ -15,14 +15,17 @@ use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Histogram, Unit, counter, describe_counter, describe_histogram, histogram};
 use parking_lot::RwLock;
 
-use super::APIS;
+use super::catalog::CATALOG;
 use crate::config::limits::TOPIC_METRICS_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::TopicId;
 
 static HANDLERS: LazyLock<Vec<Histogram>> = LazyLock::new(|| {
-    APIS.iter().map(|row| histogram!("redpanda_kafka_handler_latency_seconds", "handler" => snake(row.name))).collect()
+    CATALOG
+        .iter()
+        .map(|row| histogram!("redpanda_kafka_handler_latency_seconds", "handler" => snake(row.name)))
+        .collect()
 });
 static PRODUCE: LazyLock<Histogram> =
     LazyLock::new(|| histogram!("redpanda_kafka_request_latency_seconds", "redpanda_request" => "produce"));
@@ -47,7 +50,7 @@ fn snake(name: &str) -> String {
 /// Records the latency of a request of the API at index `row`, measured from its last byte. Fetch uses
 /// [`fetch_answered`] instead, because only its handler knows how long it waited for data.
 pub fn answered(row: usize, took: Duration) {
-    match APIS[row].key {
+    match CATALOG[row].key {
         ApiKey::Produce => {
             PRODUCE.record(took);
             HANDLERS[row].record(took);
@@ -60,7 +63,7 @@ pub fn answered(row: usize, took: Duration) {
 /// Records the latency of a fetch, without its wait for data.
 pub fn fetch_answered(took: Duration) {
     CONSUME.record(took);
-    if let Some(row) = APIS.iter().position(|row| row.key == ApiKey::Fetch) {
+    if let Some(row) = CATALOG.iter().position(|row| row.key == ApiKey::Fetch) {
         HANDLERS[row].record(took);
     }
 }
@@ -72,7 +75,7 @@ pub fn hold_ended(in_time: bool) {
 
 /// Counts an error that was returned to a client.
 pub fn count_error(api: ApiKey, error: ResponseError) {
-    let name = APIS.iter().find(|row| row.key == api).map_or("other", |row| row.name);
+    let name = CATALOG.iter().find(|row| row.key == api).map_or("other", |row| row.name);
     counter!("katomic_api_errors_total", "api" => name, "error" => format!("{error:?}")).increment(1);
     counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "kafka").increment(1);
 }

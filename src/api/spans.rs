@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError;
 
-use super::{APIS, Called, Caller, Frame};
+use super::catalog::CATALOG;
+use super::{Called, Caller, Frame};
 use crate::config::limits::TRACED_UNPACKED_BYTES_MAX;
 use crate::leader::request::{Produce, Request};
 use crate::traces::{Answered, Cause, RequestTrace, Tracer};
@@ -91,7 +92,7 @@ pub fn answered(
     trail.note(|about| error = about.error);
     tracer.answered(Answered {
         trail,
-        api: APIS[called.row].name,
+        api: CATALOG[called.row].name,
         correlation_id: called.correlation_id,
         client_id: Arc::clone(&caller.client_id),
         peer,

@@ -16,7 +16,8 @@ use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{APIS, Call, Malformed, Reply};
+use crate::api::catalog::CATALOG;
+use crate::api::{Call, Malformed, Reply};
 
 /// The feature that advertises the consumer group protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
@@ -65,7 +66,8 @@ pub fn unsupported() -> Reply {
 }
 
 fn advertised() -> Vec<ApiVersion> {
-    APIS.iter()
+    CATALOG
+        .iter()
         .map(|row| {
             ApiVersion::default().with_api_key(row.key as i16).with_min_version(row.min).with_max_version(row.max)
         })

@@ -7,7 +7,7 @@
 //!   (KIP-700). v10 adds topic ids (KIP-516), and v12 can request topics by id.
 //! - An automatically created topic is created before the response, which then describes it. Kafka instead returns
 //!   UNKNOWN_TOPIC_OR_PARTITION and lets the client retry. Kafka's internal topics are never created automatically.
-//! - While no leader is known, the response waits briefly for one ([`Cluster::led`](super::view::Cluster::led)).
+//! - While no leader is known, the response waits briefly for one ([`Cluster::led`](crate::api::view::Cluster::led)).
 //! - `throttle_time_ms` is always 0, since there are no quotas. The top-level error of v13 (KIP-1102) is never set.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,11 +23,11 @@ use kafka_protocol::messages::{ApiKey, BrokerId, MetadataRequest, MetadataRespon
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use uuid::Uuid;
 
-use super::view::{View, id};
 use crate::api::errors::told;
-use crate::api::security::rules::topics::denies_creation;
-use crate::api::topics::faults::check_name;
-use crate::api::topics::fresh_topic_id;
+use crate::api::resources::faults::check_name;
+use crate::api::resources::{TOPIC_OPERATIONS, fresh_topic_id};
+use crate::api::rules::topics::denies_creation;
+use crate::api::view::{View, id};
 use crate::api::{ApiSettings, Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Caller, Request, Response};
@@ -37,9 +37,6 @@ use crate::state::command::NewTopic;
 use crate::state::topics::Topic;
 use crate::types::{Refusal, TopicId};
 
-/// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS: Kafka's `AclOperation` codes as bits.
-pub(in crate::api) const TOPIC_OPERATIONS: i32 =
-    1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 10 | 1 << 11;
 /// CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
 pub(super) const CLUSTER_OPERATIONS: i32 = 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 11 | 1 << 12;
 
@@ -313,7 +310,7 @@ pub(in crate::api) fn broker(member: &Member) -> MetadataResponseBroker {
 #[cfg(test)]
 pub(in crate::api) mod sample {
     use super::*;
-    use crate::api::cluster::view::KnownTerm;
+    use crate::api::view::KnownTerm;
     use crate::log::LogStatus;
     use crate::state::command::{Command, Entry};
     use crate::types::{LogIndex, Term};

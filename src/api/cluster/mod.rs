@@ -12,8 +12,11 @@ pub mod api_versions;
 pub mod log_dirs;
 pub mod metadata;
 pub mod quorum;
-pub mod view;
 pub mod voters;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use super::view;
 
 use std::collections::BTreeSet;
 
@@ -26,10 +29,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::errors::told;
+use super::view::{View, id};
 use super::{ApiSettings, Call, Malformed, Reply, encode};
 use crate::log::Member;
 use metadata::CLUSTER_OPERATIONS;
-use view::{View, id};
 
 /// Kafka's `EndpointType`.
 const BROKERS: i8 = 1;

@@ -23,9 +23,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::view::id;
 use crate::api::context::wall_clock_ms;
 use crate::api::errors::{self, told};
+use crate::api::view::id;
 use crate::api::{Call, Encoded, Malformed, Reply, encode};
 use crate::log::cluster::leader_transfer::TransferError;
 use crate::log::{LogStatus, Member};
@@ -50,7 +50,7 @@ fn text(text: impl Into<String>) -> StrBytes {
 pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeQuorumRequest = call.decode("DescribeQuorum")?;
     let version = call.version;
-    let Some(refusal) = call.elsewhere() else {
+    let Some(refusal) = call.leadership_refusal() else {
         let quorum = quorum(&request, &call.api.cluster.status(), version, wall_clock_ms());
         return Ok(Reply::now(&quorum, version));
     };
@@ -129,7 +129,7 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ElectLeadersRequest = call.decode("ElectLeaders")?;
     let version = call.version;
     let election = if version == 0 { PREFERRED } else { request.election_type };
-    let not_leader = call.elsewhere();
+    let not_leader = call.leadership_refusal();
     let requested = call.api.log.read(|machine| requested_partitions(&request, machine));
     if let Some(refusal) = not_leader {
         let code = errors::code(refusal, ApiKey::ElectLeaders, version, call.caller);

@@ -17,8 +17,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::topics::NOT_CONTROLLER;
-use crate::api::topics::faults::{Fault, check_name, fault};
+use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
+use crate::api::resources::tiering;
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
@@ -124,7 +124,7 @@ fn alter(
     validate_only: bool,
     respond: impl FnOnce(Vec<(ResourceParams, Option<Fault>)>) -> Encoded + Send + 'static,
 ) -> Reply {
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         let code = errors::code(refusal, api, call.version, call.caller);
         let fault = Fault { code, message: NOT_CONTROLLER.into() };
         return Reply::Now(respond(requested.into_iter().map(|requested| (requested, Some(fault.clone()))).collect()));
@@ -204,7 +204,7 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
     }
     match requested.kind {
         TOPIC => check_together(pairs(&wanted))
-            .and_then(|()| super::tiering::check(name, &wanted, machine, of_node))
+            .and_then(|()| tiering::check(name, &wanted, machine, of_node))
             .map_err(|message| (E::InvalidConfig, message))?,
         _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
             .map_err(|error| (E::InvalidRequest, error.to_string()))?,

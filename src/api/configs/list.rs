@@ -10,9 +10,9 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{BROKER, TOPIC};
-use crate::api::cluster::view::id;
 use crate::api::errors::told;
+use crate::api::resources::{BROKER, TOPIC};
+use crate::api::view::id;
 use crate::api::{Call, Malformed, Reply};
 
 /// The values of Kafka's `ConfigResource.Type` that have no settings here.

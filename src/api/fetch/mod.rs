@@ -11,10 +11,10 @@
 //!   null otherwise, as in Kafka.
 //! - An error in a partition ends the wait at once, unless the partition is merely unknown. The first batch is returned
 //!   whatever its size.
-//! - Shortly after a response that hit a byte limit, a fetch waits less than it allows (`backlog`). Kafka always waits
-//!   for the full time.
+//! - Shortly after a response that hit a byte limit, a fetch waits less than it allows (`connection::backlog`). Kafka
+//!   always waits for the full time.
 //! - If a client would not read the response until its commit returns, the fetch is held until that commit is answered
-//!   (`lockstep`). Kafka responds at once.
+//!   (`connection::lockstep`). Kafka responds at once.
 //! - With a rack-aware `replica.selector.class`, a consumer that names its rack is redirected to a follower in that
 //!   rack (KIP-392). Any in-sync follower then serves it from its applied state. A fetch beyond that state waits, and
 //!   gets OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only
@@ -26,9 +26,7 @@
 //! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
 //! - Replica fetches are not supported, so responses never carry a diverging epoch.
 
-pub(super) mod backlog;
 mod encoder;
-pub(super) mod lockstep;
 mod session;
 
 use std::sync::Arc;
@@ -40,9 +38,10 @@ use kafka_protocol::messages::fetch_response::NodeEndpoint;
 use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::cluster::view::{PartitionRole, View, id, preferred_replica};
+use super::connection::lockstep::Hold;
 use super::metrics::{self, TopicMetrics};
-use super::security::access::THE_CLUSTER;
+use super::rules::access::THE_CLUSTER;
+use super::view::{PartitionRole, View, id, preferred_replica};
 use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
@@ -53,7 +52,6 @@ use crate::state::topics::Topic;
 use crate::types::acl::Operation;
 use crate::types::{Offset, TopicId, TopicPartition, codec};
 use encoder::{LEADER_HINTS, PartitionAnswer};
-use lockstep::Hold;
 
 /// First version whose clients can read zstd (KIP-110).
 const ZSTD: i16 = 10;
@@ -111,7 +109,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         view: (version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders())
             .then(|| call.api.cluster.view()),
     };
-    let allowed = super::security::throttle::fetch_bytes_max(call.api, call.caller);
+    let allowed = super::connection::throttle::fetch_bytes_max(call.api, call.caller);
     let mut fetch = Fetch {
         partitions: Vec::new(),
         wait_max: Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into()),

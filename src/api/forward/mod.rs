@@ -7,11 +7,13 @@
 //! Any node describes topics from its own state. A node that has not caught up since it started forwards those requests
 //! too.
 //!
-//! Forwarded requests are rare, so each opens its own connection to the leader ([`upstream`]).
+//! Forwarded requests are rare, so each opens its own connection to the leader ([`super::upstream`]).
 
 pub mod proxy;
-pub mod upstream;
-pub(super) mod when;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use super::upstream;
 
 use std::io;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
 
 use super::cluster::metadata;
+use super::connection::link;
 use super::{Api, ApiRow, Call, Caller, Encoded, Frame, Reply};
 use crate::log::Member;
 use crate::types::Refusal;
@@ -103,7 +106,7 @@ async fn awaited_leader(api: &Api, until: Instant) -> Option<Member> {
         if api.cluster.serving().is_ok() {
             return None;
         }
-        let leader = proxy::leader(&api.cluster.status()).cloned();
+        let leader = link::leader(&api.cluster.status()).cloned();
         if leader.is_some() && api.link.is_relayed() {
             return None;
         }

@@ -9,7 +9,7 @@
 //!   and `UnifiedLog`. The valid batches go to the leader as one request.
 //! - acks=0 and acks=1 are executed like acks=−1. With acks=0 no response is sent, and an error closes the connection.
 //! - Only the serving leader validates. Against outdated state, a valid batch could look invalid.
-//! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`gaps`).
+//! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`connection::gaps`).
 //! - A batch that is staged in an open transaction has no offset until the commit. Its base offset is reported as −1,
 //!   or as minus the record count for clients that add each record's index to it. Kafka Streams and Kafka Connect get a
 //!   lower bound instead.
@@ -34,24 +34,23 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::cluster::view::{View, id};
+use super::connection::gaps::{BatchId, Gaps};
 use super::context::TopicRef;
 use super::errors::{self, JAVA};
 use super::metrics::TopicMetrics;
+use super::view::{View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::acl::Operation::Write;
 use crate::types::acl::ResourceType;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
-use gaps::{BatchId, Gaps};
 use partition::{TopicInfo, locate};
 use records::Budget;
 use validate::{ProduceParams, Rejected};
 
 mod compacted;
 mod dedupe;
-pub(super) mod gaps;
 mod offload;
 mod partition;
 mod recompress;

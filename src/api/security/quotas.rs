@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_client_quotas_response::{EntityData, Entr
 use kafka_protocol::messages::{self as m, ApiKey, alter_client_quotas_request, alter_client_quotas_response};
 
 use super::{outcome, wire};
-use crate::api::topics::faults::{Fault, fault};
+use crate::api::resources::faults::{Fault, fault};
 use crate::api::{Call, Malformed, Reply, encode};
 use crate::state::security::{Entity, ITEMS_MAX, NAME_BYTES_MAX, Name, QuotaChange, QuotaKind, SecurityChange};
 

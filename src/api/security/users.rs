@@ -13,7 +13,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 use kafka_protocol::messages::{self as m, ApiKey};
 
 use super::{outcome, wire};
-use crate::api::topics::faults::{Fault, fault};
+use crate::api::resources::faults::{Fault, fault};
 use crate::api::{Call, Malformed, Reply, encode};
 use crate::sasl::scram;
 use crate::state::security::{ITEMS_MAX, NAME_BYTES_MAX, Security, SecurityChange};
@@ -100,7 +100,7 @@ pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let own = |changes: &Result<_, Invalid>| changes.as_ref().err().map(|(error, text)| fault(API, *error, *text));
     // Only the leader knows which users exist.
-    let leads = call.elsewhere().is_none();
+    let leads = call.leadership_refusal().is_none();
     let faults: Vec<(String, Option<Fault>)> =
         users.iter().map(|(name, changes)| (name.clone(), own(changes).filter(|_| leads))).collect();
     let valid: Vec<_> = users.into_iter().filter_map(|(name, changes)| Some((name, changes.ok()?))).collect();

@@ -205,7 +205,7 @@ proptest! {
         let Hostile { row, version, frame, .. } = hostile;
         let mut body = Bytes::from(frame);
         let (_, held) = held_by(|| {
-            decode_header(row, version, &mut body).ok()?;
+            decode_header(CATALOG.iter().find(|spec| spec.key == row.key)?, version, &mut body).ok()?;
             row.shape.check(version, &body).ok()?;
             round_trip_of(row.key, &body, version)
         });

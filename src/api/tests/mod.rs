@@ -2,11 +2,15 @@ pub(super) mod hostile;
 pub(super) mod standing;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
+use super::catalog::CATALOG;
+use super::frame::decode_header;
 use super::schema::{Field, Kind, Schema, SchemaError};
 use super::*;
 
@@ -253,7 +257,7 @@ fn an_unknown_version_of_api_versions_gets_the_list_in_version_0() {
 #[test]
 fn a_header_with_more_tagged_fields_than_a_request_may_have_is_refused_before_it_is_decoded() {
     use crate::config::limits::REQUEST_TAGGED_FIELDS_MAX;
-    let row = APIS.iter().find(|row| row.key == ApiKey::Metadata).unwrap();
+    let spec = CATALOG.iter().find(|spec| spec.key == ApiKey::Metadata).unwrap();
     let frame = |fields: usize| {
         let mut frame = BytesMut::from(&b"\0\x03\0\x0c\0\0\0\x07\0\x02me"[..]);
         put_varint(&mut frame, fields);
@@ -265,9 +269,9 @@ fn a_header_with_more_tagged_fields_than_a_request_may_have_is_refused_before_it
         frame.freeze()
     };
     let mut most = frame(REQUEST_TAGGED_FIELDS_MAX);
-    let header = decode_header(row, 12, &mut most).unwrap();
+    let header = decode_header(spec, 12, &mut most).unwrap();
     assert_eq!((header.correlation_id, header.client_id.as_deref(), &most[..]), (7, Some("me"), &b"body"[..]));
-    let more = decode_header(row, 12, &mut frame(REQUEST_TAGGED_FIELDS_MAX + 1));
+    let more = decode_header(spec, 12, &mut frame(REQUEST_TAGGED_FIELDS_MAX + 1));
     assert!(matches!(more, Err(Fault::Header { .. })), "{more:?}");
 }
 

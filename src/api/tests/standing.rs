@@ -17,7 +17,8 @@ use super::*;
 use crate::api::cluster::metadata::sample;
 use crate::disk::Disk;
 use crate::disk::faulty::FaultyDisk;
-use crate::log::{LogOptions, LogStatus, Member};
+use crate::log::{Log, LogOptions, LogStatus, Member};
+use crate::read::Reader;
 use crate::segments::{SegmentOptions, Segments};
 use crate::types::{ConnectionId, LogIndex, Term};
 

@@ -15,9 +15,9 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::faults::{Fault, fault};
-use super::folders::Folders;
-use super::{NOT_CONTROLLER, TOO_MANY_PARTITIONS, check_replicas, per_topic};
+use super::{TOO_MANY_PARTITIONS, check_replicas, per_topic};
+use crate::api::resources::faults::{Fault, NOT_CONTROLLER, fault};
+use crate::api::resources::folders::Folders;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::Request;
@@ -36,7 +36,7 @@ type Plan = Vec<(TopicName, Result<NewPartitions, Fault>)>;
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: CreatePartitionsRequest = call.decode("CreatePartitions")?;
     let version = call.version;
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         let code = errors::code(refusal, ApiKey::CreatePartitions, version, call.caller);
         let not_here = |topic: CreatePartitionsTopic| (topic.name, Err(Fault { code, message: NOT_CONTROLLER.into() }));
         return Ok(Reply::now(&answered(request.topics.into_iter().map(not_here).collect()), version));

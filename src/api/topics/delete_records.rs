@@ -30,7 +30,7 @@ const NO_WATERMARK: i64 = -1;
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteRecordsRequest = call.decode("DeleteRecords")?;
     let version = call.version;
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         let code = errors::code(refusal, ApiKey::DeleteRecords, version, call.caller);
         return Ok(Reply::now(&answered(request, |_| Err(code)), version));
     }

@@ -17,10 +17,10 @@ use kafka_protocol::messages::{ApiKey, DescribeTopicPartitionsRequest, DescribeT
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::faults::check_name;
-use crate::api::cluster::metadata::TOPIC_OPERATIONS;
-use crate::api::cluster::view::View;
 use crate::api::errors::told;
+use crate::api::resources::TOPIC_OPERATIONS;
+use crate::api::resources::faults::check_name;
+use crate::api::view::View;
 use crate::api::{Call, Malformed, Reply};
 use crate::config::limits::DESCRIBED_PARTITIONS_MAX;
 use crate::state::Machine;

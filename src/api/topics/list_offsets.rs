@@ -27,8 +27,8 @@ use kafka_protocol::messages::{
 };
 use tokio::sync::Semaphore;
 
-use crate::api::cluster::view::PartitionRole;
 use crate::api::context::TopicRef;
+use crate::api::view::PartitionRole;
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
 use crate::config::log_throttle::LogThrottle;

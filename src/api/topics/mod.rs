@@ -12,16 +12,14 @@
 pub mod create_partitions;
 pub mod delete_records;
 pub mod describe;
-pub(super) mod faults;
-pub(crate) mod folders;
 pub mod list_offsets;
 pub mod reassignments;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use faults::check_name;
-use faults::{Fault, fault};
+pub(crate) use super::resources::folders;
+pub use super::resources::{faults::check_name, fresh_topic_id};
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -32,7 +30,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::configs::{of_brokers, tiering, topic_values};
+use super::resources::faults::{Fault, NOT_CONTROLLER, fault};
+use super::resources::tiering;
+use super::resources::values::{Value, of_brokers, topic_values};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
@@ -43,22 +43,6 @@ use crate::types::settings::{check_together, read_topic_config, topic_config_nam
 use crate::types::{Refusal, TopicId};
 use folders::NewFolders;
 
-/// Kafka's message for NOT_CONTROLLER.
-pub(super) const NOT_CONTROLLER: &str = "This is not the correct controller for this cluster.";
-
-/// Returns a random topic id. As with Kafka's `Uuid.randomUuid`, its text form never starts with `-`, which command
-/// lines would take for an option.
-pub fn fresh_topic_id() -> TopicId {
-    /// The value of `-` in base64url, Kafka's text form. The first character encodes the first six bits.
-    const DASH: u8 = 62;
-    loop {
-        let bytes = *Uuid::new_v4().as_bytes();
-        if bytes[0] >> 2 != DASH {
-            return TopicId(bytes);
-        }
-    }
-}
-
 // --- CreateTopics ----------------------------------------------------------------------------------
 
 /// Answers CreateTopics.
@@ -68,7 +52,7 @@ pub fn fresh_topic_id() -> TopicId {
 pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: CreateTopicsRequest = call.decode("CreateTopics")?;
     let version = call.version;
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         let code = errors::code(refusal, ApiKey::CreateTopics, version, call.caller);
         let not_here = |topic: CreatableTopic| (topic.name, Err(Fault { code, message: NOT_CONTROLLER.into() }));
         let plan = request.topics.into_iter().map(not_here).collect();
@@ -315,7 +299,7 @@ fn created_one(
     }
     if version >= 5 {
         let configs: BTreeMap<String, String> = topic.configs.iter().cloned().collect();
-        let one = |value: super::configs::Value| {
+        let one = |value: Value| {
             CreatableTopicConfigs::default()
                 .with_name(StrBytes::from_string(value.name))
                 .with_value(value.value.map(StrBytes::from_string))
@@ -360,7 +344,7 @@ struct Deletion {
 pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteTopicsRequest = call.decode("DeleteTopics")?;
     let version = call.version;
-    let not_leader = call.elsewhere();
+    let not_leader = call.leadership_refusal();
     let (mut deletions, configs) =
         call.api.log.read(|machine| (deletions(&request, machine, version), machine.configs().clone()));
     for one in deletions.iter_mut().filter(|one| one.result.is_ok()) {
@@ -475,7 +459,7 @@ fn deleted(deletions: Vec<Deletion>, version: i16) -> DeleteTopicsResponse {
 
 #[cfg(test)]
 mod tests {
-    use super::faults::MESSAGE_BYTES_MAX;
+    use crate::api::resources::faults::MESSAGE_BYTES_MAX;
     use crate::config::limits::TOPIC_NAME_BYTES_MAX;
     use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;

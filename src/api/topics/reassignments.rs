@@ -19,8 +19,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::faults::{Fault, fault};
-use super::{NOT_CONTROLLER, check_replicas};
+use super::check_replicas;
+use crate::api::resources::faults::{Fault, NOT_CONTROLLER, fault};
 use crate::api::{Call, Malformed, Reply, errors};
 use crate::state::Machine;
 
@@ -39,7 +39,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: AlterPartitionReassignmentsRequest = call.decode("AlterPartitionReassignments")?;
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         let code = errors::code(refusal, ApiKey::AlterPartitionReassignments, call.version, call.caller);
         let message = Some(StrBytes::from_static_str(NOT_CONTROLLER));
         let response = AlterPartitionReassignmentsResponse::default().with_error_code(code).with_error_message(message);

@@ -143,7 +143,7 @@ pub fn add_partitions(call: Call<'_>) -> Result<Reply, Malformed> {
 fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
     let named =
         transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&**topic.name, *index)));
-    let not_leader = call.elsewhere();
+    let not_leader = call.leadership_refusal();
     let found = locate(call, named);
     let outcome = if let Some(refusal) = not_leader {
         AddOutcome::Submitted(refused(refusal))
@@ -275,7 +275,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         .flat_map(|topic| topic.partitions.iter().map(|part| (&**topic.name, part.partition_index)));
     // Kafka checks the group id first, so an invalid one opens no transaction.
     let nameless = request.group_id.is_empty().then_some(Refusal::InvalidGroupId);
-    let refused = call.elsewhere().or(nameless);
+    let refused = call.leadership_refusal().or(nameless);
     let found = locate(&call, named);
     let written = request.topics.iter().flat_map(|topic| &topic.partitions);
     let offsets: Vec<OffsetWrite> = written

@@ -1,81 +1,21 @@
 //! Proxy mode (`katomic.proxy`): any node accepts any request and relays it to the leader. This is for load balancers
 //! with a single address, behind which clients cannot choose a node.
 //!
-//! - Each client connection has its own [`Upstream`] connection, which preserves order and back-pressure. When the
+//! - Each client connection has its own `Upstream` connection, which preserves order and back-pressure. When the
 //!   leader changes, both connections are closed and the client reconnects.
 //! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
 //!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
 //! - Without security settings, the leader sees this node's address as the client's host.
 
-use std::sync::Arc;
-
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeTopicPartitionsResponse, MetadataResponse};
 use kafka_protocol::protocol::Decodable;
-use parking_lot::Mutex;
 
-use super::upstream::Upstream;
-use crate::api::cluster::view::{View, id};
+pub use crate::api::connection::link::{Link, leader};
 use crate::api::table::row_of;
+use crate::api::view::{View, id};
 use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
 use crate::leader::request::Caller;
-use crate::log::{Log, LogStatus, Member};
-use crate::types::Term;
-
-/// The proxy state of one client connection.
-#[derive(Clone, Default)]
-pub struct Link(Arc<Mutex<State>>);
-
-#[derive(Default)]
-struct State {
-    /// The connection comes from another node, so its requests are not relayed again.
-    relayed: bool,
-    /// This node has answered a Produce itself. Relaying a later one would skip the earlier batches at the leader.
-    produced_here: bool,
-    upstream: Option<(u64, Term, Upstream)>,
-}
-
-impl Link {
-    /// Marks the connection as coming from another node, which relays its clients' requests.
-    pub fn set_relayed(&self) {
-        self.0.lock().relayed = true;
-    }
-
-    /// Returns whether the connection comes from another node.
-    pub fn is_relayed(&self) -> bool {
-        self.0.lock().relayed
-    }
-
-    /// Returns the connection to the current leader, and opens it on first use. Returns None if there is no other
-    /// leader, if this client is tied to another leader or term, or if it has produced to this node.
-    fn upstream(&self, route: Option<&Log>, status: &LogStatus, caller: &Caller) -> Option<Upstream> {
-        let mut state = self.0.lock();
-        let leader = leader(status).filter(|_| !state.produced_here)?;
-        match &state.upstream {
-            Some((node, term, upstream)) if (*node, *term) == (leader.node_id, status.term) => Some(upstream.clone()),
-            Some(_) => None,
-            None => {
-                let upstream = Upstream::open_over(route, leader, caller);
-                state.upstream = Some((leader.node_id, status.term, upstream.clone()));
-                Some(upstream)
-            }
-        }
-    }
-
-    /// Returns whether this node may answer the request itself, which it may until the connection has an upstream.
-    fn may_answer(&self, key: ApiKey) -> bool {
-        let mut state = self.0.lock();
-        let may = state.upstream.is_none();
-        state.produced_here |= may && key == ApiKey::Produce;
-        may
-    }
-}
-
-/// Returns the leader, if it is another node and not known to be down.
-pub fn leader(status: &LogStatus) -> Option<&Member> {
-    let leader = status.leader_there().filter(|leader| *leader != status.node_id)?;
-    status.members.iter().find(|member| member.node_id == leader)
-}
 
 /// Relays a request to the leader in proxy mode. Returns None if this node answers it.
 pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {

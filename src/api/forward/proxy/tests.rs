@@ -1,5 +1,7 @@
 //! Tests a node that relays requests to a real leader behind a socket.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -15,6 +17,7 @@ use crate::api::cluster::metadata::sample;
 use crate::api::tests::hostile::hostile;
 use crate::api::tests::standing::{ask, call, frame, name, node};
 use crate::config::address::Address;
+use crate::log::LogStatus;
 use crate::testing::fuzz::{cases, held_by};
 use crate::types::records::sample as batches;
 
@@ -31,7 +34,7 @@ async fn cluster(settings: ApiSettings) -> (Api, Api) {
         drop(stop);
     });
     let mut follower = node(settings).await;
-    follower.cluster = crate::api::cluster::view::Cluster::new(follower.log.clone(), follower.settings.proxy);
+    follower.cluster = crate::api::view::Cluster::new(follower.log.clone(), follower.settings.proxy);
     follower.cluster.pretended = Some(status);
     (leader, follower.for_connection())
 }
@@ -177,7 +180,7 @@ async fn a_forwarded_request_is_not_forwarded_again() {
     RequestHeader::default()
         .with_request_api_key(ApiKey::ApiVersions as i16)
         .with_request_api_version(3)
-        .with_unknown_tagged_fields([(crate::api::forward::upstream::RELAYED_TAG, Bytes::new())].into())
+        .with_unknown_tagged_fields([(crate::api::upstream::RELAYED_TAG, Bytes::new())].into())
         .encode(&mut header, 2)
         .unwrap();
     header.put_slice(b"\x04kgo\x02\x31\0");

@@ -28,7 +28,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::offsets::locate;
-use crate::api::forward::proxy;
+use crate::api::connection::link;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response};
 use crate::state::group_offsets::GroupOffsetsTable;
@@ -74,7 +74,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListGroupsRequest = call.decode("ListGroups")?;
     let (version, caller, log) = (call.version, Arc::clone(call.caller), call.api.log.clone());
     let answer = ListGroupsResponse::default();
-    if call.elsewhere().is_some() && proxy::leader(&call.api.cluster.status()).is_some() {
+    if call.leadership_refusal().is_some() && link::leader(&call.api.cluster.status()).is_some() {
         return Ok(Reply::now(&answer, version));
     }
     Ok(call.answer(Request::ListGroups, move |response| {
@@ -226,7 +226,7 @@ pub fn delete_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetDeleteRequest = call.decode("OffsetDelete")?;
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let code = move |refusal| errors::code(refusal, ApiKey::OffsetDelete, version, &caller);
-    if let Some(refusal) = call.elsewhere() {
+    if let Some(refusal) = call.leadership_refusal() {
         return Ok(Reply::now(&OffsetDeleteResponse::default().with_error_code(code(refusal)), version));
     }
     let topics = request.topics;

@@ -62,7 +62,7 @@ pub(in crate::api) fn locate(machine: &Machine, name: &TopicName, index: Partiti
 pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetCommitRequest = call.decode("OffsetCommit")?;
     let (version, caller) = (call.version, Arc::clone(call.caller));
-    let not_leader = call.elsewhere();
+    let not_leader = call.leadership_refusal();
     let found = call.api.log.read(|machine| locate_all(machine, &request.topics));
     let commit = OffsetCommit {
         member: MemberRef {
@@ -246,7 +246,7 @@ fn submit_group(
     requested: RequestedTopics,
     (member, require_stable): (MemberIdAndEpoch, bool),
 ) -> Fetching {
-    let not_leader = call.elsewhere();
+    let not_leader = call.leadership_refusal();
     let locate_requested = |machine: &Machine| {
         let named =
             requested.iter().flatten().flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, *index)));

@@ -28,11 +28,11 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::cluster::view::PartitionRole;
+use crate::api::connection::link;
 use crate::api::context::wall_clock_ms;
 use crate::api::errors::{self, told};
-use crate::api::forward::proxy;
-use crate::api::topics::faults::check_name;
+use crate::api::resources::faults::check_name;
+use crate::api::view::PartitionRole;
 use crate::api::{Api, Call, Malformed, Reply, encode};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{Request, Response};
@@ -69,8 +69,8 @@ fn name(phase: Phase) -> StrBytes {
 pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListTransactionsRequest = call.decode("ListTransactions")?;
     let version = call.version;
-    if call.elsewhere().is_some() {
-        let has_other_leader = proxy::leader(&call.api.cluster.status()).is_some();
+    if call.leadership_refusal().is_some() {
+        let has_other_leader = link::leader(&call.api.cluster.status()).is_some();
         let answer = if has_other_leader { listed(&request, None, version) } else { loading() };
         return Ok(Reply::now(&answer, version));
     }

@@ -1,0 +1,143 @@
+//! [`Api`]: the node's services, together with the state that one connection keeps between its requests.
+
+pub(super) mod backlog;
+pub(super) mod gaps;
+pub(super) mod guard;
+pub(super) mod link;
+pub(super) mod lockstep;
+pub(crate) mod login;
+pub(super) mod throttle;
+
+use std::sync::Arc;
+
+use super::ApiSettings;
+use super::resources::folders::Folders;
+use super::view::Cluster;
+use crate::log::Log;
+use crate::read::Reader;
+use crate::state::security::Security;
+use backlog::Backlog;
+use gaps::Gaps;
+use guard::Guard;
+use link::Link;
+use lockstep::Lockstep;
+use login::{Authenticator, Login};
+use throttle::Throttle;
+
+/// Everything a handler may use.
+#[derive(Clone)]
+pub struct Api {
+    /// The replicated log: writes go through it, state is read from it.
+    pub log: Log,
+    /// Reads the partition logs.
+    pub reader: Reader,
+    /// The settings of the handlers.
+    pub settings: Arc<ApiSettings>,
+    /// The leader and the members, as clients see them.
+    pub cluster: Cluster,
+    /// This connection's proxy state.
+    pub link: Link,
+    /// This connection's batches that were refused with a transient error.
+    pub(super) gaps: Gaps,
+    /// Whether this connection's consumer has a backlog.
+    pub(super) backlog: Backlog,
+    /// Holds this connection's fetches until its client's commit is answered.
+    pub(super) lockstep: Lockstep,
+    /// Which topics and partitions the file system can hold.
+    pub(super) folders: Folders,
+    /// False with `katomic.produce.validation=uncompressed`.
+    pub(super) validates_compressed: bool,
+    pub(super) guard: Arc<Guard>,
+    /// This connection's login, on a SASL listener.
+    pub(super) login: Option<Login>,
+    /// Takes the logins of a listener without SASL, while they are turned on for the cluster.
+    standby: Option<Arc<Authenticator>>,
+    pub(super) throttle: Throttle,
+    /// The connection comes from the peer port. The other node has authenticated and throttled its client.
+    pub(super) is_from_peer: bool,
+}
+
+impl Api {
+    /// Creates the APIs over a log and its reader.
+    pub fn new(log: Log, reader: Reader, settings: ApiSettings) -> Self {
+        let cluster = Cluster::new(log.clone(), settings.proxy);
+        Self {
+            log,
+            reader,
+            settings: Arc::new(settings),
+            cluster,
+            link: Link::default(),
+            gaps: Gaps::default(),
+            backlog: Backlog::default(),
+            lockstep: Lockstep::default(),
+            folders: Folders::default(),
+            validates_compressed: true,
+            guard: Arc::default(),
+            login: None,
+            standby: None,
+            throttle: Throttle::default(),
+            is_from_peer: false,
+        }
+    }
+
+    /// Sets the limits of this node's file system.
+    pub(crate) fn with_folders(self, folders: Folders) -> Self {
+        Self { folders, ..self }
+    }
+
+    /// Sets whether Produce validates the records of every compressed batch.
+    pub(crate) fn validating_compressed(self, validates_compressed: bool) -> Self {
+        Self { validates_compressed, ..self }
+    }
+
+    pub(crate) fn with_guard(self, guard: Guard) -> Self {
+        Self { guard: Arc::new(guard), ..self }
+    }
+
+    /// Requires clients to log in, if there is an authenticator: always, or while the cluster asks for that.
+    pub(crate) fn with_login(self, authenticator: Option<Arc<Authenticator>>, is_always: bool) -> Self {
+        if is_always {
+            Self { login: authenticator.map(Login::new), ..self }
+        } else {
+            Self { standby: authenticator, ..self }
+        }
+    }
+
+    /// Returns a copy for the clients that other nodes relay over the peer port.
+    pub(crate) fn for_peers(&self) -> Self {
+        Self { is_from_peer: true, ..self.clone() }
+    }
+
+    /// Returns the users, ACLs and quotas as this node has applied them.
+    pub(super) fn security(&self) -> Arc<Security> {
+        self.log.read(|machine| machine.security().clone())
+    }
+
+    /// Returns until when a quota forbids reading this connection.
+    pub(crate) fn muted_until(&self) -> Option<std::time::Instant> {
+        self.throttle.muted_until()
+    }
+
+    /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
+    pub fn names_leaders(&self) -> bool {
+        !self.settings.proxy && !self.link.is_relayed()
+    }
+
+    /// Returns a copy for clients of the listener `name`. Responses carry the addresses advertised for that listener.
+    pub fn on_listener(&self, name: &str) -> Self {
+        Self { cluster: self.cluster.on_listener(name), ..self.clone() }
+    }
+
+    /// Returns a copy with fresh state for a new connection.
+    pub fn for_connection(&self) -> Self {
+        let lockstep = self.lockstep.for_connection();
+        let standby = self.standby.as_ref().filter(|_| self.rules().needs_login);
+        let authenticator = self.login.as_ref().map(|login| &login.authenticator).or(standby);
+        let (link, login) = (Link::default(), authenticator.cloned().map(Login::new));
+        if self.is_from_peer {
+            link.set_relayed();
+        }
+        let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
+        Self { link, gaps, backlog, lockstep, login, throttle, ..self.clone() }
+    }
+}

@@ -1,0 +1,82 @@
+//! Takes a frame to its handler: checks the login, applies `quotas`, and forwards the request if it needs the leader.
+//!
+//! The node that runs the handler first applies the API's authorization rule.
+
+mod quotas;
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::ApiKey;
+
+use super::catalog::CATALOG;
+use super::connection::login::TURNED_ON;
+use super::frame::decode_header;
+use super::upstream::RELAYED_TAG;
+use super::{APIS, Api, Call, Called, Caller, Fault, Frame, Malformed, cluster, forward, produce};
+
+impl Frame {
+    /// Returns whether the request must wait until the sequencer admits more writes.
+    pub fn waits_for_admission(&self) -> bool {
+        APIS[self.row].admission
+    }
+}
+
+impl Api {
+    /// Runs the synchronous half of the request: decodes it and submits it to the leader.
+    ///
+    /// # Errors
+    /// If the request cannot be decoded, or needs a login. The connection must then be closed.
+    pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        if self.lacks_login(&self.rules()) {
+            return Err(Fault::Login(TURNED_ON));
+        }
+        let security = self.security();
+        if let Some(login) = &self.login
+            && let Some(principal) = login.admit(APIS[frame.row].key, &security).map_err(Fault::Login)?
+            && principal != caller.principal
+        {
+            Arc::make_mut(caller).principal = principal;
+        }
+        if security.quotas.entities.is_empty() || self.is_from_peer {
+            return self.route(caller, frame);
+        }
+        quotas::call(self, &security.quotas, caller, frame)
+    }
+
+    /// Passes an admitted request to the leader, or to its handler on this node.
+    fn route(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        self.lockstep.another_request();
+        if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
+            return Ok(called);
+        }
+        let Frame { row: index, version, correlation_id, .. } = frame;
+        let row = &APIS[index];
+        let answer = |header_version, reply| Ok(Called { row: index, correlation_id, header_version, reply });
+        if row.key == ApiKey::ApiVersions && !(row.min..=row.max).contains(&version) {
+            return answer(0, cluster::api_versions::unsupported());
+        }
+        let mut body = frame.bytes.clone();
+        let header = decode_header(&CATALOG[index], version, &mut body)?;
+        let client_id = header.client_id.as_deref().unwrap_or_default();
+        if *caller.client_id != *client_id {
+            Arc::make_mut(caller).client_id = client_id.into();
+        }
+        if row.key == ApiKey::ApiVersions && header.unknown_tagged_fields.contains_key(&RELAYED_TAG) {
+            self.link.set_relayed();
+        }
+        row.shape.check(version, &body).map_err(|fault| Malformed {
+            api: row.name,
+            version,
+            reason: fault.to_string(),
+        })?;
+        if version < row.served_from {
+            return answer(0, produce::refuse_old_version(version, body)?);
+        }
+        let forwarded = forward::to_leader(self, caller, row, &frame, &body);
+        let reply = match forwarded {
+            Some(reply) => reply,
+            None => row.serve(Call { api: self, caller, version, body, trail: frame.trail })?,
+        };
+        answer(row.key.response_header_version(version), reply)
+    }
+}

@@ -1,0 +1,105 @@
+//! SaslHandshake (key 17, versions 0–1) and SaslAuthenticate (key 36, versions 0–2).
+
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::{self as m, ApiKey};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::connection::login::{Directory, Login, Progress, TURNED_ON};
+use crate::api::context::answered;
+use crate::api::errors::told;
+use crate::api::{Api, Call, Caller, Malformed, Reply, encode};
+use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
+use crate::state::security::rules;
+
+/// Clients get the same text for every failure. The server's log has the reason.
+const FAILED: StrBytes = StrBytes::from_static_str("Authentication failed: invalid credentials.");
+
+pub fn handshake(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: m::SaslHandshakeRequest = call.decode("SaslHandshake")?;
+    let (login, takes_plain) = (call.api.login.as_ref(), call.api.rules().takes_plain);
+    let chosen = login
+        .map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, call.version == 0, takes_plain));
+    // The cluster may have turned it on, and clients give up after these errors.
+    if chosen.is_err() && !call.api.log.is_current() {
+        return Ok(answered(None));
+    }
+    if login.is_some() && chosen.is_err() {
+        let reason = "the client chose a mechanism that is not enabled, or not that of its earlier login";
+        crate::sasl::report_failure("none", "", &call.caller.host, reason);
+    }
+    let enabled = login.iter().flat_map(|login| login.authenticator.mechanisms(takes_plain));
+    let response = m::SaslHandshakeResponse::default()
+        .with_error_code(chosen.map_or_else(|error| told(error, ApiKey::SaslHandshake), |()| 0))
+        .with_mechanisms(enabled.map(|mechanism| StrBytes::from_static_str(mechanism.name())).collect());
+    Ok(Reply::now(&response, call.version))
+}
+
+pub fn authenticate(call: Call<'_>) -> Result<Reply, Malformed> {
+    let request: m::SaslAuthenticateRequest = call.decode("SaslAuthenticate")?;
+    let (version, response) = (call.version, m::SaslAuthenticateResponse::default().with_error_message(None));
+    if request.auth_bytes.len() > LOGIN_REQUEST_BYTES_MAX {
+        return Err(Malformed { api: "SaslAuthenticate", version, reason: "the token is too large".into() });
+    }
+    let Some(progress) = call.api.token(call.caller, request.auth_bytes) else {
+        return Ok(Reply::now(&response.with_error_code(told(E::IllegalSaslState, ApiKey::SaslAuthenticate)), version));
+    };
+    Ok(Reply::later(async move {
+        let response = match progress.await {
+            Progress::Reply(token, lasts) => {
+                let lasts_ms =
+                    lasts.filter(|_| version >= 1).map_or(0, |lasts| lasts.as_millis().min(i32::MAX as u128));
+                response.with_auth_bytes(token).with_session_lifetime_ms(lasts_ms as i64)
+            }
+            Progress::Refused => response
+                .with_error_code(told(E::SaslAuthenticationFailed, ApiKey::SaslAuthenticate))
+                .with_error_message(Some(FAILED)),
+            Progress::Unknown => return None,
+        };
+        Some(encode(&response, version))
+    }))
+}
+
+impl Api {
+    fn token(&self, caller: &Caller, token: Bytes) -> Option<impl Future<Output = Progress> + use<>> {
+        static OWN_SEED: std::sync::LazyLock<String> = std::sync::LazyLock::new(crate::sasl::scram::nonce);
+        // In this order, the users are at least as new as the node was then.
+        let (login, is_current, security) = (self.login.as_ref()?, self.log.is_current(), self.security());
+        let is_current = is_current && (security.has_had_users || !login.authenticator.expects_first_user);
+        let seed = self.log.read(|it| it.configs().get(&rules::key(rules::SEED)).unwrap_or(&OWN_SEED).to_owned());
+        let directory = Directory { security, is_current, seed };
+        login.token(token, directory, caller.host.clone())
+    }
+
+    /// Handles a token that follows SaslHandshake version 0. There a failure has no response.
+    pub(crate) fn raw_token(&self, caller: &Caller, token: Bytes) -> Reply {
+        let progress = self.token(caller, token);
+        Reply::later(async move {
+            match progress?.await {
+                Progress::Reply(token, _) => Some(vec![token.into()]),
+                Progress::Refused | Progress::Unknown => None,
+            }
+        })
+    }
+
+    pub(crate) fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// Returns whether the client still has to log in.
+    pub(crate) fn needs_login(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| !login.has_session())
+    }
+
+    pub(crate) fn expects_raw_token(&self) -> bool {
+        self.login.as_ref().is_some_and(Login::expects_raw_token)
+    }
+
+    /// Returns why the connection's login is over. `is_idle` says that no request is pending.
+    pub(crate) fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
+        match &self.login {
+            Some(login) => login.ended(&self.security(), is_idle),
+            None => self.lacks_login(&self.rules()).then_some(TURNED_ON),
+        }
+    }
+}
