@@ -189,6 +189,20 @@ fn no_layer_of_api_imports_a_higher_one() {
 }
 
 #[test]
+fn no_subject_of_api_imports_another() {
+    let (graph, layers) = (graph(), std::fs::read_to_string("src/api/layers.txt").unwrap());
+    let subjects: Vec<&str> = layers.lines().find(|line| line.contains(" produce ")).unwrap().split(' ').collect();
+    let is_handler =
+        |file: &&Module| matches!(&file[..], [api, subject, ..] if api == "api" && subjects.contains(&&**subject));
+    for from in graph.keys().filter(is_handler) {
+        graph[from]
+            .keys()
+            .filter(is_handler)
+            .for_each(|to| assert_eq!(from[1], to[1], "{}", describe(&graph, from, to)));
+    }
+}
+
+#[test]
 fn an_import_is_followed_through_braces_and_re_exports() {
     let texts =
         [("a", "use crate::b::{self, X as Y};\n#[cfg(test)]\nuse crate::d;"), ("b", "pub use super::c::X;"), ("c", "")];

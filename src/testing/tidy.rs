@@ -101,7 +101,7 @@ fn is_test(path: &str) -> bool {
     name == "tests.rs"
         || name.ends_with("_tests.rs")
         || path.contains("/tests/")
-        || path == "testing/layers.rs"
+        || ["testing/layers.rs", "testing/tidy.rs"].contains(&path)
         || name == "golden.rs"
 }
 

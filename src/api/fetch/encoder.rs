@@ -11,6 +11,7 @@ use kafka_protocol::protocol::Encodable;
 use crate::api::Encoded;
 use crate::read::sessions::TopicKey;
 use crate::read::{ReadBatches, ReadPiece};
+use crate::types::varint;
 
 /// Smaller pieces are copied into the surrounding buffer, which costs about as much as an entry in a vectored write.
 const PIECE_BYTES_MIN: usize = 512;
@@ -159,12 +160,8 @@ impl Pieces {
         }
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.head.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.head.put_u8(value as u8);
+    fn varint(&mut self, value: u32) {
+        varint::write(value.into(), |byte| self.head.put_u8(byte));
     }
 
     fn finish(mut self) -> Encoded {

@@ -10,6 +10,7 @@
 pub mod requests;
 
 use crate::config::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
+use crate::types::varint;
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -255,15 +256,8 @@ impl Walk<'_> {
     }
 
     fn varint(&mut self) -> Result<u32, SchemaError> {
-        let mut value = 0u32;
-        for at in 0..5 {
-            let [byte] = self.take()?;
-            value |= u32::from(byte & 0x7f) << (7 * at);
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(SchemaError::Varint)
+        let next = || self.take::<1>().map(|[byte]| byte);
+        varint::read(varint::INT_BYTES_MAX, next, || SchemaError::Varint).map(|raw| raw as u32)
     }
 }
 

@@ -248,9 +248,10 @@ impl State {
         Ok(())
     }
 
-    fn used_bytes(&self) -> u64 {
-        let named: BTreeSet<&u64> = self.names.values().collect();
-        named.into_iter().map(|id| self.nodes[id].current.len() as u64).sum()
+    fn free_bytes(&self) -> u64 {
+        // Every write asks, so a disk without a limit does not look at its files.
+        let named: BTreeSet<&u64> = self.names.values().take_while(|_| self.capacity_bytes < u64::MAX).collect();
+        self.capacity_bytes.saturating_sub(named.into_iter().map(|id| self.nodes[id].current.len() as u64).sum())
     }
 
     /// Decrements `counter`, and returns whether its fault is due.
@@ -387,9 +388,7 @@ impl Disk for FaultyDisk {
     }
 
     fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
-        let mut state = self.state.lock();
-        let state = state.alive()?;
-        Ok(state.capacity_bytes.saturating_sub(state.used_bytes()))
+        Ok(self.state.lock().alive()?.free_bytes())
     }
 }
 
@@ -429,7 +428,7 @@ impl File for FaultyFile {
             let mut state = self.state.lock();
             let state = state.alive()?;
             let own = state.nodes[&self.node].current.len();
-            let free = state.capacity_bytes.saturating_sub(state.used_bytes());
+            let free = state.free_bytes();
             usize::try_from(free).unwrap_or(usize::MAX).saturating_add(own).saturating_sub(at)
         };
         // A full disk writes the part that fits, as pwrite does.

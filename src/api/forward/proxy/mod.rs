@@ -16,6 +16,7 @@ use crate::api::table::row_of;
 use crate::api::view::{View, id};
 use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
 use crate::leader::request::Caller;
+use crate::types::varint;
 
 /// Relays a request to the leader in proxy mode. Returns None if this node answers it.
 pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
@@ -96,15 +97,7 @@ fn expects_no_answer(frame: &Frame) -> bool {
 }
 
 fn varint(bytes: &mut Bytes) -> Option<usize> {
-    let mut value = 0;
-    for shift in (0..35).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
+    varint::read(varint::INT_BYTES_MAX, || bytes.try_get_u8().map_err(drop), || ()).ok().map(|raw| raw as usize)
 }
 
 /// Returns whether responses of this API name nodes and so must be rewritten.
