@@ -2,19 +2,11 @@
 //!
 //! The histogram handles are created once. If the recorder is installed after the log is opened, they record nothing.
 
-use std::sync::Arc;
-use std::time::UNIX_EPOCH;
-
 use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
-use openraft::EntryPayload;
 
-use super::peers::handshake::Capabilities;
-use super::raft::types::RaftEntry;
-use super::{Log, LogStatus, clock};
+use super::LogStatus;
 use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
-use crate::os::Instant;
-use crate::traces::{Moment, RequestTrace};
 use crate::wal::WalStats;
 
 // The names of earlier releases.
@@ -30,7 +22,7 @@ pub struct LogMetrics {
     /// Entries in one append: requests that share an fsync, `katomic_aggregator_batch_requests`.
     pub append_entries: Histogram,
     /// From proposing to appending, `katomic_aggregator_queue_wait_seconds`.
-    queue_wait: Histogram,
+    pub(super) queue_wait: Histogram,
     /// The time from an EndTxn request to its response, `katomic_txn_commit_latency_seconds`: for commits, then aborts.
     pub end_txn: [Histogram; 2],
 }
@@ -49,15 +41,6 @@ impl Default for LogMetrics {
 }
 
 impl LogMetrics {
-    /// Records the queue wait of an appended entry that this node proposed. Returns its request's trace, if any.
-    pub fn appending(&self, entry: &RaftEntry, now: Instant) -> Option<Arc<RequestTrace>> {
-        let EntryPayload::Normal(proposal) = &entry.payload else { return None };
-        self.queue_wait.record(now.saturating_duration_since(proposal.proposed()?));
-        let trail = proposal.trail()?;
-        trail.reached(Moment::Appended, now);
-        Some(Arc::clone(trail))
-    }
-
     /// Publishes the gauges and counters. Also records the fsyncs between `wal`'s previous and current counters.
     pub fn publish(&self, status: &LogStatus, stats: &LeaderStats, wal: (&WalStats, &WalStats), now_mono_ms: u64) {
         self.publish_fsyncs(wal.0, wal.1);
@@ -81,12 +64,6 @@ impl LogMetrics {
         gauge!("katomic_txn_buffered_bytes").set(stats.staged_bytes as f64);
         let oldest_ms = stats.oldest_open_mono_ms.map_or(0, |opened| now_mono_ms.saturating_sub(opened));
         gauge!("katomic_txn_oldest_open_seconds").set(oldest_ms as f64 / 1000.0);
-    }
-
-    /// Publishes the feature level, and the highest one that this build reads.
-    pub(super) fn publish_feature_levels(levels: Capabilities) {
-        gauge!("katomic_feature_level").set(levels.current.0);
-        gauge!("katomic_feature_level_supported").set(levels.supported.0);
     }
 
     /// Publishes the counters of outbox workers.
@@ -119,14 +96,8 @@ impl LogMetrics {
     }
 }
 
-/// Registers the help texts of this module's metrics.
+/// Registers the help texts of the metrics of Raft, transactions and outbox workers.
 pub(crate) fn describe_metrics() {
-    super::archive::describe_metrics();
-    super::checkpoint::catch_up::describe_metrics();
-    super::cross_check::status::describe_metrics();
-    super::peers::describe_metrics();
-    super::repair::describe_metrics();
-    super::sequencer::aborts::describe_metrics();
     describe_gauge!("katomic_aggregator_queue_depth", "Raft proposals in flight");
     describe_gauge!(
         "katomic_raft_snapshot_last_success_timestamp_seconds",
@@ -168,28 +139,6 @@ pub(crate) fn describe_metrics() {
     describe_histogram!("katomic_raft_fsync_latency_seconds", Unit::Seconds, "Duration of a Raft log fdatasync");
     describe_gauge!("katomic_feature_level", "Feature level of the cluster, as this node has applied it");
     describe_gauge!("katomic_feature_level_supported", "Highest feature level that this node's build reads");
-}
-
-impl Log {
-    /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
-    pub fn publish_metrics(&self) {
-        let now = self.node.store.wal().stats();
-        let mut scraped = self.node.scraped.lock();
-        let stats = self.leader_stats();
-        self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
-        *scraped = now;
-        LogMetrics::publish_feature_levels(self.feature_levels());
-        self.node.sequencer.publish_staging_metrics();
-        LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
-        gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
-        let written = self.node.checkpoints.written();
-        let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
-        gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
-        gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
-        self.node.peers.catch_up().publish_metrics();
-        self.publish_cross_check_metrics();
-        self.publish_damage_metrics();
-    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,10 @@
 //!               ▲        │ replies                                 │ durable, committed
 //!               └────────┴────────── apply (Machine, Segments) ◀───┘
 //! ```
+//!
+//! The parts form layers, and none imports a higher one. From the lowest: entries and status types, [`raft`],
+//! [`checkpoint`], [`sequencer`], [`peers`], [`cleanup`], [`cluster`], `archive`, `offline`, and [`Log`], which
+//! [`start`] assembles. `layers.txt` describes them, and a test enforces it. Most methods of [`Log`] are in `handle`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +20,10 @@ use crate::disk::Disk;
 use crate::leader::request::{Caller, Client, MemberRef, Request, Response};
 use crate::leader::{GroupCounts, Leader, LeaderStats};
 use crate::os::{Runtime, net, spawn_blocking};
-use crate::segments::{Checkpoint, SegmentError, Segments};
+use crate::segments::{Checkpoint, Segments};
 use crate::state::Machine;
-use crate::state::snapshot::SnapshotError;
 use crate::types::{ConnectionId, LogIndex, Term};
-use crate::wal::{WalError, WalStats};
+use crate::wal::WalStats;
 
 pub(crate) mod archive;
 pub mod checkpoint;
@@ -28,183 +31,54 @@ pub mod cleanup;
 pub mod clock;
 pub mod cluster;
 mod cluster_clock;
-mod cross_check;
 pub mod entry;
+mod error;
 pub mod fatal;
+mod handle;
 pub mod metrics;
 pub(crate) mod offline;
 pub mod options;
 pub mod peers;
 pub mod raft;
-mod repair;
 pub mod sequencer;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod start;
+mod status;
 
 // The paths of earlier releases.
 #[doc(hidden)]
 pub use self::{
-    checkpoint as snapshot, checkpoint::catch_up, checkpoint::purge as retain, checkpoint::recovery,
-    checkpoint::scheduler as house, checkpoint::throttle as pace, cleanup::retention,
-    cluster::address_change as moving, cluster::bootstrap, cluster::identity, cluster::leader_transfer as transfer,
-    cluster::listeners as advertised, cluster::maintenance, cluster::membership, cluster::overview, metrics as meters,
-    raft::entry_cache as tail, raft::lease, raft::log_store, raft::state_machine as apply, raft::types as raft_types,
-    sequencer::in_flight,
+    checkpoint as snapshot, checkpoint::purge as retain, checkpoint::recovery, checkpoint::scheduler as house,
+    cleanup::retention, cluster::address_change as moving, cluster::bootstrap, cluster::identity,
+    cluster::leader_transfer as transfer, cluster::listeners as advertised, cluster::maintenance, cluster::membership,
+    cluster::overview, metrics as meters, peers::catch_up, peers::throttle as pace, raft::entry_cache as tail,
+    raft::lease, raft::log_store, raft::types as raft_types, sequencer::in_flight, sequencer::state_machine as apply,
 };
 
 pub use archive::Archiving;
 use checkpoint::Checkpoints;
-use checkpoint::catch_up::CatchUp;
-use cluster::identity::{Identity, IdentityError};
-use cluster::listeners::Listeners;
 use cluster::membership::Membership;
 pub(crate) use cluster::users::SECURITY_NEEDS_UPGRADE;
+pub use error::LogError;
 use fatal::Fatal;
+pub(crate) use handle::health::describe_metrics;
 use metrics::LogMetrics;
-pub(crate) use metrics::describe_metrics;
 pub use options::LogOptions;
 use peers::Peers;
+use peers::catch_up::CatchUp;
 pub(crate) use peers::relay::Relayed;
 pub use raft::elections::RaftTiming;
 use raft::lease::Lease;
 use raft::log_store::LogStore;
 use raft::replica::Replica;
-use raft::state_machine::Wake;
 pub use sequencer::Handling;
+use sequencer::state_machine::Wake;
 use sequencer::{Raft, Sequencer};
+pub use status::{LogStatus, Member};
 
 /// How long a clean shutdown waits for proposals in flight.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
-
-/// The status of the replicated log, for health checks, metrics and Metadata responses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogStatus {
-    /// This node's id.
-    pub node_id: u64,
-    /// The current term.
-    pub term: Term,
-    /// The leader's id, if known.
-    pub leader: Option<u64>,
-    /// The last known leader has disconnected or gone silent. Its process has probably stopped.
-    pub leader_gone: bool,
-    /// This node is the leader, has applied the first entry of its term, and serves requests.
-    pub serving: bool,
-    /// Last committed index.
-    pub committed: Option<LogIndex>,
-    /// Last applied index.
-    pub applied: Option<LogIndex>,
-    /// [`Log::is_caught_up`]
-    pub caught_up: bool,
-    /// All members, including this node.
-    pub members: Vec<Member>,
-}
-
-impl LogStatus {
-    /// Returns the leader, unless it is gone. Without a majority, Raft keeps naming the last leader.
-    pub fn leader_there(&self) -> Option<u64> {
-        self.leader.filter(|_| !self.leader_gone)
-    }
-}
-
-/// One node of the cluster as clients see it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
-    /// Its id.
-    pub node_id: u64,
-    /// Advertised Kafka host.
-    pub host: String,
-    /// Advertised Kafka port.
-    pub port: u16,
-    /// The addresses that it advertises on its other listeners, by listener name.
-    pub listeners: Listeners,
-    /// Its rack.
-    pub rack: Option<String>,
-    /// The `host:port` of its peer listener. Empty if it has none.
-    pub rpc: String,
-    /// True for a voter, false for a learner.
-    pub voter: bool,
-    /// It is an in-sync replica, as last reported by the leader. The leader is always in sync.
-    pub in_sync: bool,
-    /// The last index known to be durable on it. Set only on the leader.
-    pub matched: Option<LogIndex>,
-    /// The time since it last acknowledged the leader. Set only on the leader.
-    pub heard_ms: Option<u64>,
-}
-
-impl Member {
-    /// Returns the addresses in the form that membership entries store.
-    fn addresses(&self) -> entry::Node {
-        let (rpc, rack) = (self.rpc.clone(), self.rack.clone());
-        entry::Node {
-            rpc,
-            host: cluster::listeners::pack(&self.host, &self.listeners),
-            port: self.port,
-            rack,
-            directory: [0; 16],
-        }
-    }
-
-    /// Returns this member with the address of its listener `name`, or of its first listener if it has no such one.
-    pub fn on_listener(mut self, name: &str) -> Self {
-        if let Some(address) = self.listeners.get(name) {
-            (self.host, self.port) = (address.host.clone(), address.port);
-        }
-        self
-    }
-}
-
-/// Why the log cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum LogError {
-    /// The directory belongs to another node or cluster, or cannot be used.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// The write-ahead log cannot be opened.
-    #[error(transparent)]
-    Wal(#[from] WalError),
-    /// The checkpoint's state cannot be decoded.
-    #[error(transparent)]
-    State(#[from] SnapshotError),
-    /// The checkpoint's membership, or an entry, cannot be decoded.
-    #[error(transparent)]
-    Entry(#[from] entry::EntryError),
-    /// The partition logs cannot be opened.
-    #[error(transparent)]
-    Segments(#[from] SegmentError),
-    /// An I/O operation failed.
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    /// The checkpoint's manifest and its state name different last entries.
-    #[error("the checkpoint's state stands at {state:?}, its manifest at {manifest:?}; refusing to start")]
-    CheckpointContradicts {
-        /// The last entry according to the state.
-        state: Option<(LogIndex, Term)>,
-        /// The last entry according to the manifest.
-        manifest: Option<(LogIndex, Term)>,
-    },
-    /// Entries that were durable are gone.
-    #[error("the log ends before {log}, the checkpoint before {checkpoint}: log files are missing; refusing to start")]
-    EndsBeforeCheckpoint {
-        /// First index that the checkpoint does not contain.
-        checkpoint: u64,
-        /// First index that the log does not contain.
-        log: u64,
-    },
-    /// Entries that follow the checkpoint have been purged.
-    #[error(
-        "the log begins at {log}, the checkpoint ends before {checkpoint}: a checkpoint is missing; refusing to start"
-    )]
-    BeginsAfterCheckpoint {
-        /// First index that the checkpoint does not contain.
-        checkpoint: u64,
-        /// First index that the log can contain.
-        log: u64,
-    },
-    /// openraft does not start.
-    #[error("raft does not start: {0}")]
-    Raft(String),
-}
 
 /// The running log of this node.
 #[derive(Clone)]
@@ -213,7 +87,6 @@ pub struct Log {
 }
 
 struct Node {
-    identity: Identity,
     me: Member,
     replica: Arc<Replica>,
     sequencer: Arc<Sequencer>,
@@ -228,7 +101,6 @@ struct Node {
     archive: Mutex<Option<archive::ArchiveRuntime>>,
     fatal: Fatal,
     meters: Arc<LogMetrics>,
-    transfer_drain: Duration,
     retention_check_every: Duration,
     /// The WAL's counters at the last scrape.
     scraped: Mutex<WalStats>,
@@ -267,7 +139,9 @@ impl Log {
             runtime.spawn(cluster::second_cluster::watch(node.peers.clone(), watched.0, watched.1, node.fatal.clone()));
             runtime.spawn(cluster::second_cluster::watch_seeds(node.peers.clone(), node.fatal.clone()));
         }
-        node.archive.lock().iter().for_each(|archive| archive.start(&node));
+        if let Some(archive) = &*node.archive.lock() {
+            archive.start(&node.membership, &node.replica, &node.store, &node.checkpoints);
+        }
         Ok(Self { node: Arc::new(node) })
     }
 
@@ -286,7 +160,7 @@ impl Log {
         let me = Member { node_id: identity.node_id, ..options.me.clone() };
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) = (Fatal::default(), Arc::<LogMetrics>::default(), Default::default());
-        let archive = archive::ArchiveRuntime::open(&options, &identity, &disk, &segments)?;
+        let archive = archive::ArchiveRuntime::open(&options.archive, &options.data_dir, &identity, &disk, &segments)?;
         let (wal, recovered) = start::wal(disk, &options, &identity)?;
         segments.refer_to_log(start::locate_in(&wal, options.log_file_bytes_max));
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
@@ -303,7 +177,7 @@ impl Log {
         leader.change_staging(options.staging);
         let lease = Arc::new(Lease::new(identity.node_id, store.has_followed(identity.node_id)));
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
-        let peers = Peers::new(identity.clone(), entry, options.seeds, lease.clone(), catch_up);
+        let peers = Peers::new(identity, entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
         peers.secure(options.transport.0);
         peers.elections().set_timing(options.raft_timing);
@@ -322,7 +196,6 @@ impl Log {
         let membership =
             start::membership(runtime, &raft, &peers, &replica, (&sequencer, options.transfer_drain, &fatal));
         Ok(Node {
-            identity,
             me,
             replica,
             sequencer,
@@ -335,7 +208,6 @@ impl Log {
             times,
             fatal,
             meters,
-            transfer_drain: options.transfer_drain,
             membership,
             retention_check_every: options.retention_check_every,
             scraped: Mutex::default(),
@@ -424,7 +296,7 @@ impl Log {
 
     /// Returns the cluster id as Kafka clients see it.
     pub fn cluster_id(&self) -> String {
-        self.node.identity.kafka_cluster_id()
+        self.node.peers.identity().kafka_cluster_id()
     }
 
     /// Waits for a fatal error, such as a failure of an fsync, of the segment writer or of Raft.

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use super::checkpoint::recovery::ReplayProgress;
 use super::checkpoint::scheduler::CheckpointTimes;
+pub use super::cluster::bootstrap::Forming;
+pub(crate) use super::cluster::bootstrap::Joins;
 use super::raft::executor::AfterSync;
-use super::{Archiving, Log, Member, RaftTiming};
+use super::{Archiving, Member, RaftTiming};
 use crate::leader::{LeaderSettings, StagingSettings};
 use crate::os::net;
 use crate::state::command::FeatureLevel;
@@ -66,30 +68,6 @@ pub struct LogOptions {
     pub forming: Forming,
     /// How this node uses an object store.
     pub archive: Archiving,
-}
-
-/// How a node enters a cluster, and whether it lets others in. By default its id is given, and only an operator adds
-/// nodes.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Forming {
-    /// The id in [`LogOptions::me`] was not given. It comes from the data directory, or from the cluster.
-    pub(crate) is_unnumbered: bool,
-    /// When a node with an empty directory asks an existing cluster to add it.
-    pub(crate) joins: Joins,
-    /// How long it listens for the calls of an existing cluster before it founds one.
-    pub(crate) listen_first: Duration,
-    /// Whether, as the leader, it adds the nodes that ask.
-    pub(crate) admits: bool,
-}
-
-/// When a node asks a cluster to add it. Otherwise it waits for an operator.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Joins {
-    #[default]
-    Never,
-    /// If one of its seeds is a first node: one that names no other node as a seed.
-    FirstNode,
-    Always,
 }
 
 /// How the connections between nodes are secured. The default uses no TLS.
@@ -152,13 +130,5 @@ impl LogOptions {
         let retained = self.log_retained_bytes / self.log_file_bytes_max.max(1);
         let retained_files = usize::try_from(retained).unwrap_or(usize::MAX);
         CheckpointTimes { log_bytes: self.checkpoint_log_bytes, every: self.checkpoint_every, retained_files }
-    }
-}
-
-impl Log {
-    /// Applies new leader settings and a new limit for catch-up traffic.
-    pub fn change_settings(&self, leader: LeaderSettings, catch_up_bytes_per_second: u64) {
-        self.node.sequencer.change_settings(leader);
-        self.node.peers.catch_up().change_rate(catch_up_bytes_per_second);
     }
 }

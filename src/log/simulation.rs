@@ -1,59 +1,17 @@
 //! What the simulator observes and controls inside a node. Built with the `simulation` feature only.
 
-use std::cell::RefCell;
 use std::time::Duration;
-
-use openraft::EntryPayload;
 
 pub use super::archive::backup::catalog::Restorable;
 use super::archive::backup::outline::Outline;
 use super::archive::{ArchiveOptions, ArchiveTimes};
 pub use super::offline::restore::{RestoreError, RestoreOptions, RestoreReport, Tiered, Until, restore};
 pub use super::peers::store_report::StoreReport;
-use super::raft::types::{RaftEntry, index_and_term};
+pub use super::raft::applied::{Applied, take_applied};
 use super::{Archiving, Log};
 use crate::segments::Segments;
-use crate::state::Machine;
-use crate::state::command::{Effects, Entry, Outcome};
 use crate::store::{BLOCK_BYTES, Store, StoreError};
-use crate::types::{LogIndex, Offset, Term, TopicPartition};
-
-thread_local! {
-    static APPLIED: RefCell<Vec<Applied>> = const { RefCell::new(Vec::new()) };
-}
-
-/// An entry that a node applied.
-#[derive(Debug)]
-pub struct Applied {
-    /// Its index.
-    pub index: LogIndex,
-    /// Its term.
-    pub term: Term,
-    /// Its command; None for a blank entry or a change of members.
-    pub entry: Option<Entry>,
-    /// What it changed in the partitions.
-    pub effects: Effects,
-    /// What its proposer learns.
-    pub outcome: Outcome,
-    /// The state after it.
-    pub machine: Machine,
-}
-
-/// Records an applied entry for [`take_applied`].
-pub(super) fn record(entry: &RaftEntry, effects: Effects, outcome: &Outcome, machine: &Machine) {
-    let (index, term) = index_and_term(&entry.log_id);
-    let entry = match &entry.payload {
-        EntryPayload::Normal(proposal) => Some(proposal.entry().clone()),
-        EntryPayload::Blank | EntryPayload::Membership(_) => None,
-    };
-    let applied = Applied { index, term, entry, effects, outcome: outcome.clone(), machine: machine.clone() };
-    APPLIED.with_borrow_mut(|all| all.push(applied));
-}
-
-/// Returns the entries applied on this OS thread since the last call.
-pub fn take_applied() -> Vec<Applied> {
-    APPLIED.take()
-}
+use crate::types::{Offset, TopicPartition};
 
 /// Returns options for a backup and tiered storage, with times so short that a run of some seconds meets them all.
 pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {

@@ -17,18 +17,17 @@ use super::cluster::bootstrap::{self, Seeker};
 use super::cluster::identity::{self, Identity, Role};
 use super::cluster::leader_transfer::Transfer;
 use super::cluster::membership::Membership;
-use super::cluster::{maintenance, second_cluster};
-use super::cross_check::{CrossCheck, Local};
+use super::cluster::{elections, maintenance, second_cluster};
 use super::entry::Node;
 use super::fatal::Fatal;
 use super::peers::client::Network;
+use super::peers::cross_check::{CrossCheck, Local};
 use super::peers::{Peers, server};
-use super::raft::elections;
 use super::raft::executor::SoleMember;
 use super::raft::lease::Lease;
 use super::raft::lease::acks::LeaseNetwork;
 use super::raft::log_store::LogStore;
-use super::raft::state_machine::{StateMachine, Wake};
+use super::sequencer::state_machine::{StateMachine, Wake};
 use super::sequencer::{Raft, Sequencer};
 use super::{LogError, LogOptions, RaftTiming};
 use crate::config::limits::{RAFT_CHANNEL, RAFT_PAYLOAD_ENTRIES_MAX};
@@ -72,7 +71,7 @@ fn config(cluster: &str, timing: RaftTiming) -> Config {
         allow_log_reversion: Some(true),
         max_payload_entries: RAFT_PAYLOAD_ENTRIES_MAX,
         api_channel_size: Some(RAFT_CHANNEL),
-        // `house` takes checkpoints and purges the log. By default, openraft would purge after each snapshot.
+        // The scheduler takes checkpoints and purges the log. By default, openraft would purge after each snapshot.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         // A restarted leader needs a new term, because its in-memory state is gone.
@@ -237,7 +236,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     // A round trip through Raft's core, after which its metrics name the members.
     let is_initialized = raft.is_initialized().await.map_err(|error| failed(&error))?;
     CrossCheck::start(&parts.peers, local);
-    tokio::spawn(super::repair::run(parts.peers.clone()));
+    tokio::spawn(super::peers::repair::run(parts.peers.clone()));
     if let Some(listener) = listener {
         tokio::spawn(server::serve(listener, parts.peers.clone()));
     }
@@ -317,7 +316,7 @@ pub fn membership(
     let transfer = Transfer { me, raft: raft.clone(), sequencer: sequencer.clone(), drain };
     let (one, caught_up) = (tokio::sync::Mutex::new(()), tokio::sync::watch::Sender::new(false));
     let membership = Arc::new(Membership { raft: raft.clone(), peers: peers.clone(), transfer, one, caught_up });
-    peers.tend(&membership);
+    peers.set_cluster_handler(&membership);
     runtime.spawn(membership.clone().run());
     runtime.spawn(membership.clone().raise_feature_level());
     runtime.spawn(membership.clone().catch_up(replica.segments().clone()));

@@ -11,14 +11,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::backup::{self, Audited};
-use super::{ArchiveError, Archiver, Rounds};
+use super::{ArchiveError, Archiver, KEYS_PER_REQUEST, Rounds};
 use crate::os::Instant;
 use crate::segments::Sealed;
 use crate::state::archive::{BundleId, Tenure};
 use crate::store::{StoreError, Tally};
 
-/// The keys in one response of S3.
-pub(super) const KEYS_PER_REQUEST: usize = 1_000;
 /// A small store is audited no more often than one that takes this many requests.
 const REQUESTS_MIN: usize = 5;
 

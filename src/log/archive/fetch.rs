@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::audit::Findings;
 use super::{ArchiveError, Archiver, Blocked, Rounds};
-use crate::log::repair::PeerReplicas;
+use crate::log::peers::repair::PeerReplicas;
 use crate::os::Instant;
 use crate::segments::Sealed;
 

@@ -18,19 +18,21 @@ mod tenure;
 mod upload;
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
+use super::LogError;
 use super::checkpoint::Checkpoints;
 use super::cluster::identity::Identity;
+use super::cluster::membership::Membership;
 use super::cluster::users::{self, Change};
 use super::peers::Peers;
 use super::raft::log_store::LogStore;
 use super::raft::replica::Replica;
 use super::sequencer::{Handling, Raft, Sequencer};
-use super::{LogError, LogOptions, Node};
 use crate::disk::Disk;
 use crate::leader::request::{Caller, Request, Response};
 use crate::os::{self, Instant, Runtime};
@@ -47,6 +49,8 @@ use status::{Blocked, Blocks};
 
 /// The folder of the cache, in the data directory.
 const CACHE_DIR: &str = "store-cache";
+/// The keys in one response of S3.
+const KEYS_PER_REQUEST: usize = 1_000;
 /// The least time between two warnings of one task.
 const WARN_EVERY: Duration = Duration::from_secs(30);
 
@@ -166,12 +170,13 @@ impl ArchiveRuntime {
     /// # Errors
     /// If the cache cannot be created, or if there is no store although segments were evicted to one.
     pub fn open(
-        of_log: &LogOptions,
+        archiving: &Archiving,
+        data_dir: &Path,
         identity: &Identity,
         disk: &Arc<dyn Disk>,
         segments: &Segments,
     ) -> Result<Option<Self>, LogError> {
-        let Some(options) = of_log.archive.0.clone() else {
+        let Some(options) = archiving.0.clone() else {
             return match segments.evicted_count() {
                 0 => Ok(None),
                 count => Err(LogError::Io(io::Error::other(format!(
@@ -180,14 +185,14 @@ impl ArchiveRuntime {
             };
         };
         let store = options.store.below(&identity.kafka_cluster_id());
-        let (store, folder) = members::KnownFolder::guard(store, disk, &of_log.data_dir)?;
+        let (store, folder) = members::KnownFolder::guard(store, disk, data_dir)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = os::runtime(builder.worker_threads(2).thread_name("archive").enable_all())?;
         let handle = {
             let _inside = runtime.enter();
             tokio::runtime::Handle::current()
         };
-        match Cache::new(store.clone(), disk.clone(), of_log.data_dir.join(CACHE_DIR), options.cache_bytes, handle) {
+        match Cache::new(store.clone(), disk.clone(), data_dir.join(CACHE_DIR), options.cache_bytes, handle) {
             Ok(cache) => {
                 segments.read_archive_through(cache.clone());
                 Ok(Some(Self { runtime: Some(runtime), options, store, cache, folder }))
@@ -200,28 +205,28 @@ impl ArchiveRuntime {
     }
 
     /// Starts the tasks.
-    pub fn start(&self, node: &Node) {
+    pub fn start(&self, cluster: &Membership, replica: &Arc<Replica>, log: &LogStore, checkpoints: &Arc<Checkpoints>) {
         let runtime = self.runtime.as_ref().expect("taken by its drop only");
         let (is_tiering, is_backing_up) = (self.options.is_tiering, self.options.backup_retention.is_some());
         tracing::info!(url = self.store.url(), is_tiering, is_backing_up, "using an object store");
         let archiver = Arc::new(Archiver {
             store: self.store.clone(),
             options: self.options.clone(),
-            replica: node.replica.clone(),
-            log: node.store.clone(),
-            checkpoints: node.checkpoints.clone(),
+            replica: replica.clone(),
+            log: log.clone(),
+            checkpoints: checkpoints.clone(),
             backup: backup::Status::default(),
-            node_id: node.identity.node_id,
-            sequencer: node.sequencer.clone(),
-            raft: node.raft.clone(),
+            node_id: cluster.me(),
+            sequencer: cluster.transfer.sequencer.clone(),
+            raft: cluster.raft.clone(),
             cache: self.cache.clone(),
             blocks: Blocks::default(),
             audits: audit::Audits::default(),
-            peers: node.peers.clone(),
+            peers: cluster.peers.clone(),
         });
         runtime.spawn(members::announce(archiver.clone(), self.folder.clone()));
         runtime.spawn(fetch::run(archiver.clone()));
-        runtime.spawn(evict::protect_during_upgrade(archiver.clone(), node.membership.caught_up.subscribe()));
+        runtime.spawn(evict::protect_during_upgrade(archiver.clone(), cluster.caught_up.subscribe()));
         runtime.spawn(tenure::run(archiver.clone()));
         if is_tiering {
             runtime.spawn(evict::run(archiver.clone()));

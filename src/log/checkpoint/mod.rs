@@ -8,11 +8,13 @@
 //! - A failed checkpoint, for example on a full disk, is not fatal: the log keeps all entries after the last good one.
 //!   Errors in openraft's snapshot builder are fatal, so checkpoints are written outside it and it only reports them.
 
-pub mod catch_up;
 pub mod purge;
 pub mod recovery;
 pub mod scheduler;
-pub mod throttle;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use super::peers::{catch_up, throttle};
 
 use std::io;
 use std::sync::Arc;

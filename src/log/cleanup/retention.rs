@@ -1,4 +1,4 @@
-//! Periodically scans the segments, so that the leader can apply retention. Also computes retention windows on request.
+//! Periodically scans the segments, so that the leader can apply retention.
 //!
 //! The task runs on every node but deletes only on the leader. It works in pages, so that even 200,000 partitions
 //! neither hold a lock for long nor fill memory.
@@ -7,13 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
-use crate::leader::cleanup::retention_window::{self, Found, Only};
-use crate::log::Log;
-use crate::log::cluster::probe::DiskStatus;
 use crate::log::raft::replica::Replica;
-use crate::log::sequencer::Sequencer;
+use crate::log::sequencer::{DiskStatus, Sequencer};
 use crate::os::Instant;
-use crate::state::Machine;
 use crate::types::TopicPartition;
 use crate::types::settings::TopicSettings;
 
@@ -78,50 +74,4 @@ pub fn partitions_where(replica: &Replica, is_so: impl Fn(&TopicSettings) -> boo
     let topics = machine.topics().iter().filter(|topic| is_so(&topic.settings));
     let partitions = topics.flat_map(|topic| (0..).zip(&topic.partitions).map(|(number, _)| (topic.id, number)));
     partitions.map(|(topic, partition)| TopicPartition { topic, partition }).collect()
-}
-
-impl Log {
-    /// Reports, for each committed offset, how much longer retention keeps the records after it. Returns
-    /// the time of the calculation. Returns None unless this node is the leader, whose settings and clock retention
-    /// uses.
-    ///
-    /// `machine` should be a snapshot of the state, so that apply is not blocked. With many segments, the call takes
-    /// some milliseconds.
-    pub fn windows<'a>(&self, machine: &'a Machine, only: &Only, look: impl FnMut(Found<'a>)) -> Option<i64> {
-        let node = &self.node;
-        if node.sequencer.serving().is_none() || node.sequencer.is_alone() {
-            return None;
-        }
-        let now_ms = self.now().wall_ms;
-        let segments = node.replica.segments();
-        let kept = node.sequencer.kept();
-        retention_window::each((machine, kept), now_ms, only, &|of, offsets| segments.facts_at(of, offsets), look);
-        Some(now_ms)
-    }
-
-    /// Reports the windows of the most urgent partitions on which a group has no offset, although it has one elsewhere
-    /// in the topic. Returns the number of such partitions left out. Pass the `now_ms` that [`Log::windows`] returned,
-    /// so that one response uses one time.
-    pub fn unstarted_windows<'a>(
-        &self,
-        machine: &'a Machine,
-        now_ms: i64,
-        only: &Only,
-        look: impl FnMut(Found<'a>),
-    ) -> usize {
-        let node = &self.node;
-        let (segments, kept) = (node.replica.segments(), node.sequencer.kept());
-        retention_window::each_unstarted(
-            (machine, kept),
-            now_ms,
-            only,
-            &|of, offsets| segments.facts_at(of, offsets),
-            look,
-        )
-    }
-
-    /// Returns the interval of retention checks.
-    pub fn retention_check_every(&self) -> Duration {
-        self.node.retention_check_every
-    }
 }

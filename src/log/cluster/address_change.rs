@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 
-use super::membership::{CHANGED_WITHIN, Change, Changed, Membership, MembershipError, TEND_EVERY, ended};
+use super::membership::{CHANGED_WITHIN, CHECK_EVERY, Change, Changed, Membership, MembershipError, ended};
 use crate::log::entry::Node;
 use crate::log::fatal::Fatal;
 use crate::log::peers::link::Link;
@@ -83,7 +83,7 @@ impl Membership {
                     return fatal.report(duplicate.to_string());
                 }
             }
-            tokio::time::sleep(TEND_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 
@@ -122,7 +122,7 @@ impl Membership {
     /// Queries the seeds, the members, and the nodes that those list. Optionally announces this node's addresses.
     async fn search(&self, announce: bool) -> Result<(), Duplicate> {
         let members = self.peers.named();
-        let members = members.iter().map(|(id, node)| self.peers.whereabouts(*id, node).rpc);
+        let members = members.iter().map(|(id, node)| self.peers.current_addresses(*id, node).rpc);
         let mut called = BTreeSet::from([self.peers.me().rpc.clone(), String::new()]);
         let mut next: BTreeSet<String> = self.peers.seeds().iter().cloned().chain(members).collect();
         // Two rounds: the addresses that this node knows, then those that the responses list.
@@ -162,7 +162,7 @@ impl Membership {
             let second = !self.peers.is_me(&found) && *named == found.node && found.node != *self.peers.me();
             return Ok(if second { Err(Duplicate::Running { id, address: found.node.rpc }) } else { Ok(Vec::new()) });
         }
-        if self.peers.whereabouts(id, named) != found.node
+        if self.peers.current_addresses(id, named) != found.node
             && let Err(error) = self.moved(id, &found.node).await
         {
             tracing::debug!(node = id, address, %error, "a member's new address was not recorded");
@@ -213,7 +213,7 @@ impl Membership {
     pub async fn moved(&self, id: u64, node: &Node) -> Result<Changed, MembershipError> {
         let members = self.peers.named();
         let Some(named) = members.get(&id) else { return Err(not_moved(id, node, "it is no member")) };
-        let known = self.peers.whereabouts(id, named);
+        let known = self.peers.current_addresses(id, named);
         if known != *node {
             // Only the leader can recognise an outdated copy. Its followers learn the addresses from the log.
             let leader = self.metrics(|metrics| metrics.current_leader);

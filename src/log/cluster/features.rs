@@ -8,15 +8,12 @@
 //!   like any other build below the cluster's level, until it is upgraded again.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::membership::{Membership, MembershipError, TEND_EVERY};
-use crate::log::Log;
-use crate::log::entry::{Node, check_supported};
-use crate::log::fatal::Fatal;
-use crate::log::peers::handshake::{Capabilities, VERSION_MAX};
+use super::membership::{CHECK_EVERY, Membership, MembershipError};
+use crate::log::entry::Node;
+use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::Class;
 use crate::os::Instant;
@@ -29,62 +26,6 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 const REPORT_CHANGE_AFTER: Duration = Duration::from_secs(5);
 /// How long a join waits for a newly elected leader to start its term.
 const TERM_STARTS_WITHIN: Duration = Duration::from_secs(2);
-
-/// This node's feature levels, for handshakes. They are read without the state's lock.
-pub(crate) struct Features {
-    /// Follows the state machine within [`TEND_EVERY`].
-    current: AtomicU16,
-    allowed: AtomicU16,
-    fatal: OnceLock<Fatal>,
-}
-
-impl Default for Features {
-    fn default() -> Self {
-        Self { current: AtomicU16::new(0), allowed: AtomicU16::new(FeatureLevel::LATEST.0), fatal: OnceLock::new() }
-    }
-}
-
-impl Features {
-    /// Sets the level that the replay reached. Called before the first connection.
-    pub fn start(&self, current: FeatureLevel, allowed: FeatureLevel, fatal: &Fatal) {
-        self.current.store(current.0, Ordering::Relaxed);
-        self.fatal.get_or_init(|| fatal.clone());
-        self.allow(allowed);
-    }
-
-    /// Applies `katomic.feature.level.max`.
-    pub fn allow(&self, max: FeatureLevel) {
-        self.allowed.store(max.min(FeatureLevel::LATEST).0, Ordering::Relaxed);
-        let level = self.capabilities().current;
-        if max < level {
-            tracing::warn!(%level, %max, "katomic.feature.level.max is below the feature level, which never goes down");
-        }
-    }
-
-    /// Returns what this node announces to its peers.
-    pub fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            version_max: VERSION_MAX,
-            supported: FeatureLevel::LATEST,
-            allowed: FeatureLevel(self.allowed.load(Ordering::Relaxed)),
-            current: FeatureLevel(self.current.load(Ordering::Relaxed)),
-        }
-    }
-
-    /// Stops this node if another node of its cluster has applied a level that this build cannot read.
-    pub fn stop_if_unsupported(&self, level: FeatureLevel) {
-        if let (Err(error), Some(fatal)) = (check_supported(level), self.fatal.get()) {
-            fatal.report(error.to_string());
-        }
-    }
-
-    fn note_applied(&self, level: FeatureLevel) {
-        let previous = FeatureLevel(self.current.fetch_max(level.0, Ordering::Relaxed));
-        if previous < level {
-            tracing::info!(%previous, %level, "the feature level is raised");
-        }
-    }
-}
 
 /// The highest level that the members allow.
 #[derive(Debug, PartialEq, Eq)]
@@ -151,7 +92,7 @@ impl Membership {
                 return;
             }
             // The timeout is the usual case: it is the pause between two checks.
-            let _ = tokio::time::timeout(TEND_EVERY, sequencer.feature_check_wanted()).await;
+            let _ = tokio::time::timeout(CHECK_EVERY, sequencer.feature_check_wanted()).await;
         }
     }
 
@@ -181,7 +122,7 @@ impl Membership {
         let before_term = sequencer.raise_feature_level(term, level);
         drop(one);
         let Some(mut ended) = before_term else { return };
-        while sequencer.leads(term) && tokio::time::timeout(TEND_EVERY, &mut ended).await.is_err() {}
+        while sequencer.leads(term) && tokio::time::timeout(CHECK_EVERY, &mut ended).await.is_err() {}
     }
 
     /// Waits for this leader's term to start, and returns the level that a new member must support. Until then, entries
@@ -192,7 +133,7 @@ impl Membership {
             match self.transfer.sequencer.feature_level_for_joining() {
                 Some(level) => return Ok(level),
                 None if began.elapsed() >= TERM_STARTS_WITHIN => return Err(MembershipError::NoLeader),
-                None => tokio::time::sleep(TEND_EVERY / 10).await,
+                None => tokio::time::sleep(CHECK_EVERY / 10).await,
             }
         }
     }
@@ -207,17 +148,5 @@ impl Membership {
             return Err(MembershipError::NotAddable { address: address.to_owned(), why });
         }
         Ok(())
-    }
-}
-
-impl Log {
-    /// Returns this node's feature levels: applied, supported and allowed.
-    pub(crate) fn feature_levels(&self) -> Capabilities {
-        Capabilities { current: self.node.sequencer.feature_level(), ..self.node.peers.features().capabilities() }
-    }
-
-    /// Applies a reloaded `katomic.feature.level.max`.
-    pub(crate) fn allow_feature_level(&self, max: FeatureLevel) {
-        self.node.peers.features().allow(max);
     }
 }

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
-use crate::log::Log;
 use crate::log::peers::seen_by_leader;
 use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
@@ -59,44 +58,12 @@ pub enum TransferError {
     NotElected,
 }
 
-impl Log {
-    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader. Open transactions are
-    /// written to the log first ([`LogOptions::transfer_drain`](crate::log::LogOptions::transfer_drain)).
-    ///
-    /// # Errors
-    /// If this node is not the leader, no other node can take over, or none does in time.
-    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, TransferError> {
-        let node = &self.node;
-        let (raft, sequencer) = (node.raft.clone(), node.sequencer.clone());
-        let transfer = Transfer { me: node.me.node_id, raft, sequencer, drain: node.transfer_drain };
-        let Some(runtime) = &node.runtime.0 else { return Err(TransferError::NotLeader) };
-        // Use a separate task, so that a cancelled caller does not leave the transfer incomplete.
-        let running = runtime.spawn(async move { transfer.run(to).await });
-        running.await.unwrap_or(Err(TransferError::NotElected))
-    }
-
-    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it.
-    pub async fn step_aside(&self) {
-        if self.serving().is_none() {
-            return;
-        }
-        match self.transfer_leadership(None).await {
-            Ok(leader) => return tracing::info!(leader, "leadership was given away before the stop"),
-            Err(TransferError::NobodyElse | TransferError::NotLeader) => {}
-            Err(error) => tracing::warn!(%error, "leadership was not given away before the stop"),
-        }
-        let sequencer = &self.node.sequencer;
-        if let Some(term) = sequencer.leased()
-            && drain(sequencer, term, self.node.transfer_drain).await.is_ok()
-            && sequencer.hand_over(term)
-        {
-            sequencer.end_transfer();
-        }
-    }
-}
-
 /// Waits until the leader has logged the transactions in its memory and revoked its grants, or `within` has passed.
-async fn drain(sequencer: &Arc<Sequencer>, term: Term, within: Duration) -> Result<(), TransferError> {
+pub(in crate::log) async fn drain(
+    sequencer: &Arc<Sequencer>,
+    term: Term,
+    within: Duration,
+) -> Result<(), TransferError> {
     let drained = sequencer.begin_drain(term).ok_or(TransferError::Busy)?;
     if tokio::time::timeout(within, drained.notified()).await.is_err() {
         tracing::warn!(

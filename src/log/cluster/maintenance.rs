@@ -10,9 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::membership::{CHANGED_WITHIN, Changed, Membership, MembershipError, TEND_EVERY};
+use super::membership::{CHANGED_WITHIN, CHECK_EVERY, Changed, Membership, MembershipError};
 use crate::leader::request::{Caller, Request, Response};
-use crate::log::Log;
 use crate::log::peers::{Peers, seen_by_leader};
 use crate::log::sequencer::{Handling, Raft, Sequencer};
 use crate::os::Instant;
@@ -35,18 +34,6 @@ pub struct Maintenance {
     pub finished: bool,
     /// It is the leader, and no other voter is in sync.
     pub stuck: bool,
-}
-
-impl Log {
-    /// Returns the node in maintenance, if any.
-    pub fn maintenance(&self) -> Option<Maintenance> {
-        let node_id = self.node.sequencer.maintenance()?;
-        let status = self.status();
-        let leads = status.leader == Some(node_id);
-        let relief = |member: &crate::log::Member| member.node_id != node_id && member.voter && member.in_sync;
-        let finished = !leads && status.leader.is_some();
-        Some(Maintenance { node_id, finished, stuck: leads && !status.members.iter().any(relief) })
-    }
 }
 
 impl Membership {
@@ -122,11 +109,11 @@ pub async fn stand(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
     let me = peers.identity().node_id;
     let mut led = Instant::now();
     loop {
-        if sequencer.serving().is_some() || peers.heard_within(TEND_EVERY) {
+        if sequencer.serving().is_some() || peers.heard_within(CHECK_EVERY) {
             led = Instant::now();
         }
         let is_willing = sequencer.maintenance() != Some(me) || led.elapsed() >= STANDS_AFTER;
-        raft.runtime_config().elect(is_willing && crate::log::raft::elections::has_own_membership(&raft, &peers));
-        tokio::time::sleep(TEND_EVERY).await;
+        raft.runtime_config().elect(is_willing && super::elections::has_own_membership(&raft, &peers));
+        tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod address_change;
 pub mod bootstrap;
+pub(super) mod elections;
 pub(super) mod features;
 pub mod identity;
 pub mod leader_transfer;
@@ -10,6 +11,6 @@ pub mod maintenance;
 pub mod membership;
 pub mod overview;
 pub(crate) mod probe;
+mod requests;
 pub(super) mod second_cluster;
 pub(super) mod users;
-mod wait;

@@ -1,12 +1,15 @@
 //! The cluster's status for operators: the leader's view of every member. Other nodes request it from the leader.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use tokio::time::Instant;
 
 use super::listeners;
 use super::membership::Membership;
-use crate::leader::RetentionLimits;
+use crate::log::Member;
 use crate::log::entry::Node;
 use crate::log::peers::addresses::AddressOverrides;
 use crate::log::peers::link::Link;
@@ -14,7 +17,13 @@ use crate::log::peers::message::{Answer, Class, PeerRequest};
 pub use crate::log::peers::payloads::{MemberView, Overview};
 use crate::log::peers::{ANSWER_WITHIN, Progress, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
-use crate::log::{Log, Member};
+use crate::segments::Segments;
+use crate::types::LogIndex;
+
+/// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
+pub(in crate::log) const LEADER_POLL: Duration = Duration::from_millis(20);
+/// How long a starting node waits to reach the leader's last index before it requests that index again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl Membership {
     /// Returns this node's own view.
@@ -65,21 +74,33 @@ impl Membership {
     }
 
     /// Requests the leader's view. Returns None unless another node is the leader and responds.
-    pub(super) async fn overview_there(&self) -> Option<Overview> {
-        let (leader, node) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let leader = metrics.current_leader?;
-            (leader, metrics.membership_config.membership().get_node(&leader).cloned()?)
-        };
-        if leader == self.peers.identity().node_id {
-            return None;
-        }
-        let mut link = Link::to(self.peers.clone(), leader, &node, Class::Control).await.ok()?;
+    pub(in crate::log) async fn overview_there(&self) -> Option<Overview> {
+        let (leader, node) = self.leader().filter(|(leader, _)| *leader != self.me())?;
+        let mut link = Link::to(self.peers.clone(), leader, &node?, Class::Control).await.ok()?;
         match link.ask(&PeerRequest::Overview, None, ANSWER_WITHIN).await {
             Ok((Answer::Overview(overview), _)) => Some(overview),
             Ok(_) | Err(_) => None,
         }
+    }
+
+    /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
+    /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
+    pub(in crate::log) async fn catch_up(self: Arc<Self>, segments: Segments) {
+        while self.transfer.sequencer.serving().is_none() {
+            let there = self.overview_there().await.filter(|seen| seen.leader == Some(seen.seen_by));
+            if let Some(there) = there {
+                let deadline = Instant::now() + ASK_AGAIN_AFTER;
+                while segments.visible() < there.last.map(LogIndex) && Instant::now() < deadline {
+                    tokio::time::sleep(LEADER_POLL).await;
+                }
+                if segments.visible() >= there.last.map(LogIndex) {
+                    break;
+                }
+            }
+            tokio::time::sleep(LEADER_POLL).await;
+        }
+        self.peers.elections().note_in_sync();
+        self.caught_up.send_replace(true);
     }
 }
 
@@ -115,31 +136,4 @@ pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &AddressOverrid
     }
     members.sort_by_key(|member| member.node_id);
     members
-}
-
-impl Log {
-    /// Returns the leader's view of the cluster, or this node's own if the leader is unreachable.
-    pub async fn overview(&self) -> Overview {
-        let membership = self.node.membership.clone();
-        let there = match &self.node.runtime.0 {
-            Some(runtime) => {
-                let membership = membership.clone();
-                runtime.spawn(async move { membership.overview_there().await }).await.ok().flatten()
-            }
-            None => None,
-        };
-        there.unwrap_or_else(|| membership.overview_here())
-    }
-
-    /// Returns this node's retention limits for topics that set none.
-    pub(crate) fn default_retention(&self) -> RetentionLimits {
-        self.node.sequencer.kept()
-    }
-
-    /// Returns the id and the lag in entries of each other member. Empty unless this node is the leader.
-    pub fn lags(&self) -> Vec<(u64, u64)> {
-        let Overview { members, seen_by, .. } = self.node.membership.overview_here();
-        let others = members.into_iter().filter(|member| member.node_id != seen_by);
-        others.filter_map(|member| Some((member.node_id, member.lag?))).collect()
-    }
 }

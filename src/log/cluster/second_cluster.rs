@@ -1,7 +1,7 @@
 //! Keeps a first node that lost its disk from serving as a second cluster.
 //!
 //! A first node names no other node, so with an empty directory it cannot ask whether its cluster exists. But the other
-//! members keep calling its address, and each such call is a [`Claim`]. A node that gets one before it has founded a
+//! members keep calling its address, and each such call is a `Claim`. A node that gets one before it has founded a
 //! cluster founds none. A node that gets one later, while it is still the only member, stops. It leaves a file that
 //! stops every later start too, because it would otherwise take writes until the next call.
 //!
@@ -17,38 +17,11 @@ use super::identity::{self, Identity, IdentityError, Role};
 use crate::disk::Disk;
 use crate::log::fatal::Fatal;
 use crate::log::peers::Peers;
-use crate::log::peers::message::{Answer, ClusterStatus, Hello, PeerRequest};
+use crate::log::peers::message::{Answer, ClusterStatus, PeerRequest};
 
 const FILE: &str = "second-cluster";
 /// How long a seed may take to answer, and how often a sole member asks.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-
-/// A call that shows that a cluster lists a member at this node's address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Claim {
-    cluster_id: [u8; 16],
-    caller: u64,
-    pub member: u64,
-}
-
-impl Claim {
-    /// Returns the claim of a hello. Only calls to members name a directory; invitations and searches do not.
-    pub fn of(hello: &Hello) -> Option<Self> {
-        let claim = Self { cluster_id: hello.cluster_id?, caller: hello.from, member: hello.to? };
-        (hello.directory != [0; 16]).then_some(claim)
-    }
-
-    /// Says what has happened, and how this node gets back into its cluster.
-    pub fn explain(&self) -> String {
-        let (cluster, caller, member) = (uuid::Uuid::from_bytes(self.cluster_id), self.caller, self.member);
-        format!(
-            "node {caller} of cluster {cluster} expects its member {member} at this node's address, with another data \
-             directory. If that directory is lost, run `katomic cluster remove {member}` at one of the other nodes, and \
-             start this node with an empty directory and their addresses as --seeds. To have a new cluster at this \
-             address, stop the nodes of the old one first"
-        )
-    }
-}
 
 fn has_founded_alone(identity: &Identity) -> bool {
     match &identity.role {

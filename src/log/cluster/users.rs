@@ -12,8 +12,7 @@ use crate::log::entry::Node;
 use crate::log::peers::Peers;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
-use crate::log::sequencer::Sequencer;
-use crate::log::{Handling, Log};
+use crate::log::sequencer::{Handling, Sequencer};
 use crate::state::command::ConfigChange;
 use crate::state::security::SecurityChange;
 use crate::types::{Offset, Refusal, TopicPartition};
@@ -53,22 +52,6 @@ pub(in crate::log) async fn answer(sequencer: &Arc<Sequencer>, attached: &Bytes)
     match postcard::from_bytes(attached) {
         Ok(change) => change_here(sequencer, change).await.map_or_else(Answer::No, |()| Answer::Noted),
         Err(error) => Answer::No(error.to_string()),
-    }
-}
-
-impl Log {
-    /// Has the leader apply a validated change. After an error, the change may still take effect.
-    pub(crate) async fn change_security(&self, change: SecurityChange) -> Result<(), String> {
-        self.change(Change::Security(change)).await
-    }
-
-    /// Does the same for cluster-wide settings.
-    pub(crate) async fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), String> {
-        self.change(Change::Configs(changes)).await
-    }
-
-    async fn change(&self, change: Change) -> Result<(), String> {
-        change_at(self.status().leader, &self.node.sequencer, &self.node.peers, change).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! openraft's network client: calls to a peer, and streams of appends.
 //!
 //! A connection is opened on demand in a separate task, so that a cancelled call does not cancel the connection
-//! attempt. The address is looked up for each attempt ([`Peers::whereabouts`]), because openraft keeps a client for as
+//! attempt. The address is looked up for each attempt (`current_addresses`), because openraft keeps a client for as
 //! long as the node is the leader.
 
 use std::collections::VecDeque;
@@ -27,9 +27,9 @@ use tokio::time::Instant;
 use super::frame::Frame;
 use super::link::{Link, expect, slow};
 use super::message::{self, Answer, Ballot, Class, PeerRequest};
-use super::{ANSWER_WITHIN, Peers};
+use super::{ANSWER_WITHIN, Peers, catch_up};
 use crate::config::limits::{PEER_APPENDS_MAX, PEER_UNACKNOWLEDGED_BYTES_MAX};
-use crate::log::checkpoint::{Cut, catch_up};
+use crate::log::checkpoint::Cut;
 use crate::log::entry::Node;
 use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::{self, TypeConfig};
@@ -102,7 +102,7 @@ impl Client {
     }
 
     fn what(&self) -> String {
-        format!("node {} at {}", self.target, self.peers.whereabouts(self.target, &self.node).rpc)
+        format!("node {} at {}", self.target, self.peers.current_addresses(self.target, &self.node).rpc)
     }
 
     fn unreachable(&self, error: &io::Error) -> RPCError<TypeConfig> {

@@ -14,11 +14,15 @@
 //!
 //! The form of the hello is fixed for all versions. Later versions may append fields to the capabilities.
 
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU16, Ordering};
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::message::{self, Hello};
-use crate::log::entry::EntryError;
+use crate::log::entry::{EntryError, check_supported};
+use crate::log::fatal::Fatal;
 use crate::state::command::FeatureLevel;
 
 /// The first protocol version with capabilities.
@@ -102,6 +106,89 @@ impl Capabilities {
             return Err(format!("this node speaks versions {least} to {most} to its peers, not {}", hello.version));
         }
         self.agree(caller, hello.version)
+    }
+}
+
+/// This node's feature levels, for handshakes. They are read without the state's lock.
+pub(crate) struct Features {
+    /// Follows the state machine at each periodic membership check.
+    current: AtomicU16,
+    allowed: AtomicU16,
+    fatal: OnceLock<Fatal>,
+}
+
+impl Default for Features {
+    fn default() -> Self {
+        Self { current: AtomicU16::new(0), allowed: AtomicU16::new(FeatureLevel::LATEST.0), fatal: OnceLock::new() }
+    }
+}
+
+impl Features {
+    /// Sets the level that the replay reached. Called before the first connection.
+    pub fn start(&self, current: FeatureLevel, allowed: FeatureLevel, fatal: &Fatal) {
+        self.current.store(current.0, Ordering::Relaxed);
+        self.fatal.get_or_init(|| fatal.clone());
+        self.allow(allowed);
+    }
+
+    /// Applies `katomic.feature.level.max`.
+    pub fn allow(&self, max: FeatureLevel) {
+        self.allowed.store(max.min(FeatureLevel::LATEST).0, Ordering::Relaxed);
+        let level = self.capabilities().current;
+        if max < level {
+            tracing::warn!(%level, %max, "katomic.feature.level.max is below the feature level, which never goes down");
+        }
+    }
+
+    /// Returns what this node announces to its peers.
+    pub fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            version_max: VERSION_MAX,
+            supported: FeatureLevel::LATEST,
+            allowed: FeatureLevel(self.allowed.load(Ordering::Relaxed)),
+            current: FeatureLevel(self.current.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Stops this node if another node of its cluster has applied a level that this build cannot read.
+    pub fn stop_if_unsupported(&self, level: FeatureLevel) {
+        if let (Err(error), Some(fatal)) = (check_supported(level), self.fatal.get()) {
+            fatal.report(error.to_string());
+        }
+    }
+
+    pub fn note_applied(&self, level: FeatureLevel) {
+        let previous = FeatureLevel(self.current.fetch_max(level.0, Ordering::Relaxed));
+        if previous < level {
+            tracing::info!(%previous, %level, "the feature level is raised");
+        }
+    }
+}
+
+/// A call that shows that a cluster lists a member at this node's address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) struct Claim {
+    cluster_id: [u8; 16],
+    caller: u64,
+    pub member: u64,
+}
+
+impl Claim {
+    /// Returns the claim of a hello. Only calls to members name a directory; invitations and searches do not.
+    pub fn of(hello: &Hello) -> Option<Self> {
+        let claim = Self { cluster_id: hello.cluster_id?, caller: hello.from, member: hello.to? };
+        (hello.directory != [0; 16]).then_some(claim)
+    }
+
+    /// Says what has happened, and how this node gets back into its cluster.
+    pub fn explain(&self) -> String {
+        let (cluster, caller, member) = (uuid::Uuid::from_bytes(self.cluster_id), self.caller, self.member);
+        format!(
+            "node {caller} of cluster {cluster} expects its member {member} at this node's address, with another data \
+             directory. If that directory is lost, run `katomic cluster remove {member}` at one of the other nodes, and \
+             start this node with an empty directory and their addresses as --seeds. To have a new cluster at this \
+             address, stop the nodes of the old one first"
+        )
     }
 }
 

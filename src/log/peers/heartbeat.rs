@@ -12,7 +12,7 @@ use openraft::type_config::TypeConfigExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::log::cross_check::Local;
+use super::cross_check::Local;
 use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::TypeConfig;
 

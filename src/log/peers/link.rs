@@ -44,7 +44,7 @@ impl Link {
     /// # Errors
     /// As for [`Link::open`].
     pub async fn to(peers: Arc<Peers>, target: u64, node: &Node, class: Class) -> io::Result<Self> {
-        let node = peers.whereabouts(target, node);
+        let node = peers.current_addresses(target, node);
         Self::connect(peers, (Some(target), node.directory), &node.rpc, class).await
     }
 

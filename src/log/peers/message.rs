@@ -15,11 +15,10 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::super::entry::{EntryError, Node};
-pub use super::payloads::Id;
-use super::payloads::{Change, Changed, Offered, Overview};
-use crate::log::cluster::membership::error::MembershipError;
-use crate::log::cross_check::report::Report;
-use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term, log_id};
+use super::cross_check::report::Report;
+use super::payloads::{Change, Changed, MembershipError, Offered, Overview};
+use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term};
+pub use crate::log::raft::types::{Id, id_of, of_id};
 use crate::segments::{Offer, RepairRequest, Want};
 use crate::types::{LogIndex, Term};
 
@@ -253,8 +252,7 @@ pub struct Members {
 
 /// Encodes a small message: its length as a `u32`, the message, then the attachment.
 pub fn encode<M: Serialize>(message: &M, attached: Option<Bytes>) -> Vec<Bytes> {
-    let encoded = postcard::to_extend(message, vec![0; 4]).expect("a Vec takes any number of bytes");
-    let mut encoded = encoded;
+    let mut encoded = postcard::to_extend(message, vec![0; 4]).expect("a Vec takes any number of bytes");
     let len = u32::try_from(encoded.len() - 4).expect("small messages are small");
     encoded[..4].copy_from_slice(&len.to_le_bytes());
     std::iter::once(Bytes::from(encoded)).chain(attached).collect()
@@ -404,17 +402,6 @@ pub fn decode_appended(mut body: Bytes) -> Result<StreamAppendResult<TypeConfig>
         HIGHER_VOTE => Err(StreamAppendError::HigherVote(get_vote(&mut body)?)),
         _ => return Err(EntryError::Lengths),
     })
-}
-
-/// Converts a log id to the form that small messages use.
-pub fn id_of(id: &LogId) -> Id {
-    let (index, term) = index_and_term(id);
-    (term.0, index.0)
-}
-
-/// Reverses [`id_of`].
-pub fn of_id((term, index): Id) -> LogId {
-    log_id(LogIndex(index), Term(term))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //!
 //! [`frame`] and [`message`] define the wire format, and `handshake` negotiates its version. [`link`] is one
 //! connection. [`client`] sends openraft's calls, and [`server`] handles incoming ones. [`addresses`] holds address
-//! overrides.
+//! overrides. [`catch_up`], `repair` and `cross_check` are the protocols that keep replicas equal, besides Raft.
 //!
 //! - Appends are pipelined on their own connection, with a limit in bytes. Heartbeats use a second connection, so they
 //!   never wait behind data. Votes and leadership transfers use a third.
@@ -15,7 +15,9 @@
 //! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients.
 
 pub mod addresses;
+pub mod catch_up;
 pub mod client;
+pub(super) mod cross_check;
 pub mod frame;
 pub(crate) mod handshake;
 mod heartbeat;
@@ -23,8 +25,10 @@ pub mod link;
 pub mod message;
 pub mod payloads;
 pub(crate) mod relay;
+pub(super) mod repair;
 pub mod server;
 pub(crate) mod store_report;
+pub mod throttle;
 
 // The paths of earlier releases.
 #[doc(hidden)]
@@ -39,21 +43,19 @@ use metrics::{Counter, Histogram, Unit, describe_counter, describe_histogram};
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use parking_lot::Mutex;
 
-use super::checkpoint::catch_up::CatchUp;
-use super::cluster::features::Features;
 use super::cluster::identity::Identity;
-use super::cluster::membership::Membership;
-use super::cluster::second_cluster::Claim;
-use super::cross_check::CrossCheck;
 use super::entry::Node;
 use super::raft::elections::Elections;
 use super::raft::lease::Lease;
-use super::raft::types::RaftMetrics;
+use super::raft::types::{RaftMetrics, StoredMembership};
 use super::sequencer::Raft;
 use crate::os::Instant;
 use crate::tls::PeerTransport;
 use crate::types::{LogIndex, Term};
 use addresses::AddressOverrides;
+use catch_up::CatchUp;
+use cross_check::CrossCheck;
+use handshake::{Claim, Features};
 use message::{ClusterStatus, Discovered, Members};
 
 /// How long a peer may take to accept a connection.
@@ -79,8 +81,8 @@ pub struct Peers {
     /// Decides when this node may vote.
     lease: Arc<Lease>,
     catch_up: Arc<CatchUp>,
-    /// A weak reference, because `Membership` holds this struct.
-    membership: OnceLock<Weak<Membership>>,
+    /// A weak reference, because the handler holds this struct.
+    cluster: OnceLock<Weak<dyn server::ClusterHandler>>,
     /// The progress of each follower's checkpoint transfer: bytes done, and total bytes.
     pulling: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// The index of a blocked purge. A follower whose stream is before it gets a checkpoint instead.
@@ -106,7 +108,7 @@ pub struct Peers {
     meters: PeerMetrics,
     transport: OnceLock<PeerTransport>,
     /// Where relayed client connections go.
-    relays: OnceLock<tokio::sync::mpsc::Sender<relay::Relayed>>,
+    pub(super) relays: OnceLock<tokio::sync::mpsc::Sender<relay::Relayed>>,
 }
 
 /// What the leader's last heartbeat reported, and when it arrived.
@@ -199,7 +201,7 @@ impl Peers {
             raft: OnceLock::new(),
             lease,
             catch_up,
-            membership: OnceLock::new(),
+            cluster: OnceLock::new(),
             pulling: Mutex::default(),
             store_report: Mutex::default(),
             purge_index: AtomicU64::new(0),
@@ -255,8 +257,8 @@ impl Peers {
     }
 
     /// Enables membership requests from peers. Called once.
-    pub fn tend(&self, membership: &Arc<Membership>) {
-        let first = self.membership.set(Arc::downgrade(membership)).is_ok();
+    pub(super) fn set_cluster_handler<H: server::ClusterHandler + 'static>(&self, handler: &Arc<H>) {
+        let first = self.cluster.set(Arc::<H>::downgrade(handler)).is_ok();
         assert!(first, "it is given once");
     }
 
@@ -308,13 +310,14 @@ impl Peers {
         }
     }
 
+    /// Reads the newest membership, if Raft is running.
+    fn membership<T>(&self, read: impl FnOnce(&StoredMembership) -> T) -> Option<T> {
+        self.raft.get().map(|raft| read(&raft.metrics().borrow_watched().membership_config))
+    }
+
     /// Returns whether Raft is running and does not list `node` as a voter.
     pub fn is_learner(&self, node: u64) -> bool {
-        self.raft.get().is_some_and(|raft| {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.voter_ids().all(|id| id != node)
-        })
+        self.membership(|effective| effective.voter_ids().all(|id| id != node)).unwrap_or(false)
     }
 
     /// Returns this node's catch-up state and throttle.
@@ -359,37 +362,30 @@ impl Peers {
 
     /// Returns the members in the newest membership entry, whether committed or not.
     pub fn named(&self) -> BTreeMap<u64, Node> {
-        let Some(raft) = self.raft.get() else { return BTreeMap::new() };
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.nodes().map(|(id, node)| (*id, node.clone())).collect()
+        self.membership(|it| it.nodes().map(|(id, node)| (*id, node.clone())).collect()).unwrap_or_default()
     }
 
     /// Returns a member's current addresses, including any override. Uses `known` if it is not a member.
-    pub fn whereabouts(&self, id: u64, known: &Node) -> Node {
-        let named = self.raft.get().and_then(|raft| {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.membership().get_node(&id).cloned()
-        });
+    pub(crate) fn current_addresses(&self, id: u64, known: &Node) -> Node {
+        let named = self.membership(|effective| effective.membership().get_node(&id).cloned()).flatten();
         let named = named.unwrap_or_else(|| known.clone());
         self.book.moved(id, &named).unwrap_or(named)
     }
 
+    #[doc(hidden)]
+    pub fn whereabouts(&self, id: u64, known: &Node) -> Node {
+        self.current_addresses(id, known)
+    }
+
     /// Returns this node's response to a discovery request.
     pub fn discovered(&self) -> Discovered {
-        let members = self.raft.get().map(|raft| {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            let effective = &metrics.membership_config;
-            Members {
-                at: effective.log_id().as_ref().map(message::id_of).unwrap_or_default(),
-                voters: effective.membership().get_joint_config().clone(),
-                nodes: effective
-                    .nodes()
-                    .map(|(id, node)| (*id, self.book.moved(*id, node).unwrap_or_else(|| node.clone()).rpc))
-                    .collect(),
-            }
+        let members = self.membership(|effective| Members {
+            at: effective.log_id().as_ref().map(message::id_of).unwrap_or_default(),
+            voters: effective.membership().get_joint_config().clone(),
+            nodes: effective
+                .nodes()
+                .map(|(id, node)| (*id, self.book.moved(*id, node).unwrap_or_else(|| node.clone()).rpc))
+                .collect(),
         });
         let cluster = self.identity.cluster_id;
         let standing = match members {

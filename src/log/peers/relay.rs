@@ -4,20 +4,19 @@
 //! handshake and one `RELAY` frame with its response, the stream holds Kafka's frames.
 
 use std::io;
-
-use tokio::sync::mpsc;
+use std::sync::Arc;
 
 use super::frame::{self, FrameReader};
 use super::link::{Link, expect};
 use super::message::{self, Class};
 use super::{ANSWER_WITHIN, Peers};
 use crate::leader::request::Caller;
+use crate::log::Member;
 use crate::log::entry::Node;
-use crate::log::{Log, Member};
 use crate::tls::{ReadHalf, WriteHalf};
 
 /// The most relayed connections that wait to be served.
-const WAITING_MAX: usize = 1_024;
+pub(in crate::log) const WAITING_MAX: usize = 1_024;
 
 /// A connection that another node has opened for one of its clients.
 pub(crate) struct Relayed {
@@ -39,23 +38,13 @@ pub(super) async fn accept(mut reader: FrameReader<ReadHalf>, mut writer: WriteH
     Ok(())
 }
 
-impl Log {
-    /// Returns the connections that other nodes relay to this one. Call it once.
-    pub(crate) fn relayed_connections(&self) -> mpsc::Receiver<Relayed> {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        let first = self.node.peers.relays.set(sender).is_ok();
-        assert!(first, "relayed connections have one receiver");
-        receiver
-    }
-
-    /// Opens a connection on which `to` serves Kafka requests as those of `caller`.
-    pub(crate) async fn relay(&self, to: &Member, caller: &Caller) -> io::Result<(ReadHalf, WriteHalf)> {
-        let node = Node { rpc: to.rpc.clone(), ..Node::default() };
-        let mut link = Link::to(self.node.peers.clone(), to.node_id, &node, Class::Relay).await?;
-        // Katomic 0.1 knows only a principal's last name, and ignores the attachment.
-        let name = crate::types::acl::names(&caller.principal).next_back().unwrap_or_default();
-        let client = message::encode(&(name, &*caller.host), Some(caller.principal.to_string().into()));
-        expect(&link.exchange(message::RELAY, &client, ANSWER_WITHIN).await?, message::ANSWER)?;
-        Ok(link.into_halves())
-    }
+/// Opens a connection on which `to` serves Kafka requests as those of `caller`.
+pub(in crate::log) async fn open(peers: Arc<Peers>, to: &Member, caller: &Caller) -> io::Result<(ReadHalf, WriteHalf)> {
+    let node = Node { rpc: to.rpc.clone(), ..Node::default() };
+    let mut link = Link::to(peers, to.node_id, &node, Class::Relay).await?;
+    // Katomic 0.1 knows only a principal's last name, and ignores the attachment.
+    let name = crate::types::acl::names(&caller.principal).next_back().unwrap_or_default();
+    let client = message::encode(&(name, &*caller.host), Some(caller.principal.to_string().into()));
+    expect(&link.exchange(message::RELAY, &client, ANSWER_WITHIN).await?, message::ANSWER)?;
+    Ok(link.into_halves())
 }

@@ -9,20 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 
+use super::cross_check::Local;
 use super::frame::{self, Frame, FrameReader};
-use super::handshake::{Agreement, Capabilities};
+use super::handshake::{Agreement, Capabilities, Claim};
 use super::message::{self, Answer, Ballot, Class, ClusterStatus, Hello, PeerRequest};
-use super::{CONNECT_WITHIN, Counted, Peers};
+use super::{CONNECT_WITHIN, Counted, Peers, catch_up};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
-use crate::log::checkpoint::catch_up;
-use crate::log::cluster::membership::{Change, Membership};
-use crate::log::cluster::second_cluster::Claim;
-use crate::log::cross_check::Local;
 use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, keep_alive};
@@ -36,6 +34,11 @@ const BEHIND_POLL: Duration = Duration::from_millis(2);
 const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(5);
 /// Appends up to this size are accepted even on a full disk, because freeing space also takes an entry.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
+
+/// Answers the requests that the cluster layer decides: `Change`, `Join`, `Overview` and `Security`.
+pub(in crate::log) trait ClusterHandler: Send + Sync {
+    fn answer(&self, ask: PeerRequest, attached: Bytes) -> BoxFuture<'_, (Answer, Option<Bytes>)>;
+}
 
 /// Accepts connections until the runtime ends.
 pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
@@ -311,19 +314,17 @@ async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest
 
 /// Handles a request, and returns the response with its attachment.
 async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answer, Option<Bytes>) {
-    if let PeerRequest::Piece(want) = ask {
-        let segments = peers.catch_up.segments().clone();
-        peers.catch_up.giver().give(want.len as usize).await;
-        let read = spawn_blocking(move || catch_up::piece(&segments, &want)).await;
-        return read.unwrap_or_else(|panic| (Answer::No(panic.to_string()), None));
-    }
-    let Some(raft) = peers.raft.get() else {
-        let answer = match ask {
-            PeerRequest::Discover => Answer::Discovered(peers.discovered()),
-            PeerRequest::Found(founding) => invited(peers, &founding.cluster_id),
-            _ => Answer::No("this node is still starting".to_owned()),
-        };
-        return (answer, None);
+    let raft = match (&ask, peers.raft.get()) {
+        (&PeerRequest::Piece(want), _) => {
+            let segments = peers.catch_up.segments().clone();
+            peers.catch_up.giver().give(want.len as usize).await;
+            let read = spawn_blocking(move || catch_up::piece(&segments, &want)).await;
+            return read.unwrap_or_else(|panic| (Answer::No(panic.to_string()), None));
+        }
+        (PeerRequest::Discover, _) => return (Answer::Discovered(peers.discovered()), None),
+        (PeerRequest::Found(founding), _) => return (invited(peers, &founding.cluster_id), None),
+        (_, None) => return (Answer::No("this node is still starting".to_owned()), None),
+        (_, Some(raft)) => raft,
     };
     let answer = match ask {
         // openraft forgets its promise not to vote on a restart. A leadership transfer overrides that promise.
@@ -337,46 +338,26 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
             Some(from) => take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await,
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
-        PeerRequest::Discover => Answer::Discovered(peers.discovered()),
-        PeerRequest::Found(founding) => invited(peers, &founding.cluster_id),
         PeerRequest::Offer { vote, offer, from, address } => match types::decode_vote(&vote) {
             Some(vote) => Answer::Offered(peers.catch_up.offered(peers, raft, vote, offer, (from, address))),
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
-        PeerRequest::Repair(request) => return crate::log::repair::answer(peers, request).await,
-        PeerRequest::Piece(_) => Answer::No("answered above".to_owned()),
-        PeerRequest::Change(_) | PeerRequest::Join(_) | PeerRequest::Overview => {
-            match peers.membership.get().and_then(std::sync::Weak::upgrade) {
-                Some(membership) => {
-                    let disk = (ask == PeerRequest::Overview)
-                        .then(|| membership.transfer.sequencer.disk_status().encode_with(&peers.store_report.lock()));
-                    return (operate(&membership, ask).await, disk);
-                }
+        PeerRequest::Repair(request) => return super::repair::answer(peers, request).await,
+        PeerRequest::Piece(_) | PeerRequest::Discover | PeerRequest::Found(_) => {
+            Answer::No("answered above".to_owned())
+        }
+        PeerRequest::Change(_) | PeerRequest::Join(_) | PeerRequest::Overview | PeerRequest::Security => {
+            match peers.cluster.get().and_then(std::sync::Weak::upgrade) {
+                Some(cluster) => return cluster.answer(ask, attached).await,
                 None => Answer::No("this node is still starting, or stops".to_owned()),
             }
         }
-        PeerRequest::Security => match peers.membership.get().and_then(std::sync::Weak::upgrade) {
-            Some(membership) => crate::log::cluster::users::answer(&membership.transfer.sequencer, &attached).await,
-            None => Answer::No("this node is still starting, or stops".to_owned()),
-        },
         PeerRequest::Removed => {
             peers.note_removed(true);
             Answer::Noted
         }
     };
     (answer, None)
-}
-
-/// Handles a request to join, or an operator's request that another node forwarded. It is not forwarded, because two
-/// nodes that each take the other for the leader would loop.
-async fn operate(membership: &Membership, ask: PeerRequest) -> Answer {
-    match ask {
-        // Followers handle this too, but only the leader writes it into the membership.
-        PeerRequest::Change(Change::Move { id, node }) => Answer::Changed(membership.moved(id, &node).await),
-        PeerRequest::Change(change) => Answer::Changed(membership.change_here(&change).await),
-        PeerRequest::Join(node) => Answer::Changed(membership.join(&node).await),
-        _ => Answer::Overview(membership.overview_here()),
-    }
 }
 
 /// Handles a repeated invitation from a founder that was interrupted. It is accepted unless the cluster is formed.

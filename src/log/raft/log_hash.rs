@@ -1,4 +1,4 @@
-//! A running hash of the applied log, which replicas compare ([`cross_check`](crate::log::cross_check)).
+//! A running hash of the applied log, which replicas compare ([`cross_check`](crate::log::peers::cross_check)).
 //!
 //! Each entry's hash covers the previous hash, the entry's id and its stored bytes. Checkpoints store the hash after
 //! the membership, where earlier releases ignore it. A node that starts from a checkpoint without a hash begins a new
@@ -12,8 +12,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::types::{self, LogId, RaftEntry};
-use crate::log::peers::message::{Id, id_of};
+use super::types::{self, Id, LogId, RaftEntry, id_of};
 use crate::segments::Checkpoint;
 
 /// How many recent hashes are kept. Replicas that are further apart are compared once they are closer.

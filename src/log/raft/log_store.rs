@@ -35,7 +35,7 @@ use crate::config::limits::LOG_READ_BYTES_MAX;
 use crate::log::fatal::Fatal;
 use crate::log::metrics::LogMetrics;
 use crate::os::{Instant, spawn_blocking};
-use crate::traces::Moment;
+use crate::traces::{Moment, RequestTrace};
 use crate::types::LogIndex;
 use crate::wal::{Frame, Recovered, Wal, WalError};
 
@@ -431,5 +431,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         });
         self.shared.wal.purge(LogIndex(log_id.index()), types::encode_log_id(&log_id), done);
         Ok(())
+    }
+}
+
+impl LogMetrics {
+    /// Records the queue wait of an appended entry that this node proposed. Returns its request's trace, if any.
+    pub fn appending(&self, entry: &RaftEntry, now: Instant) -> Option<Arc<RequestTrace>> {
+        let openraft::EntryPayload::Normal(proposal) = &entry.payload else { return None };
+        self.queue_wait.record(now.saturating_duration_since(proposal.proposed()?));
+        let trail = proposal.trail()?;
+        trail.reached(Moment::Appended, now);
+        Some(Arc::clone(trail))
     }
 }

@@ -1,5 +1,7 @@
-//! The integration with openraft: its types, its log storage, its state machine, and the leader's lease.
+//! The integration with openraft: its types, its log storage, the replica that it applies to, and the leader's lease.
 
+#[cfg(feature = "simulation")]
+pub(super) mod applied;
 mod commit_notices;
 pub(super) mod elections;
 pub mod entry_cache;
@@ -9,6 +11,8 @@ pub(super) mod log_hash;
 pub mod log_store;
 pub(crate) mod recent;
 pub mod replica;
-pub mod state_machine;
 pub mod types;
-pub(super) mod write;
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use super::sequencer::state_machine;

@@ -6,8 +6,8 @@ use std::io;
 
 use openraft::EntryPayload;
 
+use super::log_store::LogStore;
 use super::types::{index_and_term, members_of};
-use crate::log::Log;
 use crate::log::entry::Stored;
 use crate::types::{LogIndex, Term};
 
@@ -20,22 +20,13 @@ pub(crate) struct AppliedEntry {
     pub content: Stored,
 }
 
-impl Log {
-    /// Returns the applied entries below the index `before`, newest first, down to the first one that is not purged.
-    /// Each step may block on file I/O, and yields an error if its entry is damaged.
-    pub(crate) fn applied_entries(&self, before: u64) -> impl Iterator<Item = io::Result<AppliedEntry>> {
-        let end = self.read(|machine| machine.applied()).map_or(0, |(index, _)| index.0 + 1);
-        (0..end.min(before)).rev().map_while(|index| self.applied_entry(index).transpose())
-    }
-
-    fn applied_entry(&self, index: u64) -> io::Result<Option<AppliedEntry>> {
-        let Some(entry) = self.node.store.read_blocking(index, index + 1, 0)?.pop() else { return Ok(None) };
-        let (index, term) = index_and_term(&entry.log_id);
-        let (bytes, content) = match &entry.payload {
-            EntryPayload::Blank => (0, Stored::Blank),
-            EntryPayload::Normal(proposal) => (proposal.bytes(), Stored::Command(proposal.entry().clone())),
-            EntryPayload::Membership(membership) => (0, Stored::Members(members_of(membership))),
-        };
-        Ok(Some(AppliedEntry { index, term, bytes, content }))
-    }
+pub(in crate::log) fn read(store: &LogStore, index: u64) -> io::Result<Option<AppliedEntry>> {
+    let Some(entry) = store.read_blocking(index, index + 1, 0)?.pop() else { return Ok(None) };
+    let (index, term) = index_and_term(&entry.log_id);
+    let (bytes, content) = match &entry.payload {
+        EntryPayload::Blank => (0, Stored::Blank),
+        EntryPayload::Normal(proposal) => (proposal.bytes(), Stored::Command(proposal.entry().clone())),
+        EntryPayload::Membership(membership) => (0, Stored::Members(members_of(membership))),
+    };
+    Ok(Some(AppliedEntry { index, term, bytes, content }))
 }

@@ -150,7 +150,7 @@ impl Replica {
             let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
             configure(&self.segments, &machine, changed);
             #[cfg(feature = "simulation")]
-            crate::log::simulation::record(&entry, effects, &outcome, &machine);
+            super::applied::record(&entry, effects, &outcome, &machine);
             if level == FeatureLevel::INITIAL && machine.feature_level() > level {
                 self.log_hash().restart(index.0);
             }

@@ -272,6 +272,20 @@ pub(super) fn after_membership(bytes: &[u8]) -> &[u8] {
     postcard::take_from_bytes::<(Option<(u64, u64)>, Members)>(stored).map_or(&[], |(_, rest)| rest)
 }
 
+/// A log id in small messages: (term, index).
+pub type Id = (u64, u64);
+
+/// Converts a log id to the form that small messages use.
+pub fn id_of(id: &LogId) -> Id {
+    let (index, term) = index_and_term(id);
+    (term.0, index.0)
+}
+
+/// Reverses [`id_of`].
+pub fn of_id((term, index): Id) -> LogId {
+    log_id(LogIndex(index), Term(term))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;

@@ -5,7 +5,17 @@ use std::sync::atomic::Ordering;
 
 use super::Sequencer;
 use crate::leader::request::Request;
-use crate::log::cluster::probe::DiskStatus;
+
+/// How full the disk of a node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct DiskStatus {
+    /// The node stores no more records: a leader refuses them, and a follower falls behind.
+    pub is_full: bool,
+    pub free_bytes: Option<u64>,
+    pub total_bytes: Option<u64>,
+    /// `katomic.disk.free.bytes.min`.
+    pub min_free_bytes: u64,
+}
 
 impl Sequencer {
     /// Returns how full the disk is. It counts as full while a refused write would be refused again. Writes stop

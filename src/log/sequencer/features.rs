@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use super::write::write_now;
 use super::{Sequencer, State};
 use crate::log::raft::types::{Completer, Proposal};
-use crate::log::raft::write::write_now;
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::Term;

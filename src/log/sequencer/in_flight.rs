@@ -80,8 +80,13 @@ impl InFlight {
     }
 
     /// Returns the count and total latency of the finished proposals.
-    pub fn felt(&self) -> WriteLatency {
+    pub(crate) fn write_latency(&self) -> WriteLatency {
         WriteLatency { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
+    }
+
+    #[doc(hidden)]
+    pub fn felt(&self) -> WriteLatency {
+        self.write_latency()
     }
 
     fn has_capacity(&self) -> bool {
@@ -202,11 +207,11 @@ mod tests {
     fn finished_proposals_are_counted_with_their_latency() {
         let in_flight = Arc::new(InFlight::default());
         let mut shares = [1, 1].map(|bytes| in_flight.enter(bytes).unwrap());
-        assert_eq!(in_flight.felt(), WriteLatency::default());
+        assert_eq!(in_flight.write_latency(), WriteLatency::default());
         shares.iter_mut().for_each(|share| share.began -= Duration::from_millis(5));
         drop(shares);
-        let felt = in_flight.felt();
-        assert!(felt.writes == 2 && felt.micros >= 10_000, "{felt:?}");
+        let latency = in_flight.write_latency();
+        assert!(latency.writes == 2 && latency.micros >= 10_000, "{latency:?}");
     }
 
     #[tokio::test]

@@ -21,9 +21,7 @@ use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
-use super::raft::state_machine::StateMachine;
 use super::raft::types::{Completer, Proposal, TypeConfig};
-use super::raft::write::write_now;
 use crate::config::limits::{REQUESTS_WAITING_MAX, proposal_bytes_max};
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{Action, Leader, Ticket};
@@ -32,7 +30,9 @@ use crate::state::Machine;
 use crate::state::command::Entry;
 use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
-use in_flight::{Completion, Completions, InFlight, ProposalResult, WriteLatency};
+use in_flight::{Completion, Completions, InFlight, ProposalResult};
+use state_machine::StateMachine;
+use write::write_now;
 
 pub(super) mod aborts;
 mod cluster_settings;
@@ -42,12 +42,14 @@ mod events;
 mod features;
 mod handover;
 pub mod in_flight;
-mod in_sync;
 mod queries;
 mod replies;
+pub mod state_machine;
+pub(super) mod write;
 
 use crate::log::raft::replica::Replica;
 use deadlines::Deadlines;
+pub(crate) use disk_space::DiskStatus;
 use replies::{Held, Waiting};
 
 /// A running Raft node.
@@ -459,11 +461,6 @@ impl Sequencer {
     /// Returns the number of proposals in flight.
     pub fn proposals(&self) -> usize {
         self.in_flight.proposals()
-    }
-
-    /// Returns the count and total latency of this node's finished proposals.
-    pub fn felt(&self) -> WriteLatency {
-        self.in_flight.felt()
     }
 
     /// Waits until more requests may be submitted. It does not wait on a full disk, without a quorum or on a follower:

@@ -1,10 +1,21 @@
 //! Read-only queries of the leader between two events. They do not confirm that this node is still the leader.
 
 use super::Sequencer;
+use super::in_flight::WriteLatency;
 use crate::leader::request::{Client, MemberRef};
 use crate::leader::{GroupCounts, LeaderStats, OutboxStats, RetentionLimits};
 
 impl Sequencer {
+    /// Returns the count and total latency of this node's finished proposals.
+    pub(crate) fn write_latency(&self) -> WriteLatency {
+        self.in_flight.write_latency()
+    }
+
+    #[doc(hidden)]
+    pub fn felt(&self) -> WriteLatency {
+        self.write_latency()
+    }
+
     /// Returns the default retention limits for topics that set none.
     pub fn kept(&self) -> RetentionLimits {
         self.state.lock().leader.kept()

@@ -63,7 +63,7 @@ impl OldNode {
         };
         let address = listener.local_addr().unwrap().to_string();
         let node = entry::Node { rpc: address.clone(), ..entry::Node::default() };
-        let standing = ClusterStatus::Invited(of.log.node.identity.cluster_id);
+        let standing = ClusterStatus::Invited(of.log.node.peers.identity().cluster_id);
         let me = Discovered { node_id, process: [2; 16], node, seeds: Vec::new(), standing };
         let control_connections = Arc::new(AtomicU64::new(0));
         let counter = control_connections.clone();
@@ -141,7 +141,7 @@ async fn a_new_cluster_raises_the_level_and_then_refuses_old_builds() {
     let refused = leader.log.add_node(None, &old.address).await.unwrap_err();
     assert!(matches!(&refused, MembershipError::NotAddable { why, .. } if why.contains("feature level")), "{refused}");
     assert_eq!(leader.log.status().members.len(), 3);
-    for cluster_id in [None, Some(leader.log.node.identity.cluster_id)] {
+    for cluster_id in [None, Some(leader.log.node.peers.identity().cluster_id)] {
         let answer = call(&cluster, cluster_id, None).await;
         assert_eq!(answer.kind, message::REFUSED);
         assert!(String::from_utf8_lossy(&answer.body).contains("upgrade the node"), "{answer:?}");
@@ -241,7 +241,10 @@ async fn a_node_stops_when_its_cluster_is_above_the_supported_level() {
         assert_eq!(call(&cluster, stranger, Some(newer.encode())).await.kind, message::REFUSED);
         assert_eq!(node.node.fatal.error(), None, "the caller is not of this cluster");
     }
-    assert_eq!(call(&cluster, Some(node.node.identity.cluster_id), Some(newer.encode())).await.kind, message::REFUSED);
+    assert_eq!(
+        call(&cluster, Some(node.node.peers.identity().cluster_id), Some(newer.encode())).await.kind,
+        message::REFUSED
+    );
     assert!(node.node.fatal.error().is_some_and(|error| error.contains("start a newer release")));
     cluster.stop().await;
 }

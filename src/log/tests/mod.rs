@@ -8,13 +8,14 @@ use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use tokio::sync::oneshot::Receiver;
 
+use super::cluster::identity::Identity;
 use super::raft::types::{self, RaftEntry};
 use super::*;
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::disk::faulty::FaultyDisk;
 use crate::leader::LeaderSettings;
 use crate::leader::request::{Acked, MemberRef, OffsetCommit, Produce};
-use crate::segments::SegmentOptions;
+use crate::segments::{SegmentError, SegmentOptions};
 use crate::state::command::{NewTopic, OffsetWrite};
 use crate::types::record_batch::sample;
 use crate::types::{ConnectionId, Offset, Refusal, TopicId, TopicPartition};
@@ -513,7 +514,7 @@ async fn a_log_that_lost_its_files_is_refused() {
     disk(&faulty).remove_dir_all(&Path::new(DIR).join("log")).unwrap();
     // As an earlier release wrote it: without the note that there was a log.
     let disk = disk(&faulty);
-    Identity::create(&disk, Path::new(DIR), node.log.node.identity.clone()).unwrap();
+    Identity::create(&disk, Path::new(DIR), node.log.node.peers.identity().clone()).unwrap();
     let error = tokio::task::spawn_blocking(move || open(&disk, options()).err()).await.unwrap();
     assert!(matches!(error, Some(LogError::EndsBeforeCheckpoint { log: 0, .. })), "{error:?}");
 }

@@ -79,7 +79,7 @@ async fn a_node_that_knows_no_members_yet_learns_its_replicas_from_another() {
     let new = cluster.join().await;
     let (peers, informant) = (cluster.node(new).log.node.peers.clone(), cluster.addresses[leader].clone());
     let informant = Some((leader as u64 + 1, informant));
-    let replicas = crate::log::repair::PeerReplicas::new(peers, tokio::runtime::Handle::current(), informant);
+    let replicas = crate::log::peers::repair::PeerReplicas::new(peers, tokio::runtime::Handle::current(), informant);
     assert_eq!(tokio::task::spawn_blocking(move || replicas.nodes()).await.unwrap(), [1, 2, 3]);
     cluster.stop().await;
 }

@@ -128,7 +128,7 @@ impl TestNode {
 async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
     let disk = disk_with("11dadd3/log-only");
     let node = start_sample(&disk, FeatureLevel::LATEST).await;
-    assert!(matches!(&node.log.node.identity.role, Role::Founder(members) if members.keys().eq(&[1, 2])));
+    assert!(matches!(&node.log.node.peers.identity().role, Role::Founder(members) if members.keys().eq(&[1, 2])));
     assert_eq!(node.log.status().members.len(), 1);
     let entries = node.log.node.store.read_blocking(0, 25, usize::MAX).unwrap();
     let count = |is: fn(&Command) -> bool| {

@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::log::checkpoint::Written;
-use crate::log::raft::state_machine::StateMachine;
 use crate::log::raft::types::TypeConfig;
+use crate::log::sequencer::state_machine::StateMachine;
 use crate::wal::{Wal, WalOptions};
 
 struct Builder;

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use super::catalog;
 use super::format;
 use super::keys::{BASE_DATA, BaseId, BaseKey};
-use crate::log::archive::Archiver;
-use crate::log::archive::audit::KEYS_PER_REQUEST;
+use crate::log::archive::{Archiver, KEYS_PER_REQUEST};
 use crate::state::archive::{Archive, BundleId};
 use crate::store::{Store, StoreError, Tally};
 

@@ -10,11 +10,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Answers, Seeker, UNNUMBERED, Verdict, formed};
+use super::{Answers, Joins, Seeker, UNNUMBERED, Verdict, formed};
 use crate::disk::Disk;
 use crate::log::cluster::identity::{self, IdentityError};
 use crate::log::cluster::membership::{Changed, MembershipError};
-use crate::log::options::Joins;
 use crate::log::peers::message::{Answer, PeerRequest};
 use crate::tls::PeerTransport;
 

@@ -25,7 +25,6 @@ use bytes::Bytes;
 use super::identity::{Identity, IdentityError, Role};
 use crate::disk::Disk;
 use crate::log::entry::Node;
-use crate::log::options::Forming;
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{
@@ -50,6 +49,30 @@ const UNNUMBERED: u64 = u64::MAX;
 
 /// The responses of one poll, by address.
 type Answers = [(String, io::Result<Discovered>)];
+
+/// How a node enters a cluster, and whether it lets others in. By default its id is given, and only an operator adds
+/// nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Forming {
+    /// The node's id was not given. It comes from the data directory, or from the cluster.
+    pub(crate) is_unnumbered: bool,
+    /// When a node with an empty directory asks an existing cluster to add it.
+    pub(crate) joins: Joins,
+    /// How long it listens for the calls of an existing cluster before it founds one.
+    pub(crate) listen_first: Duration,
+    /// Whether, as the leader, it adds the nodes that ask.
+    pub(crate) admits: bool,
+}
+
+/// When a node asks a cluster to add it. Otherwise it waits for an operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Joins {
+    #[default]
+    Never,
+    /// If one of its seeds is a first node: one that names no other node as a seed.
+    FirstNode,
+    Always,
+}
 
 /// A node that looks for its cluster.
 pub struct Seeker<'a> {

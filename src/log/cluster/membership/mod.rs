@@ -9,7 +9,7 @@
 //!
 //! The leader makes each change, and other nodes forward requests to it. Changes run one at a time and are idempotent.
 //! Every leader promotes learners that have caught up and finishes a change that its predecessor left incomplete
-//! ([`Membership::tend`]), so an operator needs only one request. For address changes, see
+//! (`Membership::advance`), so an operator needs only one request. For address changes, see
 //! [`address_change`](super::address_change).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,24 +18,22 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::raft::ClientWriteResponse;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::leader_transfer::Transfer;
-use crate::log::Log;
 use crate::log::entry::Node;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, PeerRequest};
-pub use crate::log::peers::payloads::{Change, Changed};
+pub use crate::log::peers::payloads::{Change, Changed, MembershipError};
 use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
-use crate::log::raft::types::RaftMetrics;
+use crate::log::raft::types::{RaftMetrics, TypeConfig};
 use crate::log::sequencer::Raft;
 use crate::os::Instant;
-pub use error::MembershipError;
-pub(in crate::log) use error::ended;
 
 mod admission;
 mod discovery;
-pub(in crate::log) mod error;
 
 /// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
@@ -47,7 +45,7 @@ pub(super) const CHANGED_WITHIN: Duration = Duration::from_secs(20);
 const FORWARD_WITHIN: Duration = Duration::from_secs(30);
 
 /// The interval of the periodic membership checks.
-pub(in crate::log) const TEND_EVERY: Duration = Duration::from_millis(200);
+pub(in crate::log) const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// A node that hears from no leader asks at this interval whether it is still a member.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// The delay before a node first logs that it waits to be added. A founding member normally joins sooner.
@@ -80,18 +78,19 @@ impl Membership {
         read(&metrics.borrow_watched())
     }
 
+    /// Returns the leader's id, and its addresses if it is a member.
+    pub(super) fn leader(&self) -> Option<(u64, Option<Node>)> {
+        self.metrics(|it| it.current_leader.map(|id| (id, it.membership_config.membership().get_node(&id).cloned())))
+    }
+
     /// Makes a change, or forwards it to the leader.
     ///
     /// # Errors
     /// See [`MembershipError`].
     pub async fn change(&self, change: &Change) -> Result<Changed, MembershipError> {
-        let (leader, node) = self.metrics(|metrics| {
-            let leader = metrics.current_leader;
-            (leader, leader.and_then(|id| metrics.membership_config.membership().get_node(&id).cloned()))
-        });
-        match (leader, node) {
-            (Some(leader), _) if leader == self.me() => self.change_here(change).await,
-            (Some(leader), Some(node)) => self.forward(leader, &node, change).await,
+        match self.leader() {
+            Some((leader, _)) if leader == self.me() => self.change_here(change).await,
+            Some((leader, Some(node))) => self.forward(leader, &node, change).await,
             _ => Err(MembershipError::NoLeader),
         }
     }
@@ -231,7 +230,7 @@ impl Membership {
         loop {
             match self.removal(id) {
                 Err(MembershipError::NoMajority { .. }) if began.elapsed() < IN_SYNC_WITHIN => {
-                    tokio::time::sleep(TEND_EVERY).await;
+                    tokio::time::sleep(CHECK_EVERY).await;
                 }
                 Err(MembershipError::NoMajority { .. }) if self.transfer.sequencer.is_alone() => {
                     return Err(MembershipError::NoLeader);
@@ -278,14 +277,14 @@ impl Membership {
         let (mut checked, mut logged) = (Instant::now(), Instant::now());
         let (mut log_after, mut failed_at) = (LOG_AFTER, None);
         loop {
-            tokio::time::sleep(TEND_EVERY).await;
+            tokio::time::sleep(CHECK_EVERY).await;
             let (leads, member) = self.metrics(|metrics| {
                 let member = metrics.membership_config.membership().get_node(&self.me()).is_some();
                 (metrics.current_leader == Some(self.me()), member)
             });
             if leads {
                 self.peers.note_removed(false);
-                self.tend().await;
+                self.advance().await;
                 self.enforce_maintenance(&mut failed_at).await;
             } else if self.peers.heard_within(ASK_EVERY) {
                 self.peers.note_removed(false);
@@ -304,7 +303,7 @@ impl Membership {
 
     /// Promotes learners that have caught up, or finishes an incomplete change. Runs on the leader and makes at most
     /// one change. The next call retries after an error.
-    pub async fn tend(&self) {
+    pub(crate) async fn advance(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
         let Some(change) = self.metrics(due).filter(|_| self.has_started_term()) else { return };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
@@ -322,6 +321,11 @@ impl Membership {
         }
     }
 
+    #[doc(hidden)]
+    pub async fn tend(&self) {
+        self.advance().await;
+    }
+
     /// Returns whether another member's newer membership omits this node. Called when no leader is heard.
     pub async fn is_removed(&self) -> bool {
         let me = self.me();
@@ -331,7 +335,7 @@ impl Membership {
             (others, members.log_id().as_ref().map(message::id_of))
         });
         for (id, node) in others.into_iter().filter(|(id, _)| *id != me) {
-            let node = self.peers.whereabouts(id, &node);
+            let node = self.peers.current_addresses(id, &node);
             if let Ok(Discovered { standing: ClusterStatus::Formed(cluster, members), .. }) =
                 self.discover(Some(id), &node.rpc).await
                 && cluster == self.peers.identity().cluster_id
@@ -374,34 +378,22 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
 /// A member, and the change that removes it.
 type Removal = (Node, ChangeMembers<u64, Node>);
 
-impl Log {
-    /// Adds the node at the peer address `address`, which must have the id `id` if one is given. It joins as a learner
-    /// and becomes a voter once it has caught up. Can be called on any node, and is idempotent.
-    ///
-    /// # Errors
-    /// See [`MembershipError`].
-    pub async fn add_node(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
-        self.change_members(Change::Add { id, address: address.to_owned() }).await
-    }
+type Written = Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
-    /// Removes a node. Can be called on any node, including that one, and is idempotent.
-    ///
-    /// # Errors
-    /// See [`MembershipError`].
-    pub async fn remove_node(&self, id: u64) -> Result<Changed, MembershipError> {
-        self.change_members(Change::Remove(id)).await
-    }
-
-    /// Changes the membership or the leadership. Can be called on any node.
-    ///
-    /// # Errors
-    /// See [`MembershipError`].
-    pub async fn change_members(&self, change: Change) -> Result<Changed, MembershipError> {
-        let membership = self.node.membership.clone();
-        let Some(runtime) = &self.node.runtime.0 else { return Err(MembershipError::NoLeader) };
-        // Use a separate task, so that a cancelled caller does not leave the change incomplete.
-        let running = runtime.spawn(async move { membership.change(&change).await });
-        running.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
+pub(super) fn ended(result: Result<Written, tokio::time::error::Elapsed>, id: u64) -> Result<(), MembershipError> {
+    match result {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(MembershipError::NoLeader),
+        Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => Err(match error {
+            ChangeMembershipError::InProgress(_) => MembershipError::Busy,
+            ChangeMembershipError::EmptyMembership(_) => MembershipError::LastVoter(id),
+            other => MembershipError::Unknown(other.to_string()),
+        }),
+        Ok(Err(error)) => Err(MembershipError::Unknown(error.to_string())),
+        Err(_) => Err(MembershipError::Unknown(format!(
+            "the change is not committed after {} s; it may still be, ask for the status",
+            CHANGED_WITHIN.as_secs()
+        ))),
     }
 }
 

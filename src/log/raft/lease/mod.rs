@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::log::{Log, clock};
+use crate::log::clock;
 use crate::types::Term;
 
 /// How long a follower refuses to vote after it heard from a leader: the minimum for openraft's `election_timeout_max`.
@@ -203,14 +203,6 @@ impl Lease {
     /// Returns the milliseconds until this node may vote.
     pub fn votes_in_ms(&self) -> u64 {
         self.votes_from_us.saturating_sub(clock::boot_us()).div_ceil(1000)
-    }
-}
-
-impl Log {
-    /// Returns [`Log::serving`], but only while the lease is valid. Reads in that term before this call then saw the
-    /// newest state. Used for responses that must be current, such as ListOffsets.
-    pub fn leased(&self) -> Option<Term> {
-        self.node.sequencer.leased()
     }
 }
 

@@ -21,7 +21,7 @@ async fn later_records_reach_every_disk(seed: u64, settings: &str, start: i64) {
     rig.cluster.restart(lagging).await;
 
     for at in [lagging, rig.join().await] {
-        let (id, began) = (rig.node(at).log.node.identity.node_id, Instant::now());
+        let (id, began) = (rig.node(at).log.node.peers.identity().node_id, Instant::now());
         while rig.cluster.leader().await != at {
             let result = rig.leader().await.log.transfer_leadership(Some(id)).await;
             assert!(began.elapsed() < LONG, "{result:?}");

@@ -10,7 +10,8 @@ const ELECTION: Duration = Duration::from_secs(4);
 /// Waits until `witness` knows that `node` has synced all that the leader has applied.
 async fn until_witnessed(rig: &Rig, node: usize, witness: usize) {
     let applied = rig.node(rig.leader().await).log.node.replica.log_hash().mark().map(|mark| mark.id);
-    let (id, check) = (rig.node(node).log.node.identity.node_id, rig.node(witness).log.node.peers.cross_check());
+    let (id, check) =
+        (rig.node(node).log.node.peers.identity().node_id, rig.node(witness).log.node.peers.cross_check());
     until("the witness has the node's report", || check.synced_by(id) >= applied).await;
 }
 

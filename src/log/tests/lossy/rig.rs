@@ -125,7 +125,7 @@ impl Rig {
     /// Waits until all nodes have the same records, have compared their hashes and report no problem.
     pub async fn verified(&self) {
         let is_well = |node: &TestNode| {
-            node.log.verified_replicas() == self.nodes.len() - 1
+            node.log.node.peers.cross_check().verified_replicas() == self.nodes.len() - 1
                 && node.log.replica_problems().is_empty()
                 && node.next_offset() == self.node(0).next_offset()
                 && node.next_offset() >= 0

@@ -1,53 +1,22 @@
-//! Waits for changes of the log's state: for a leader, for a leader change, and for an entry to be applied on this
-//! node.
+//! The methods of [`Log`] that wait for a leader, for a leader change, or for an entry to be applied on this node.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
-use super::membership::Membership;
 use crate::log::Log;
-use crate::segments::Segments;
+use crate::log::cluster::overview::LEADER_POLL;
 use crate::types::{LogIndex, Term};
 
 /// How often the applied index is polled, because Raft's metrics may report it late.
 const APPLY_POLL: Duration = Duration::from_millis(5);
-
-/// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
-const LEADER_POLL: Duration = Duration::from_millis(20);
-
-/// How long a starting node waits to reach the leader's last index before it requests that index again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a follower that has waited for a leader waits on for that leader's first commit.
 const FIRST_COMMIT_WITHIN: Duration = Duration::from_millis(300);
 
 /// How long a node's state counts as current after it was last in sync. It outlasts an election.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
-
-impl Membership {
-    /// Sets `caught_up` once this node has applied the leader's last index, or serves as the leader itself. The index
-    /// is requested repeatedly, because an uncommitted entry may be lost with its leader.
-    pub(in crate::log) async fn catch_up(self: Arc<Self>, segments: Segments) {
-        while self.transfer.sequencer.serving().is_none() {
-            let there = self.overview_there().await.filter(|seen| seen.leader == Some(seen.seen_by));
-            if let Some(there) = there {
-                let deadline = Instant::now() + ASK_AGAIN_AFTER;
-                while segments.visible() < there.last.map(LogIndex) && Instant::now() < deadline {
-                    tokio::time::sleep(LEADER_POLL).await;
-                }
-                if segments.visible() >= there.last.map(LogIndex) {
-                    break;
-                }
-            }
-            tokio::time::sleep(LEADER_POLL).await;
-        }
-        self.peers.elections().note_in_sync();
-        self.caught_up.send_replace(true);
-    }
-}
 
 impl Log {
     /// Returns whether this node has applied everything that was committed when it started. Until then, it cannot

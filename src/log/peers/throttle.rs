@@ -180,18 +180,18 @@ impl Throttle {
 
     /// Measures this node's writes and adjusts the rate, until the runtime stops.
     pub async fn run(self: Arc<Self>, sequencer: Arc<Sequencer>, store: LogStore) {
-        let (mut felt, mut log_bytes, mut at) = (sequencer.felt(), store.appended_bytes(), Instant::now());
+        let (mut total, mut log_bytes, mut at) = (sequencer.write_latency(), store.appended_bytes(), Instant::now());
         loop {
             tokio::time::sleep(WINDOW).await;
-            let (felt_now, log_now, now) = (sequencer.felt(), store.appended_bytes(), Instant::now());
+            let (total_now, log_now, now) = (sequencer.write_latency(), store.appended_bytes(), Instant::now());
             let seconds = (now - at).as_secs_f64().max(0.001);
             self.after(Window {
                 given: false,
-                felt: WriteLatency { writes: felt_now.writes - felt.writes, micros: felt_now.micros - felt.micros },
+                felt: WriteLatency { writes: total_now.writes - total.writes, micros: total_now.micros - total.micros },
                 waiting: sequencer.proposals() > 0,
                 log_rate: ((log_now - log_bytes) as f64 / seconds) as u64,
             });
-            (felt, log_bytes, at) = (felt_now, log_now, now);
+            (total, log_bytes, at) = (total_now, log_now, now);
         }
     }
 }

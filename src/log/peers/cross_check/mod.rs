@@ -11,8 +11,8 @@
 //! After a start, a node neither votes nor accepts entries until it has tried every member once. Peers that only speak
 //! protocol version 2 are skipped. What a node knows of its peers is kept in memory only.
 
-pub(super) mod report;
-pub(super) mod status;
+pub(in crate::log) mod report;
+pub(in crate::log) mod status;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -22,15 +22,15 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::cluster_clock;
-use super::entry::Node;
-use super::fatal::Fatal;
-use super::peers::link::Link;
-use super::peers::message::{self, Answer, Class, Id, PeerRequest, id_of};
-use super::peers::{CONNECT_WITHIN, Peers};
-use super::raft::log_store::LogStore;
-use super::sequencer::{Raft, Sequencer};
+use super::link::Link;
+use super::message::{self, Answer, Class, Id, PeerRequest, id_of};
+use super::{CONNECT_WITHIN, Peers};
+use crate::log::cluster_clock;
+use crate::log::entry::Node;
+use crate::log::fatal::Fatal;
+use crate::log::raft::log_store::LogStore;
 use crate::log::raft::replica::Replica;
+use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
 use crate::types::Now;
 pub use report::Report;
@@ -157,7 +157,7 @@ impl CrossCheck {
 
     /// Returns the time to use for decisions.
     pub fn now(&self) -> Now {
-        self.local.get().map_or_else(super::clock::now, |local| local.sequencer.clock().now())
+        self.local.get().map_or_else(crate::log::clock::now, |local| local.sequencer.clock().now())
     }
 
     /// Answers a peer's report with this node's.
@@ -210,7 +210,7 @@ impl CrossCheck {
         if link.agreement().version == message::VERSION {
             return None;
         }
-        let (before, sent_ms) = (self.report(peers, local, id), super::clock::now().mono_ms);
+        let (before, sent_ms) = (self.report(peers, local, id), crate::log::clock::now().mono_ms);
         let answer = link.ask(&PeerRequest::CrossCheck(before.clone()), None, REPORT_WITHIN).await.ok()?;
         *kept = Some(link);
         let (Answer::CrossChecked { report, matches }, _) = answer else { return None };
@@ -257,7 +257,7 @@ impl CrossCheck {
 
     /// Records a peer's report. `sent_ms` is when this node asked for it, if it did.
     fn note(&self, peers: &Peers, local: &Local, report: Report, sent_ms: Option<u64>) {
-        let (last, now_ms, node) = (last(local), super::clock::now().mono_ms, report.node_id);
+        let (last, now_ms, node) = (last(local), crate::log::clock::now().mono_ms, report.node_id);
         let is_member = peers.named().contains_key(&node);
         let mut state = self.state.lock();
         let had = report.recipient_had.filter(|(directory, _)| *directory == peers.identity().directory);

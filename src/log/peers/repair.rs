@@ -10,10 +10,9 @@ use metrics::describe_gauge;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::Log;
-use super::peers::link::Link;
-use super::peers::message::{Answer, Class, ClusterStatus, PeerRequest};
-use super::peers::{ANSWER_WITHIN, Peers};
+use super::link::Link;
+use super::message::{Answer, Class, ClusterStatus, PeerRequest};
+use super::{ANSWER_WITHIN, Peers};
 use crate::os::{mpsc, spawn_blocking};
 use crate::segments::{RepairRequest, Replicas};
 use crate::types::checksum::crc32c;
@@ -25,26 +24,8 @@ const REPAIR_ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// The first peer protocol version with [`PeerRequest::Repair`].
 const VERSION_WITH_REPAIR: u16 = 3;
 
-impl Log {
-    /// Returns the number of this node's segments with damage that is not repaired yet.
-    pub(crate) fn damaged_segments(&self) -> usize {
-        self.node.replica.segments().damaged_segments()
-    }
-
-    /// Sets how many bytes per second the scrub reads. 0 turns it off.
-    pub(crate) fn set_scrub_rate(&self, bytes_per_second: u64) {
-        self.node.replica.segments().set_scrub_rate(bytes_per_second);
-    }
-
-    /// Publishes the metrics of damage, repair and the scrub.
-    pub(super) fn publish_damage_metrics(&self) {
-        metrics::gauge!("katomic_segments_damaged").set(self.damaged_segments() as f64);
-        self.node.replica.segments().publish_damage_metrics();
-    }
-}
-
 /// Repairs damaged segments until the runtime ends.
-pub(super) async fn run(peers: Arc<Peers>) {
+pub(in crate::log) async fn run(peers: Arc<Peers>) {
     loop {
         tokio::time::sleep(POLL).await;
         let segments = peers.catch_up().segments().clone();
@@ -72,7 +53,7 @@ pub(super) async fn answer(peers: &Peers, request: RepairRequest) -> (Answer, Op
 }
 
 /// The other members, for the duration of one round of repairs or one checkpoint transfer.
-pub(super) struct PeerReplicas {
+pub(in crate::log) struct PeerReplicas {
     peers: Arc<Peers>,
     runtime: Handle,
     /// The id and address of a node that knows the members. A node that pulls a checkpoint may not know them yet.
@@ -83,7 +64,7 @@ pub(super) struct PeerReplicas {
 }
 
 impl PeerReplicas {
-    pub(super) fn new(peers: Arc<Peers>, runtime: Handle, informant: Option<(u64, String)>) -> Self {
+    pub fn new(peers: Arc<Peers>, runtime: Handle, informant: Option<(u64, String)>) -> Self {
         Self { peers, runtime, informant, addresses: Mutex::default(), links: Mutex::default() }
     }
 
@@ -130,7 +111,7 @@ impl Replicas for PeerReplicas {
     fn nodes(&self) -> Vec<u64> {
         let named = self.peers.named().into_iter();
         let mut addresses: BTreeMap<_, _> =
-            named.map(|(id, node)| (id, self.peers.whereabouts(id, &node).rpc)).collect();
+            named.map(|(id, node)| (id, self.peers.current_addresses(id, &node).rpc)).collect();
         if let Some((node, address)) = self.informant.clone() {
             match self.members_known_to(node, address) {
                 Ok(members) => addresses.extend(members),

@@ -7,8 +7,8 @@ use futures_util::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::runtime::Handle;
 
-use super::types::{Completer, Proposal, WriteResult};
-use crate::log::sequencer::Raft;
+use super::Raft;
+use crate::log::raft::types::{Completer, Proposal, WriteResult};
 use crate::types::Term;
 
 /// Queues a proposal for the leader of `term`, or of any term. Returns false if Raft has stopped. The completer is

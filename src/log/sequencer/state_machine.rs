@@ -7,12 +7,12 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotMetaOf;
 
-pub use super::replica::{Item, Replica};
-use super::types::{LogId, StoredMembership, TypeConfig};
+use super::Sequencer;
 use crate::config::limits::APPLY_ENTRIES_MAX;
 use crate::log::checkpoint::{Builder, Checkpoints, Cut};
 use crate::log::fatal::Fatal;
-use crate::log::sequencer::Sequencer;
+pub use crate::log::raft::replica::{Item, Replica};
+use crate::log::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::types::TopicPartition;
 
 /// A callback that gets the distinct partitions with new batches, after each release of the write lock.

@@ -1,0 +1,40 @@
+//! Answers requests to join, and operators' requests that another node forwarded. They are not forwarded again,
+//! because two nodes that each take the other for the leader would loop.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::membership::{Change, Membership};
+use crate::log::peers::Peers;
+use crate::log::peers::message::{Answer, PeerRequest};
+use crate::log::peers::server::ClusterHandler;
+
+impl ClusterHandler for Membership {
+    fn answer(&self, ask: PeerRequest, attached: Bytes) -> BoxFuture<'_, (Answer, Option<Bytes>)> {
+        Box::pin(async move {
+            match ask {
+                // Followers handle this too, but only the leader writes it into the membership.
+                PeerRequest::Change(Change::Move { id, node }) => (Answer::Changed(self.moved(id, &node).await), None),
+                PeerRequest::Change(change) => (Answer::Changed(self.change_here(&change).await), None),
+                PeerRequest::Join(node) => (Answer::Changed(self.join(&node).await), None),
+                PeerRequest::Security => (super::users::answer(&self.transfer.sequencer, &attached).await, None),
+                _ => {
+                    // `probe` reads the attachment.
+                    let disk = self.transfer.sequencer.disk_status();
+                    let mut attached = postcard::to_extend(&disk, Vec::new()).expect("a Vec takes any number of bytes");
+                    serde_json::to_writer(&mut attached, &*self.peers.store_report.lock()).expect("it has no map");
+                    (Answer::Overview(self.overview_here()), Some(attached.into()))
+                }
+            }
+        })
+    }
+}
+
+impl Peers {
+    #[doc(hidden)]
+    pub fn tend(&self, membership: &Arc<Membership>) {
+        self.set_cluster_handler(membership);
+    }
+}

@@ -1,0 +1,107 @@
+//! The methods of [`Log`] by which an operator sees and changes the members, the leader and the feature level.
+
+use crate::log::Log;
+use crate::log::cluster::leader_transfer::{TransferError, drain};
+use crate::log::cluster::maintenance::Maintenance;
+use crate::log::cluster::membership::{Change, Changed, MembershipError};
+use crate::log::cluster::overview::Overview;
+use crate::log::peers::handshake::Capabilities;
+use crate::state::command::FeatureLevel;
+
+impl Log {
+    /// Returns the leader's view of the cluster, or this node's own if the leader is unreachable.
+    pub async fn overview(&self) -> Overview {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return membership.overview_here() };
+        let there = runtime.spawn(async move { membership.overview_there().await }).await.ok().flatten();
+        there.unwrap_or_else(|| self.node.membership.overview_here())
+    }
+
+    /// Returns the id and the lag in entries of each other member. Empty unless this node is the leader.
+    pub fn lags(&self) -> Vec<(u64, u64)> {
+        let Overview { members, seen_by, .. } = self.node.membership.overview_here();
+        let others = members.into_iter().filter(|member| member.node_id != seen_by);
+        others.filter_map(|member| Some((member.node_id, member.lag?))).collect()
+    }
+
+    /// Adds the node at the peer address `address`, which must have the id `id` if one is given. It joins as a learner
+    /// and becomes a voter once it has caught up. Can be called on any node, and is idempotent.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn add_node(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
+        self.change_members(Change::Add { id, address: address.to_owned() }).await
+    }
+
+    /// Removes a node. Can be called on any node, including that one, and is idempotent.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn remove_node(&self, id: u64) -> Result<Changed, MembershipError> {
+        self.change_members(Change::Remove(id)).await
+    }
+
+    /// Changes the membership or the leadership. Can be called on any node.
+    ///
+    /// # Errors
+    /// See [`MembershipError`].
+    pub async fn change_members(&self, change: Change) -> Result<Changed, MembershipError> {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return Err(MembershipError::NoLeader) };
+        // Use a separate task, so that a cancelled caller does not leave the change incomplete.
+        let running = runtime.spawn(async move { membership.change(&change).await });
+        running.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
+    }
+
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader. Open transactions are
+    /// written to the log first ([`LogOptions::transfer_drain`](crate::log::LogOptions::transfer_drain)).
+    ///
+    /// # Errors
+    /// If this node is not the leader, no other node can take over, or none does in time.
+    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<u64, TransferError> {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return Err(TransferError::NotLeader) };
+        // Use a separate task, so that a cancelled caller does not leave the transfer incomplete.
+        let running = runtime.spawn(async move { membership.transfer.run(to).await });
+        running.await.unwrap_or(Err(TransferError::NotElected))
+    }
+
+    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it.
+    pub async fn step_aside(&self) {
+        if self.serving().is_none() {
+            return;
+        }
+        match self.transfer_leadership(None).await {
+            Ok(leader) => return tracing::info!(leader, "leadership was given away before the stop"),
+            Err(TransferError::NobodyElse | TransferError::NotLeader) => {}
+            Err(error) => tracing::warn!(%error, "leadership was not given away before the stop"),
+        }
+        let sequencer = &self.node.sequencer;
+        if let Some(term) = sequencer.leased()
+            && drain(sequencer, term, self.node.membership.transfer.drain).await.is_ok()
+            && sequencer.hand_over(term)
+        {
+            sequencer.end_transfer();
+        }
+    }
+
+    /// Returns the node in maintenance, if any.
+    pub fn maintenance(&self) -> Option<Maintenance> {
+        let node_id = self.node.sequencer.maintenance()?;
+        let status = self.status();
+        let leads = status.leader == Some(node_id);
+        let relief = |member: &crate::log::Member| member.node_id != node_id && member.voter && member.in_sync;
+        let finished = !leads && status.leader.is_some();
+        Some(Maintenance { node_id, finished, stuck: leads && !status.members.iter().any(relief) })
+    }
+
+    /// Returns this node's feature levels: applied, supported and allowed.
+    pub(crate) fn feature_levels(&self) -> Capabilities {
+        Capabilities { current: self.node.sequencer.feature_level(), ..self.node.peers.features().capabilities() }
+    }
+
+    /// Applies a reloaded `katomic.feature.level.max`.
+    pub(crate) fn allow_feature_level(&self, max: FeatureLevel) {
+        self.node.peers.features().allow(max);
+    }
+}

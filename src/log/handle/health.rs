@@ -1,0 +1,65 @@
+//! The methods of [`Log`] that collect health and metrics from its parts.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use metrics::gauge;
+
+use crate::log::cluster::probe::{self, Reached};
+use crate::log::metrics::LogMetrics;
+use crate::log::peers::cross_check::status::Findings;
+use crate::log::peers::store_report::StoreReport;
+use crate::log::{Log, archive, clock, peers, sequencer};
+
+impl Log {
+    /// Returns how full this node's disk is.
+    pub(crate) fn disk_status(&self) -> sequencer::DiskStatus {
+        self.node.sequencer.disk_status()
+    }
+
+    /// Asks the selected members at once, and waits for each at most `within`. The result includes this node.
+    pub(crate) async fn probe(&self, selected: impl Fn(u64) -> bool, within: Duration) -> (Reached, StoreReport) {
+        probe::ask_members(&self.node.peers, self.disk_status(), selected, within).await
+    }
+
+    /// Returns the reasons why the replica checks consider the cluster unhealthy.
+    pub(crate) fn replica_problems(&self) -> Vec<&'static str> {
+        let Findings { recovering, different, wrong_clocks } = self.node.peers.cross_check().findings();
+        let reasons =
+            [(recovering, "replica_lost_entries"), (different, "replicas_differ"), (wrong_clocks, "clock_skew")];
+        reasons.into_iter().filter(|(count, _)| *count > 0).map(|(_, reason)| reason).collect()
+    }
+
+    /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
+    pub fn publish_metrics(&self) {
+        let now = self.node.store.wal().stats();
+        let mut scraped = self.node.scraped.lock();
+        let stats = self.leader_stats();
+        self.node.meters.publish(&self.status(), &stats, (&scraped, &now), clock::now().mono_ms);
+        *scraped = now;
+        let levels = self.feature_levels();
+        gauge!("katomic_feature_level").set(levels.current.0);
+        gauge!("katomic_feature_level_supported").set(levels.supported.0);
+        self.node.sequencer.publish_staging_metrics();
+        LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
+        gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
+        let written = self.node.checkpoints.written();
+        let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
+        gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
+        gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
+        self.node.peers.catch_up().publish_metrics();
+        self.node.peers.cross_check().publish_metrics(self.node.sequencer.clock());
+        gauge!("katomic_segments_damaged").set(self.damaged_segments() as f64);
+        self.node.replica.segments().publish_damage_metrics();
+    }
+}
+
+/// Registers the help texts of all metrics of the log.
+pub(crate) fn describe_metrics() {
+    archive::describe_metrics();
+    peers::catch_up::describe_metrics();
+    peers::cross_check::status::describe_metrics();
+    peers::describe_metrics();
+    peers::repair::describe_metrics();
+    sequencer::aborts::describe_metrics();
+    crate::log::metrics::describe_metrics();
+}

@@ -1,0 +1,80 @@
+//! The methods of [`Log`] by subject. This file has those that serve clients' requests and apply settings.
+
+mod cluster;
+pub(super) mod health;
+mod storage;
+mod wait;
+
+use std::io;
+
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::mpsc;
+
+use super::cluster::users::{Change, change_at};
+use super::peers::{relay, seen_by_leader};
+use super::{Log, Member, Relayed};
+use crate::leader::LeaderSettings;
+use crate::leader::request::Caller;
+use crate::state::command::ConfigChange;
+use crate::state::security::SecurityChange;
+use crate::tls::{ReadHalf, WriteHalf};
+use crate::types::{Now, Term};
+
+impl Log {
+    /// Returns the wall time that this node uses for decisions.
+    pub(crate) fn now(&self) -> Now {
+        self.node.sequencer.clock().now()
+    }
+
+    /// Returns [`Log::serving`], but only while the lease is valid. Reads in that term before this call then saw the
+    /// newest state. Used for responses that must be current, such as ListOffsets.
+    pub fn leased(&self) -> Option<Term> {
+        self.node.sequencer.leased()
+    }
+
+    /// On the leader, returns how many voters are in sync if that is fewer than `wanted` and fewer than all voters.
+    pub(crate) fn in_sync_below(&self, wanted: usize) -> Option<usize> {
+        let metrics = self.node.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = metrics.membership_config.voter_ids().count();
+        let wanted = wanted.min(voters);
+        // No write is acknowledged without a majority, so the usual two of three need no check.
+        if wanted <= voters / 2 + 1 {
+            return None;
+        }
+        Some(seen_by_leader(&metrics).in_sync.len()).filter(|in_sync| *in_sync < wanted)
+    }
+
+    /// Applies new leader settings and a new limit for catch-up traffic.
+    pub fn change_settings(&self, leader: LeaderSettings, catch_up_bytes_per_second: u64) {
+        self.node.sequencer.change_settings(leader);
+        self.node.peers.catch_up().change_rate(catch_up_bytes_per_second);
+    }
+
+    /// Has the leader apply a validated change. After an error, the change may still take effect.
+    pub(crate) async fn change_security(&self, change: SecurityChange) -> Result<(), String> {
+        self.change(Change::Security(change)).await
+    }
+
+    /// Does the same for cluster-wide settings.
+    pub(crate) async fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), String> {
+        self.change(Change::Configs(changes)).await
+    }
+
+    async fn change(&self, change: Change) -> Result<(), String> {
+        change_at(self.status().leader, &self.node.sequencer, &self.node.peers, change).await
+    }
+
+    /// Returns the connections that other nodes relay to this one. Call it once.
+    pub(crate) fn relayed_connections(&self) -> mpsc::Receiver<Relayed> {
+        let (sender, receiver) = mpsc::channel(relay::WAITING_MAX);
+        let first = self.node.peers.relays.set(sender).is_ok();
+        assert!(first, "relayed connections have one receiver");
+        receiver
+    }
+
+    /// Opens a connection on which `to` serves Kafka requests as those of `caller`.
+    pub(crate) async fn relay(&self, to: &Member, caller: &Caller) -> io::Result<(ReadHalf, WriteHalf)> {
+        relay::open(self.node.peers.clone(), to, caller).await
+    }
+}
