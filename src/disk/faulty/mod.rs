@@ -249,8 +249,7 @@ impl State {
     }
 
     fn free_bytes(&self) -> u64 {
-        // Every write asks, so a disk without a limit does not look at its files.
-        let named: BTreeSet<&u64> = self.names.values().take_while(|_| self.capacity_bytes < u64::MAX).collect();
+        let named: BTreeSet<&u64> = self.names.values().collect();
         self.capacity_bytes.saturating_sub(named.into_iter().map(|id| self.nodes[id].current.len() as u64).sum())
     }
 
@@ -428,7 +427,8 @@ impl File for FaultyFile {
             let mut state = self.state.lock();
             let state = state.alive()?;
             let own = state.nodes[&self.node].current.len();
-            let free = state.free_bytes();
+            // Adding up all files at every write takes quadratic time.
+            let free = if state.capacity_bytes == u64::MAX { u64::MAX } else { state.free_bytes() };
             usize::try_from(free).unwrap_or(usize::MAX).saturating_add(own).saturating_sub(at)
         };
         // A full disk writes the part that fits, as pwrite does.

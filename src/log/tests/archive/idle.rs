@@ -9,7 +9,7 @@ use crate::store::BLOCK_BYTES;
 const PARTITIONS: i32 = 300;
 const RECORD_BYTES: usize = 200;
 const BATCH_BYTES: u64 = 61 + RECORD_BYTES as u64;
-/// The size that [`SmallDisk`] reports. Three records in each partition take more than a quarter of it.
+/// The size of a small disk. Three records in each partition take more than a quarter of it.
 const DISK_BYTES: u64 = 10 * PARTITIONS as u64 * BATCH_BYTES;
 
 fn record(of: TopicPartition, offset: i64) -> Vec<u8> {
@@ -53,7 +53,8 @@ async fn assert_shared_and_readable(rig: &Rig, partitions: &[TopicPartition], re
 }
 
 async fn idle_segments_leave_the_disk(count: i32) {
-    let (mut rig, partitions) = start(131, count, "segment.ms=3600000", |setup| setup).await;
+    let large = |setup| Setup { disk: |gate| Arc::new(SizedDisk(gate, 1 << 40)), ..setup };
+    let (mut rig, partitions) = start(131, count, "segment.ms=3600000", large).await;
     for offset in 0..2 {
         rig.produce(&partitions, offset, |of| record(of, offset)).await;
         assert_eq!(bytes_on_disk(&rig, &partitions).await, count as u64 * BATCH_BYTES);
@@ -87,7 +88,7 @@ async fn ten_thousand_idle_partitions_leave_the_disk_in_few_puts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_segments_of_slow_partitions_take_at_most_a_quarter_of_the_disk() {
-    let small = |setup| Setup { disk: |gate| Arc::new(SmallDisk(gate)), ..setup };
+    let small = |setup| Setup { disk: |gate| Arc::new(SizedDisk(gate, DISK_BYTES)), ..setup };
     let (rig, partitions) = start(132, PARTITIONS, "", small).await;
     for offset in 0..6 {
         rig.produce(&partitions, offset, |of| record(of, offset)).await;
@@ -106,11 +107,11 @@ async fn open_segments_of_slow_partitions_take_at_most_a_quarter_of_the_disk() {
     rig.stop().await;
 }
 
-/// A disk that reports a size of [`DISK_BYTES`], and yet has room for everything.
+/// Reports this size, and never lacks space. The simulated disk would add up its files whenever it is asked.
 #[derive(Debug)]
-struct SmallDisk(GateDisk);
+struct SizedDisk(GateDisk, u64);
 
-impl Disk for SmallDisk {
+impl Disk for SizedDisk {
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
         Disk::open(&self.0, path, create)
     }
@@ -132,10 +133,10 @@ impl Disk for SmallDisk {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.0.sync_dir(path)
     }
-    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        self.0.free_bytes(path)
+    fn free_bytes(&self, _: &Path) -> io::Result<u64> {
+        Ok(u64::MAX)
     }
     fn total_bytes(&self, _: &Path) -> io::Result<u64> {
-        Ok(DISK_BYTES)
+        Ok(self.1)
     }
 }
