@@ -32,6 +32,8 @@ stage tests             480 cargo test --locked --lib --test wire
 stage access            120 on_debug compat-tests/security/access/run.sh
 stage simulation-short  500 scripts/sim.sh --short
 stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
+# Again, now that the clients' stage has installed the client for its transaction.
+stage tutorial           60 env TUTORIAL_NEEDS_PYTHON=1 cargo test --locked --test wire docs::tutorial
 stage crashes-short      90 on_debug scripts/crash.sh --seconds 20 --seed "$seed"
 stage faults-short      120 on_debug scripts/faults.sh --seconds 30 --seed "$seed" --patience 120
 

@@ -1,6 +1,6 @@
 //! Runs the commands of `tutorial.md` in order, on free ports, and checks the records that they print.
 //!
-//! The transaction needs a Python with confluent-kafka. Without one, that section is skipped.
+//! The transaction needs a Python with confluent-kafka. Without one, that section is left to the gate's stage.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -57,6 +57,7 @@ fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
         return;
     }
     let python = python();
+    assert!(python.is_some() || std::env::var_os("TUTORIAL_NEEDS_PYTHON").is_none(), "confluent-kafka is missing");
     let [kafka, admin, rpc] = std::array::from_fn(|_| ports_with_a_digit_behind());
     let mut terminal = Terminal::new(&port(), &port());
     let mut reads = 0;
