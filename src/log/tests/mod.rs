@@ -50,6 +50,8 @@ pub(super) fn settings() -> LeaderSettings {
         staged_bytes_max: 256 << 20,
         group_max_size: 1000,
         group_consumer_max_size: 1000,
+        // The sample batches are years old, and a full disk starts retention.
+        log_retention_ms: -1,
         ..LeaderSettings::default()
     }
 }

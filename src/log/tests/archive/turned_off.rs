@@ -18,9 +18,17 @@ async fn later_records_reach_every_disk(seed: u64, settings: &str, start: i64) {
     rig.fill(PARTITION, 5..17).await;
     rig.until("the backup archives them", |rig| rig.archive().archived_until(PARTITION) == Some(Offset(16))).await;
     rig.cluster.purge().await;
+    // A node's own progress would show only its last checkpoint, which may need no bytes.
+    let sent = |rig: &Rig| -> u64 {
+        rig.cluster.nodes.iter().flatten().map(|it| it.log.node.peers.catch_up().giver().given()).sum()
+    };
+    let before = sent(&rig);
     rig.cluster.restart(lagging).await;
+    rig.until("it fetched a checkpoint", |rig| sent(rig) > before && rig.node(lagging).next_offset() == 17).await;
+    let (before, new) = (sent(&rig), rig.join().await);
+    rig.until("the new node fetches one", |rig| sent(rig) > before).await;
 
-    for at in [lagging, rig.join().await] {
+    for at in [lagging, new] {
         let (id, began) = (rig.node(at).log.node.peers.identity().node_id, Instant::now());
         while rig.cluster.leader().await != at {
             let result = rig.leader().await.log.transfer_leadership(Some(id)).await;
@@ -28,7 +36,6 @@ async fn later_records_reach_every_disk(seed: u64, settings: &str, start: i64) {
             tokio::time::sleep(ROUND).await;
         }
         rig.sweep().await;
-        assert!(rig.node(at).log.node.peers.catch_up().progress().done_bytes > 0, "it fetched a checkpoint");
         rig.assert_holds(PARTITION, start..17).await;
         assert_eq!(rig.first_local(at, PARTITION), Some(4));
     }
