@@ -253,7 +253,9 @@ pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) 
 /// their pending responses. The limits apply to all listeners together.
 pub async fn serve<S: Service>(listeners: Vec<(TcpListener, S)>, settings: NetSettings, stop: watch::Receiver<bool>) {
     let listeners = listeners.into_iter().map(|(listener, service)| (listener, (service, None))).collect();
-    serve_secured(Sources { listeners, relayed: None, admission: Admission::default() }, settings, stop).await;
+    let requests = Arc::new(Semaphore::new(settings.requests_bytes_max.min(Semaphore::MAX_PERMITS)));
+    serve_secured(Sources { listeners, requests, relayed: None, admission: Admission::default() }, settings, stop)
+        .await;
 }
 
 /// Where connections come from.
@@ -262,6 +264,8 @@ pub(crate) struct Sources<S> {
     /// The connections that other nodes relay, and their service.
     pub relayed: Option<(mpsc::Receiver<Relayed>, S)>,
     pub admission: Admission,
+    /// The bytes that unanswered requests may take.
+    pub requests: Arc<Semaphore>,
 }
 
 /// A listener's service, and its certificates if it uses TLS.
@@ -273,15 +277,11 @@ pub(crate) async fn serve_secured<S: Service>(
     settings: NetSettings,
     mut stop: watch::Receiver<bool>,
 ) {
-    let Sources { listeners, relayed, mut admission } = sources;
+    let Sources { listeners, relayed, mut admission, requests } = sources;
     let ((listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
         (listeners.into_iter().unzip(), relayed.unzip());
     let mut connections = JoinSet::new();
-    let shared = Shared {
-        requests: Arc::new(Semaphore::new(settings.requests_bytes_max.min(Semaphore::MAX_PERMITS))),
-        answers: Arc::default(),
-        stop: stop.clone(),
-    };
+    let shared = Shared { requests, answers: Arc::default(), stop: stop.clone() };
     loop {
         let has_room = connections.len() < settings.connections_max;
         tokio::select! {

@@ -36,7 +36,7 @@ use crate::config::address::Address;
 use crate::config::listeners::Listener;
 use crate::config::logging::FATAL;
 use crate::config::reload::{Read, Reload};
-use crate::config::settings::{Settings, bytes};
+use crate::config::settings::Settings;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_files};
 use crate::log::options::{Forming, Transport};
@@ -195,14 +195,14 @@ async fn serve(
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments } = opened;
-    tokio::spawn(resources::fit_memory(segments.clone(), bytes(config.settings.segment_unwritten_bytes_max)));
+    let requests = resources::fit_memory(segments.clone(), &config.settings);
     security.protections.check(&log).map_err(std::io::Error::other)?;
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
     }
     let api = options::api(&config, &log, reader, &segments).with_guard(security.guard.clone());
     enable_reload(&reload, &config.settings, &log, &api);
-    let mut kafka = tokio::spawn(serve_clients(config.clone(), sockets, api, security, stopping));
+    let mut kafka = tokio::spawn(serve_clients(config.clone(), sockets, api, security, requests, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
     let node = log.status().node_id;
     tracing::info!(node, kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
@@ -253,6 +253,7 @@ async fn serve_clients(
     sockets: Vec<TcpListener>,
     api: Api,
     security: Arc<security::Opened>,
+    requests: Arc<tokio::sync::Semaphore>,
     stopping: watch::Receiver<bool>,
 ) -> Result<(), ServerError> {
     let settings = NetSettings { tracer: tracer(api.log.status().node_id), ..net_settings(&config.settings) };
@@ -278,6 +279,7 @@ async fn serve_clients(
         (api.on_listener(&listener.name).with_login(sasl.clone(), own.sasl.is_some()), tls.clone())
     });
     let sources = Sources {
+        requests,
         listeners: sockets.into_iter().zip(served).collect(),
         relayed: Some((api.log.relayed_connections(), api.for_peers())),
         admission: Admission::new(

@@ -1,16 +1,17 @@
 //! Lowers the node's limits to fit what the system gives the process.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
+
 use crate::admin::metrics::process::memory_limit;
-use crate::config::settings::Settings;
+use crate::config::limits::REQUEST_BYTES_MAX;
+use crate::config::settings::{Settings, bytes};
 use crate::segments::Segments;
 
 /// A container's limit can change while it runs.
-const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// The allocator keeps freed memory for a second, which is some 200 MiB under overload. Up to this limit, that matters.
-const SCARCE_MEMORY: u64 = 1 << 30;
-const RETURNS_PER_CHECK: u32 = 50;
+const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Lowers the connection and segment limits to fit the limit on open files. Clients get half, and cached segments and
 /// segments that are still being read an eighth each. The rest is for the log, peers and short-lived files.
@@ -28,24 +29,27 @@ pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
     }
 }
 
-/// Keeps the records that wait for a slow disk within an eighth of the memory. Requests, responses and recent batches
-/// need the rest. Where memory is scarce, also returns freed memory to the system early. Ends with the runtime.
-pub(super) async fn fit_memory(segments: Segments, unwritten_max: usize) {
-    let mut current = unwritten_max;
-    while let Some(limit) = memory_limit() {
-        let bytes = unwritten_max.min(usize::try_from(limit / 8).unwrap_or(usize::MAX));
-        if std::mem::replace(&mut current, bytes) != bytes {
-            tracing::info!(limit, bytes, "fitted katomic.segment.unwritten.bytes.max to the memory limit");
-            segments.limit_unwritten(bytes);
-        }
-        if limit > SCARCE_MEMORY {
+/// Returns the budget for unanswered requests, and keeps it within a fifth of the memory. Keeps the records that wait
+/// for the segment writer within an eighth. A slow disk fills both.
+pub(super) fn fit_memory(segments: Segments, settings: &Settings) -> Arc<Semaphore> {
+    let (unwritten_max, requests_max) =
+        (bytes(settings.segment_unwritten_bytes_max), bytes(settings.queued_max_request_bytes));
+    let budget = Arc::new(Semaphore::new(requests_max));
+    let (own, mut permits, mut current) = (budget.clone(), requests_max, (unwritten_max, requests_max));
+    tokio::spawn(async move {
+        while let Some(limit) = memory_limit().and_then(|limit| usize::try_from(limit).ok()) {
+            let (unwritten, requests) =
+                (unwritten_max.min(limit / 8), requests_max.min(REQUEST_BYTES_MAX.max(limit / 5)));
+            if std::mem::replace(&mut current, (unwritten, requests)) != (unwritten, requests) {
+                let settings = "katomic.segment.unwritten.bytes.max, queued.max.request.bytes";
+                tracing::info!(settings, limit, unwritten, requests, "fitted these settings to the memory limit");
+                segments.limit_unwritten(unwritten);
+            }
+            // Permits that are in use are taken in a later round.
+            own.add_permits(requests.saturating_sub(permits));
+            permits = permits.max(requests) - own.forget_permits(permits.saturating_sub(requests));
             tokio::time::sleep(MEMORY_CHECK_EVERY).await;
-            continue;
         }
-        for _ in 0..RETURNS_PER_CHECK {
-            // SAFETY: It takes no pointer, and any thread may call it at any time.
-            let _ = tokio::task::spawn_blocking(|| unsafe { libmimalloc_sys::mi_collect(true) }).await;
-            tokio::time::sleep(MEMORY_CHECK_EVERY / RETURNS_PER_CHECK).await;
-        }
-    }
+    });
+    budget
 }
