@@ -59,10 +59,11 @@ async fn idle_segments_leave_the_disk(count: i32) {
         rig.produce(&partitions, offset, |of| record(of, offset)).await;
         assert_eq!(bytes_on_disk(&rig, &partitions).await, count as u64 * BATCH_BYTES);
         rig.set_clock((offset + 1) * 2 * HOUR_MS);
-        // A condition for each hundredth partition, so that the long form has time too.
-        for some in partitions.chunks(100) {
-            let is_evicted = |rig: &Rig| some.iter().all(|of| rig.first_local(0, *of) == Some(offset + 1));
-            rig.until("the idle segments are evicted", is_evicted).await;
+        // The segments share a bundle, so the first leaves only after all are sealed and uploaded.
+        let deadline = Instant::now() + LONG * count.cast_unsigned().div_ceil(100);
+        while !partitions.iter().all(|of| rig.first_local(0, *of) == Some(offset + 1)) {
+            assert!(Instant::now() < deadline, "the idle segments are evicted in time");
+            tokio::time::sleep(ROUND).await;
         }
         assert_eq!(bytes_on_disk(&rig, &partitions).await, 0);
     }
