@@ -1,7 +1,7 @@
 //! A prefix of the store holds one history, and a restore makes one cluster.
 
 use super::losses::{BOTH, ORDERS};
-use super::site::{Site, copy, paths};
+use super::site::{Site, copy, found, paths};
 use super::walk::Cluster;
 use crate::client::until;
 
@@ -32,19 +32,21 @@ fn a_directory_that_was_put_back_leaves_the_store_alone_until_it_is_forked() {
     assert!(site.prefix() != prefix && paths(&prefix) == objects);
 }
 
-#[test]
-fn a_restore_that_finds_two_histories_names_both_and_takes_the_chosen_one() {
+/// Gives a cluster two histories in one prefix, and restores each. The longer one runs `before_its_tenure` first.
+fn restore_each_of_two_histories(before_its_tenure: impl Fn(&mut Site)) {
     let mut site = Site::filled(&[0], "");
     site.await_restore(0);
     site.stop(0, true);
     copy(&site.path("data-0"), &site.path("earlier"));
     site.copy_store();
     let (earlier, first_store, mut tenures) = (site.load.lock().written.clone(), site.store.clone(), Vec::new());
+    before_its_tenure(&mut site);
     for count in [9, 2] {
+        let known = paths(&site.store).into_iter().filter(|path| is_marker(path)).count();
         site.restart(BOTH);
+        let marker = found("a tenure begins", || paths(&site.store).into_iter().filter(|it| is_marker(it)).nth(known));
         site.load.lock().write(count);
         site.await_restore(0);
-        let marker = paths(&site.prefix().join("tenures")).pop().unwrap();
         tenures.push((marker.file_name().unwrap().display().to_string(), site.expected(0)));
         site.erase(0);
         if count == 9 {
@@ -62,6 +64,25 @@ fn a_restore_that_finds_two_histories_names_both_and_takes_the_chosen_one() {
         assert_eq!(site.content(0, ORDERS), expected);
         site.erase(0);
     }
+}
+
+/// An upload in progress has a `#` in its name.
+fn is_marker(path: &std::path::Path) -> bool {
+    path.parent().is_some_and(|folder| folder.ends_with("tenures")) && !path.to_string_lossy().contains('#')
+}
+
+#[test]
+fn a_restore_that_finds_two_histories_names_both_and_takes_the_chosen_one() {
+    restore_each_of_two_histories(|_| ());
+}
+
+#[test]
+fn two_histories_are_found_also_if_one_ends_before_the_others_tenure_begins() {
+    restore_each_of_two_histories(|site| {
+        // Without a store, the node begins no tenure.
+        site.launch(0, &format!("serve --node-id 0 --seeds {}", site.machines[0].rpc));
+        site.load.lock().write(12);
+    });
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub(crate) struct LogObject {
 pub struct Catalog {
     pub(crate) bases: Vec<BaseKey>,
     pub(crate) log: Vec<LogObject>,
+    /// The tenure whose entries count where objects disagree.
+    pub(crate) chosen: Option<Tenure>,
 }
 
 /// Consecutive entries, each of which a restore can end with.
@@ -50,7 +52,8 @@ impl Catalog {
     /// Lists the whole backup in `store`, a handle below the cluster id.
     #[cfg(test)]
     pub(crate) async fn read(store: &Store) -> Result<Self, StoreError> {
-        Ok(Self { bases: bases(store).await?, log: log_objects(store, log_folders(store).await?).await? })
+        let (bases, log) = (bases(store).await?, log_objects(store, log_folders(store).await?).await?);
+        Ok(Self { bases, log, chosen: None })
     }
 
     /// Returns the ranges that can be restored, oldest first.

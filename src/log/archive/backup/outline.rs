@@ -83,11 +83,13 @@ impl Outline {
     pub fn choose(&mut self, tenure: Tenure) -> bool {
         let Some(chosen) = self.spans.iter().find(|span| span.tenure == tenure).copied() else { return false };
         let is_undisputed = |index| self.spans.iter().filter(|span| span.covers(index)).count() == 1;
+        let first = self.folders.iter().find(|folder| folder.tenure == tenure).map_or(tenure.index.0, |it| it.first);
+        // A tenure also stores entries from before its start. A base among those may belong to the other history.
+        let has_older = self.bases.iter().any(|base| base.id.index < first && is_undisputed(base.id.index));
+        let end = if has_older { first.min(tenure.index.0) } else { tenure.index.0 };
         // Only the replay can tell whether a later tenure continues this one.
-        self.bases
-            .retain(|BaseKey { id, .. }| id.tenure == tenure || (id.index < tenure.index.0 && is_undisputed(id.index)));
-        let first = self.folders.iter().find(|folder| folder.tenure == tenure);
-        self.chosen = Some((chosen, first.map_or(tenure.index.0, |folder| folder.first)));
+        self.bases.retain(|BaseKey { id, .. }| id.tenure == tenure || (id.index < end && is_undisputed(id.index)));
+        self.chosen = Some((chosen, first));
         true
     }
 
@@ -108,7 +110,7 @@ impl Outline {
         folders.truncate(folders.partition_point(|folder| folder.first <= last) + 1);
         let mut log = catalog::log_objects(store, folders).await?;
         log.retain(|object| self.is_chosen(object));
-        Ok(Catalog { bases: vec![*base], log })
+        Ok(Catalog { bases: vec![*base], log, chosen: self.chosen.map(|(span, _)| span.tenure) })
     }
 
     /// Returns the ranges that can be restored. It lists the whole log, but keeps consecutive objects as one.
@@ -134,6 +136,6 @@ impl Outline {
             }
         }
         log.sort_unstable();
-        Ok(Catalog { bases: self.bases.clone(), log }.ranges())
+        Ok(Catalog { bases: self.bases.clone(), log, chosen: None }.ranges())
     }
 }

@@ -3,6 +3,7 @@
 //! Every entry is compared in all objects that have it. A copy of the cluster may have written to the same prefix, in a
 //! tenure of its own. Its objects are skipped once the log has passed the index at which that tenure claims to begin.
 //! Before that, the current tenure wins a disagreement. It is an error if the other tenure turns out to be ours.
+//! A tenure that the operator has chosen wins every disagreement.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -49,6 +50,9 @@ pub(super) struct Entries<'a> {
     last: u64,
     term: u64,
     tenure: Tenure,
+    /// The tenure that the operator has chosen, and those that disagree with it.
+    chosen: Option<Tenure>,
+    rejected: BTreeSet<Tenure>,
     /// Later tenures that disagree with an entry, each with that index and the two objects.
     suspects: BTreeMap<Tenure, (u64, [LogKey; 2])>,
     /// The tenures whose objects were skipped.
@@ -66,6 +70,8 @@ impl<'a> Entries<'a> {
             last: base.id.index,
             term: base.term,
             tenure: base.id.tenure,
+            chosen: catalog.chosen,
+            rejected: BTreeSet::new(),
             suspects: BTreeMap::new(),
             skipped: BTreeSet::new(),
         }
@@ -111,7 +117,8 @@ impl<'a> Entries<'a> {
     /// Returns whether an object may have further entries of this log. Notes it as skipped if a copy wrote it.
     fn accepts(&mut self, key: &LogKey) -> bool {
         let (tenure, is_ahead) = (key.tenure(), key.last > self.last);
-        let is_ours = may_follow(tenure, self.tenure, self.last) && !self.suspects.contains_key(&tenure);
+        let disagrees = self.suspects.contains_key(&tenure) || self.rejected.contains(&tenure);
+        let is_ours = may_follow(tenure, self.tenure, self.last) && !disagrees;
         if is_ahead && !is_ours {
             self.skipped.insert(tenure);
         }
@@ -139,7 +146,7 @@ impl<'a> Entries<'a> {
                 open.push((key, frames));
             }
         }
-        open.sort_by_key(|(key, _)| key.tenure());
+        open.sort_by_key(|(key, _)| (Some(key.tenure()) != self.chosen, key.tenure()));
         self.open = open;
         Ok(())
     }
@@ -157,7 +164,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// Returns entry `index` from the intact object of the oldest tenure, after comparing it with the others.
+    /// Returns entry `index` from an intact object of the chosen or the oldest tenure, after comparing it with others.
     fn choose(&mut self, index: u64) -> Result<Option<(LogKey, StoredFrame)>, RestoreError> {
         let mut found = self.open.iter().filter_map(|(key, frames)| {
             let frame = frames.as_ref().ok()?.get(usize::try_from(index - key.first).ok()?)?;
@@ -168,16 +175,20 @@ impl<'a> Entries<'a> {
             return damaged.map_or(Ok(None), |source| Err(RestoreError::Unreadable { reachable: self.last, source }));
         };
         for (other, _) in found.filter(|(_, theirs)| *theirs != frame) {
-            if key.tenure() != self.tenure || other.tenure() == self.tenure {
+            if Some(key.tenure()) == self.chosen && other.tenure() != key.tenure() {
+                self.rejected.insert(other.tenure());
+            } else if key.tenure() == self.tenure && other.tenure() != self.tenure {
+                self.suspects.entry(other.tenure()).or_insert((index, [key, other]));
+            } else {
                 return Err(self.disagreement((index, [key, other])));
             }
-            self.suspects.entry(other.tenure()).or_insert((index, [key, other]));
         }
         Ok(Some((key, frame.clone())))
     }
 
     fn disagreement(&self, (index, keys): (u64, [LogKey; 2])) -> RestoreError {
-        RestoreError::Disagree { index, keys: keys.map(|key| format!("{}/{}", self.store.url(), key.key())) }
+        let tenures = keys.map(|key| key.tenure());
+        RestoreError::Disagree { index, tenures, keys: keys.map(|key| format!("{}/{}", self.store.url(), key.key())) }
     }
 }
 
@@ -197,6 +208,13 @@ mod tests {
     /// Reads the log after a base at entry 1. An object is its tenure, its first index and a letter for each entry,
     /// which becomes that entry's time. `B` begins the object's tenure.
     fn read(objects: &[(Tenure, u64, &str)]) -> (Result<String, RestoreError>, Vec<Tenure>) {
+        read_chosen(objects, None)
+    }
+
+    fn read_chosen(
+        objects: &[(Tenure, u64, &str)],
+        chosen: Option<Tenure>,
+    ) -> (Result<String, RestoreError>, Vec<Tenure>) {
         let (runtime, store) = (tokio::runtime::Runtime::new().unwrap(), FaultyStore::new().store());
         for (attempt, &(tenure, first, letters)) in (0..).zip(objects) {
             let entry = |(index, letter): (u64, u8)| {
@@ -212,7 +230,7 @@ mod tests {
         }
         let id = BaseId { index: 1, attempt: 1, tenure: FIRST };
         let base = BaseKey { id, term: 1, entry_ms: 0, taken_ms: 0, bytes: 0 };
-        let catalog = runtime.block_on(Catalog::read(&store)).unwrap();
+        let catalog = Catalog { chosen, ..runtime.block_on(Catalog::read(&store)).unwrap() };
         let mut entries = Entries::new(&store, runtime.handle(), &catalog, &base);
         let letter = |entry: RaftEntry| match entry.payload {
             EntryPayload::Normal(proposal) => char::from(proposal.entry().now_ms as u8),
@@ -232,6 +250,18 @@ mod tests {
     fn the_objects_of_a_copy_are_skipped_although_they_reach_further() {
         let (letters, skipped) = read(&[(FIRST, 2, "abcd"), (COPY, 3, "bxByy"), (COPY, 8, "zz"), (FIRST, 6, "e")]);
         assert_eq!((letters.unwrap().as_str(), skipped), ("abcde", vec![COPY]));
+    }
+
+    #[test]
+    fn two_histories_whose_tenures_do_not_overlap_are_named_and_either_can_be_chosen() {
+        let late = Tenure { index: LogIndex(8), nonce: 4 };
+        let objects = [(FIRST, 2, "ab"), (NEXT, 3, "bcBd"), (late, 3, "bxyzzBz")];
+        let refusal = read(&objects).0.unwrap_err().to_string();
+        assert!(refusal.contains(&format!("--history {NEXT} or --history {late}")), "{refusal}");
+        for (chosen, other, expected) in [(NEXT, late, "abcBd"), (late, NEXT, "abxyzzBz")] {
+            let (letters, skipped) = read_chosen(&objects, Some(chosen));
+            assert_eq!((letters.unwrap().as_str(), skipped), (expected, vec![other]));
+        }
     }
 
     #[test]

@@ -140,12 +140,8 @@ pub enum RestoreError {
     Gap { reachable: u64, next_key: String },
     #[error("{source}; {}", up_to(*reachable))]
     Unreadable { reachable: u64, source: StoreError },
-    #[error(
-        "{} and {} disagree on entry {index}; {}. If a copy of the cluster wrote one of them, move the folders of its \
-         tenure out of the store",
-        keys[0], keys[1], up_to(index - 1)
-    )]
-    Disagree { index: u64, keys: [String; 2] },
+    #[error("{} and {} disagree on entry {index}; {}{}", keys[0], keys[1], up_to(index - 1), choices(*tenures))]
+    Disagree { index: u64, tenures: [Tenure; 2], keys: [String; 2] },
     #[error(
         "the backup holds two histories of the cluster, because a copy of its data directory has run or was put back"
     )]
@@ -168,6 +164,14 @@ pub enum RestoreError {
 
 fn up_to(reachable: u64) -> String {
     format!("the entries up to {reachable} can be restored, with --to-index {reachable}")
+}
+
+/// The keys show two histories only if their tenures overlap. Otherwise the replay finds them.
+fn choices([first, second]: [Tenure; 2]) -> String {
+    if first == second {
+        return String::new();
+    }
+    format!(". These are two histories of the cluster: choose one with --history {first} or --history {second}")
 }
 
 fn io_error(path: &std::path::Path) -> impl Fn(std::io::Error) -> RestoreError {
