@@ -66,6 +66,10 @@ pub mod admin;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
+mod http;
+
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(not(feature = "simulation"))]
 pub mod cli;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]

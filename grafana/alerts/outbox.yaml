@@ -14,6 +14,15 @@ groups:
             In the last ten minutes. A duplicate of their records is stored if it comes now. A partition remembers 1,000,000 keys, and all
             together 4,000,000, in equal shares: records per second times katomic.dedupe.window.ms must stay below that. Lower the window to
             the time within which workers replay.
+      - alert: KatomicAtomicReceiptsEvicted
+        expr: quantile by (job) (0.5, increase(katomic_atomic_receipts_evicted_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} dropped {{ $value | humanize }} receipts of atomic writes before they expired"
+          description: >-
+            In the last ten minutes. A request that is repeated after its receipt is gone is written again. Receipts have 128 MiB, and
+            each lasts at least 60 s. Make sure that clients retry within that time, and lower katomic.atomic.receipt.ms.
       - alert: KatomicOutboxCommitsLate
         expr: >-
           sum by (job) (rate(katomic_outbox_flushes_total[5m]))

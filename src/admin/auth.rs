@@ -7,8 +7,6 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use zeroize::Zeroizing;
 
 use super::AdminState;
@@ -63,10 +61,7 @@ pub(super) struct Visitor {
 
 /// Returns the user name and the password of an `Authorization` header.
 fn basic(headers: &HeaderMap) -> Option<Password> {
-    let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let decoded = Zeroizing::new(BASE64.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?);
-    let colon = decoded.iter().position(|byte| *byte == b':')?;
-    Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, Zeroizing::new(decoded[colon + 1..].to_vec())))
+    sasl::parse_basic(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
 }
 
 fn unauthorized(why: &str) -> Response {

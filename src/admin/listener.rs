@@ -50,20 +50,20 @@ impl axum::serve::Listener for TlsListener {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         loop {
             tokio::select! {
-                           Some(ended) = self.handshakes.join_next() => if let Ok(Some(accepted)) = ended {
-                               return accepted;
-                           },
-                           (socket, peer) = axum::serve::Listener::accept(&mut self.listener),
-                               if self.handshakes.len() < HANDSHAKES_MAX =>
-                           {
-                               let tls = self.tls.clone();
-                               self.handshakes.spawn(async move {
-                                   let accepted = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await.ok()?;
-                                   let (stream, principal) = accepted.inspect_err(|error| tls.report(&peer, error)).ok()?;
-            Some((stream, Peer { address: peer, principal }))
-                               });
-                           }
-                       }
+                Some(ended) = self.handshakes.join_next() => if let Ok(Some(accepted)) = ended {
+                    return accepted;
+                },
+                (socket, peer) = axum::serve::Listener::accept(&mut self.listener),
+                    if self.handshakes.len() < HANDSHAKES_MAX =>
+                {
+                    let tls = self.tls.clone();
+                    self.handshakes.spawn(async move {
+                        let accepted = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await.ok()?;
+                        let (stream, principal) = accepted.inspect_err(|error| tls.report(&peer, error)).ok()?;
+                        Some((stream, Peer { address: peer, principal }))
+                    });
+                }
+            }
         }
     }
 

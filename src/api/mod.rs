@@ -58,6 +58,7 @@ pub use self::{
 pub use crate::leader::request::Caller;
 pub use connection::Api;
 pub use context::{Call, FileRange, Handler, ReadPiece, TopicRef};
+pub(crate) use dispatch::session::{Session, Unanswered};
 pub use frame::{Called, Fault, Frame};
 #[cfg(test)]
 pub use reply::whole;

@@ -54,6 +54,22 @@ enum Answers {
     Lost,
 }
 
+impl Answers {
+    /// Takes the stream, once the other node has answered the greeting. If the caller is dropped in mid-read, the
+    /// stream is left inside a frame. So it counts as lost until the caller puts it back.
+    async fn take(&mut self) -> io::Result<ReadHalf> {
+        match std::mem::replace(self, Self::Lost) {
+            Self::Connected(stream) => Ok(stream),
+            Self::Connecting(connecting) => {
+                let mut stream = connecting.await.map_err(|_| io::ErrorKind::NotConnected)?;
+                read(&mut stream).await?;
+                Ok(stream)
+            }
+            Self::Lost => Err(io::ErrorKind::NotConnected.into()),
+        }
+    }
+}
+
 impl Upstream {
     /// Starts connecting to the node `to` on behalf of `caller`.
     pub fn open(to: &Member, caller: &Caller) -> Self {
@@ -81,22 +97,25 @@ impl Upstream {
         Some(receiver)
     }
 
+    /// Waits until the other node has answered the greeting. Fails if it has since closed the connection. No response
+    /// may be outstanding.
+    pub(super) async fn connected(&self) -> io::Result<()> {
+        let mut answers = self.answers.lock().await;
+        let mut stream = tokio::time::timeout(Duration::from_millis(UPSTREAM_CONNECT_MS_MAX), answers.take()).await??;
+        if futures_util::FutureExt::now_or_never(stream.read_u8()).is_some() {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        *answers = Answers::Connected(stream);
+        Ok(())
+    }
+
     /// Reads the next response, without its length and correlation id. Await the calls in request order.
     ///
     /// # Errors
     /// If the connection is lost or the correlation id does not match. The connection is unusable afterwards.
     pub async fn answer(&self, correlation_id: i32) -> io::Result<Bytes> {
         let mut answers = self.answers.lock().await;
-        // If this future is dropped in mid-read, the stream is left inside a frame. So it counts as lost until the end.
-        let mut stream = match std::mem::replace(&mut *answers, Answers::Lost) {
-            Answers::Connected(stream) => stream,
-            Answers::Connecting(connecting) => {
-                let mut stream = connecting.await.map_err(|_| io::ErrorKind::NotConnected)?;
-                read(&mut stream).await?;
-                stream
-            }
-            Answers::Lost => return Err(io::ErrorKind::NotConnected.into()),
-        };
+        let mut stream = answers.take().await?;
         let mut answer = read(&mut stream).await?;
         if answer.try_get_i32().ok() != Some(correlation_id) {
             return Err(io::Error::other("the response has the wrong correlation id"));
@@ -206,7 +225,7 @@ fn greeting(caller: &Caller) -> Bytes {
 }
 
 /// Builds a request frame without its length prefix.
-fn frame(
+pub(super) fn frame(
     key: ApiKey,
     version: i16,
     correlation_id: i32,

@@ -51,7 +51,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
 fn measure(args: &BenchArgs) -> Result<Output, String> {
     let (value, mut builder) = (vec![b'x'; args.size as usize], Builder::default());
     (0..args.records).for_each(|_| builder.push(Content::of_value(&value)));
-    let batch = builder.finish(Origin::anonymous())?.bytes().clone();
+    let batch = builder.finish(Origin::anonymous(super::records::now_ms()))?.bytes().clone();
     let began = Instant::now();
     let until = began + Duration::from_secs(args.seconds);
     let mut took = std::thread::scope(|threads| {

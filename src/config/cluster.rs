@@ -12,7 +12,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 17] = [
+const LATER: [&str; 18] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -30,6 +30,7 @@ const LATER: [&str; 17] = [
     "group.consumer.heartbeat.interval.ms",
     "group.consumer.max.size",
     "katomic.retention.paused",
+    "katomic.atomic.receipt.ms",
 ];
 
 /// Returns the settings that can be changed for the whole cluster while it runs.

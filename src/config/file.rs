@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Deserializer};
 
+use super::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED};
 use super::{Choices, ConfigError, SettingValue, kafka_file};
 use crate::types::settings::names;
 
@@ -12,7 +13,14 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys of a TOML file outside `[set]`.
 const KEYS: &str = "data_dir node_id kafka_addr advertise_kafka_addr rpc_addr advertise_rpc_addr admin_addr seeds rack \
-                    mode unsafe_bypass_fsync log set";
+                    mode unsafe_bypass_fsync log set pandaproxy_addr http_proxy_addr advertise_pandaproxy_addr";
+
+/// Those that stand for a setting.
+const SETTING_KEYS: [(&str, &str); 3] = [
+    ("pandaproxy_addr", HTTP_PROXY_ADDR),
+    ("http_proxy_addr", HTTP_PROXY_ADDR),
+    ("advertise_pandaproxy_addr", HTTP_PROXY_ADVERTISED),
+];
 
 /// Returns the text of a file as editors save it: in UTF-8, with or without a byte order mark, or in UTF-16 with one.
 ///
@@ -67,6 +75,14 @@ fn parse_toml(text: &str, unknown: &mut Vec<String>) -> Result<Choices, String> 
     unknown.extend(table.keys().filter(|key| !is_known(key)).map(explain));
     table.retain(|key, _| is_known(key));
     table.iter_mut().for_each(|(_, value)| flatten(value));
+    for (key, setting) in SETTING_KEYS {
+        if let Some(value) = table.remove(key)
+            && let Some(set) = table.entry("set").or_insert(toml::Table::new().into()).as_table_mut()
+            && set.insert(setting.to_owned(), value).is_some()
+        {
+            return Err(format!("`{key}` is given twice, also under another name"));
+        }
+    }
     table.try_into().map_err(|error: toml::de::Error| error.to_string())
 }
 

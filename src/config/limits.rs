@@ -234,6 +234,9 @@ pub const CLOCK_DOUBT_MS: u64 = 3_600_000;
 /// How often expiry is checked. Expiry times are hours, and a check is one pass over the ids.
 pub const EXPIRY_INTERVAL_MS: u64 = 60_000;
 
+/// The default of `katomic.atomic.receipt.ms`.
+pub(crate) const RECEIPT_MS_DEFAULT: i64 = 3_600_000;
+
 /// Ids removed by one expiry entry. The rest follow as soon as it is applied.
 pub const EXPIRED_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
 

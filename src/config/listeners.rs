@@ -75,7 +75,8 @@ fn reachable(address: Address, mode: Mode) -> Result<Address, ConfigError> {
     }
 }
 
-fn named(key: &str, list: &str, port: u16) -> Result<Vec<Named>, ConfigError> {
+/// Parses a list of addresses with their names.
+pub(super) fn named(key: &str, list: &str, port: u16) -> Result<Vec<Named>, ConfigError> {
     let mut all: Vec<Named> = Vec::new();
     for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
         let address = Address::parse_or(text, Some(port)).map_err(|expected| ConfigError::bad(key, text, expected))?;

@@ -65,6 +65,7 @@ impl Leader {
             Request::Security(change) => self.propose_change(cx, token, Command::Security(change)),
             Request::Archive(change) => self.propose_change(cx, token, Command::Archive(change)),
             Request::RaiseTieredOffsets(to) => self.propose_change(cx, token, Command::RaiseTieredOffsets(to)),
+            Request::Atomic(atomic) => self.atomic(cx, token, atomic),
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
         }
@@ -125,6 +126,7 @@ impl Leader {
             Purpose::Expire => self.expired(cx, true),
             Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, Some((index, outcome))),
             Purpose::Fused(key) => self.fused_applied(cx, &key, ticket, &outcome),
+            Purpose::Atomic => self.atomic_ended(cx, ticket, Some(outcome)),
             Purpose::Group(group) => self.group_change_applied(cx, &group),
             Purpose::FeatureLevel => self.declare_staging(cx),
             Purpose::Nothing => {}
@@ -163,6 +165,7 @@ impl Leader {
             }
             Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, None),
             Purpose::Fused(key) => self.fused_discarded(cx, &key, ticket),
+            Purpose::Atomic => self.atomic_ended(cx, ticket, None),
             Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
             Purpose::LateTopics | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
@@ -183,6 +186,7 @@ impl Leader {
             }
             Purpose::Arm(key) => self.arm_settled(cx, key, ticket, None),
             Purpose::Fused(key) => self.fused_timed_out(cx, key, ticket),
+            Purpose::Atomic => self.atomic_timed_out(cx, ticket),
             Purpose::Group(group) => self.groups.write_timed_out(group, &mut cx.out),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
             Purpose::ProducerId(_)
@@ -242,6 +246,7 @@ impl Purpose {
             | Purpose::Expire
             | Purpose::Arm(_)
             | Purpose::Fused(_)
+            | Purpose::Atomic
             | Purpose::Group(_)
             | Purpose::FeatureLevel
             | Purpose::Nothing => None,

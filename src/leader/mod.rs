@@ -11,7 +11,7 @@
 //!
 //! `dispatch` routes each request:
 //!
-//! - `produce`: Produce outside transactions, with the checks of sequences and duplicate records.
+//! - `produce`: Produce outside transactions, with the checks of sequences and duplicate records, and atomic writes.
 //! - `transactions`: queues the requests of each transactional id, and keeps its open transaction in a `stage`, in
 //!   memory or in the log.
 //! - `groups`: membership under both protocols, committed offsets, and administration.

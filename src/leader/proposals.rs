@@ -44,6 +44,8 @@ pub(super) enum Purpose {
     Arm(ClientKey),
     /// A flush or a commit of that outbox worker.
     Fused(ClientKey),
+    /// An atomic write. `Atomics` has the waiting requests.
+    Atomic,
     /// Changes the membership of that group.
     Group(Arc<str>),
     /// Raises the feature level.

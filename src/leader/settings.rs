@@ -173,10 +173,13 @@ impl From<&Settings> for LeaderSettings {
 
 impl From<&Settings> for StagingSettings {
     fn from(settings: &Settings) -> Self {
-        let prefixes = settings.txn_logged_id_prefixes.split(',').map(str::trim).filter(|prefix| !prefix.is_empty());
+        let prefixes =
+            |list: &str| list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(Into::into).collect();
         Self {
             auto: settings.txn_staging == "auto",
-            logged_id_prefixes: prefixes.map(str::to_owned).collect(),
+            logged_id_prefixes: prefixes(&settings.txn_logged_id_prefixes),
+            restartable_id_prefixes: prefixes(&settings.others.added.restartable_id_prefixes),
+            receipt_ms: settings.others.added.receipt_ms,
             txn_bytes_max: bytes(settings.txn_bytes_max),
             super_users: settings.security.super_users(),
         }

@@ -6,10 +6,11 @@
 //! configuration.
 //!
 //! Requests flow from `net` to `api`, and on to `log` (writes) or `read` (fetches). `log` wakes `read` once for each
-//! run of applied entries, and `admin` reads from both. Kafka connections, the admin server and Raft each have a tokio
-//! runtime, so that no admin request delays a client.
+//! run of applied entries, and `admin` reads from both. Kafka connections, the HTTP listeners, the admin server and
+//! Raft each have a tokio runtime, so that no admin request delays a client.
 
 mod forming;
+mod http;
 mod options;
 pub(crate) mod protections;
 mod readiness;
@@ -79,7 +80,7 @@ pub enum ServerError {
     /// An address cannot be listened on.
     #[error("{what} address {address}: {source}")]
     Listen {
-        /// `kafka`, `rpc` or `admin`.
+        /// `kafka`, `rpc`, `admin` or `http-proxy`.
         what: &'static str,
         /// The address.
         address: String,
@@ -147,7 +148,7 @@ fn end_on_panic() {
         let (thread, place) = (thread.name().unwrap_or("unnamed"), panic.location().map(tracing::field::display));
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
-        let ends = ![KAFKA_THREAD, ADMIN_THREAD].contains(&thread);
+        let ends = ![KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD].contains(&thread);
         let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
@@ -168,22 +169,14 @@ async fn serve(
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let rooms = Arc::new(OnceLock::new());
-    let state = AdminState {
-        rooms: rooms.clone(),
-        metrics: exporter,
-        reload: reload.clone(),
-        connections: crate::net::connections,
-        topics_page: crate::api::metrics::topics_page,
-    };
-    let (socket, of_admin) = (listen("admin", &config.admin_addr).await?.into_std()?, security.admin.clone());
-    let admin_stopped = stopped(stopping.clone());
-    let admin = admin_runtime.spawn(async move {
-        crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, admin_stopped).await
-    });
+    let admin =
+        start_admin(&config, (rooms.clone(), exporter, reload.clone()), &security, (admin_runtime, stopping.clone()))
+            .await?;
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
     let sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
+    let mut http = http::Http::start(&config, &security, stopping.clone()).await?;
 
     let opening = {
         let (config, path, transport) = (config.clone(), data_dir.clone(), Transport(security.peers.clone()));
@@ -202,7 +195,8 @@ async fn serve(
     }
     let api = options::api(&config, &log, reader, &segments).with_guard(security.guard.clone());
     enable_reload(&reload, &config.settings, &log, &api);
-    let mut kafka = tokio::spawn(serve_clients(config.clone(), sockets, api, security, requests, stopping));
+    let ports = (sockets, http.api.clone());
+    let mut kafka = tokio::spawn(serve_clients(config.clone(), ports, api, security, requests, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
     let node = log.status().node_id;
     tracing::info!(node, kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
@@ -218,13 +212,27 @@ async fn serve(
         log.step_aside().await;
     }
     stop.send_replace(true);
-    if tokio::time::timeout(STOP_WITHIN, stop_modules(kafka, log, segments)).await.is_ok() {
+    if tokio::time::timeout(STOP_WITHIN, stop_modules((kafka, &mut http), log, segments)).await.is_ok() {
         tracing::info!("stopped");
     } else {
         tracing::warn!("stopped without a checkpoint: it took too long; the next start replays the log");
     }
     admin.abort();
     outcome
+}
+
+async fn start_admin(
+    config: &Config,
+    (rooms, metrics, reload): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>),
+    security: &security::Opened,
+    (runtime, stopping): (&tokio::runtime::Handle, watch::Receiver<bool>),
+) -> Result<JoinHandle<std::io::Result<()>>, ServerError> {
+    let (connections, topics_page) = (crate::net::connections, crate::api::metrics::topics_page);
+    let state = AdminState { rooms, metrics, reload, connections, topics_page };
+    let (socket, of_admin) = (listen("admin", &config.admin_addr).await?.into_std()?, security.admin.clone());
+    Ok(runtime.spawn(async move {
+        crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
+    }))
 }
 
 /// Opens the files of the security settings. Every reload reads the certificates again, even without `--config`.
@@ -247,10 +255,10 @@ fn secure(
     Ok((security, Arc::new(Reload::new(config, Box::new(read)))))
 }
 
-/// Serves the Kafka listeners from when the node knows its cluster until it stops.
+/// Serves the Kafka listeners from when the node knows its cluster until it stops, and lets the HTTP listeners serve.
 async fn serve_clients(
     config: Config,
-    sockets: Vec<TcpListener>,
+    (sockets, of_http): (Vec<TcpListener>, Arc<OnceLock<Api>>),
     api: Api,
     security: Arc<security::Opened>,
     requests: Arc<tokio::sync::Semaphore>,
@@ -269,6 +277,7 @@ async fn serve_clients(
     // A new node knows the cluster's state only now.
     security.protections.check(&api.log).map_err(std::io::Error::other)?;
     tokio::spawn(security.protections.clone().record(api.log.clone()));
+    of_http.get_or_init(|| api.clone());
     if config.is_redpanda_start {
         tokio::spawn(readiness::announce(api.log.clone()));
     }
@@ -295,6 +304,7 @@ async fn serve_clients(
 fn describe_metrics() {
     crate::api::metrics::describe_metrics();
     crate::api::security::describe_metrics();
+    crate::http::describe_metrics();
     crate::log::describe_metrics();
     crate::sasl::describe_metrics();
     crate::tls::describe_metrics();
@@ -305,7 +315,12 @@ fn describe_metrics() {
 }
 
 /// Stops the modules in dependency order: the listeners, the log, then the segments with their checkpoint.
-async fn stop_modules(kafka: JoinHandle<Result<(), ServerError>>, log: Log, segments: Segments) {
+async fn stop_modules(
+    (kafka, http): (JoinHandle<Result<(), ServerError>>, &mut http::Http),
+    log: Log,
+    segments: Segments,
+) {
+    http.stopped().await;
     if !kafka.is_finished() && kafka.await.is_err() {
         tracing::warn!("the listener ended in a panic");
     }

@@ -12,7 +12,9 @@ use crate::admin::AdminSecurity;
 use crate::api::security::Guard;
 use crate::api::security::login::Authenticator;
 use crate::config::Config;
+use crate::config::address::Address;
 use crate::config::security::{SaslSettings, Security, TlsSettings};
+use crate::http;
 use crate::log::Log;
 use crate::sasl::scram;
 use crate::state::security::rules::Rules;
@@ -34,6 +36,8 @@ pub(super) struct Opened {
     pub settings: Security,
     /// In the order of the configuration's listeners.
     pub listeners: Vec<Secured>,
+    /// The HTTP listeners to open.
+    pub http: Vec<(Address, Arc<http::Listener>)>,
     pub admin: AdminSecurity,
     pub peers: PeerTransport,
     pub guard: Guard,
@@ -85,6 +89,7 @@ impl Opened {
             let sasl = sasl.and_then(|sasl| noted(Authenticator::new(sasl, expects_first_user), &mut problems));
             listeners.push((open(listener.tls.as_ref(), &mut problems), sasl.map(Arc::new)));
         }
+        let http = open_http(config, &settings, &mut open, &mut problems);
         let own = Rules {
             needs_admin_login: settings.admin_requires_auth,
             policy: settings.policy.clone(),
@@ -116,7 +121,7 @@ impl Opened {
         let fused_prefix = config.settings.outbox_fused_enabled.then(|| config.settings.outbox_fused_prefix.clone());
         let guard = Guard { own, relays_as_peer: settings.is_on(), fused_prefix, ..Guard::default() };
         let (peers, protections) = (peers.unwrap_or_default(), Protections::of(config, &settings, sources));
-        Ok(Self { settings, listeners, admin, peers, guard, protections, certificates, first_user })
+        Ok(Self { settings, listeners, http, admin, peers, guard, protections, certificates, first_user })
     }
 
     /// Reads the certificates again where they have changed. Blocks.
@@ -154,6 +159,29 @@ impl Opened {
             tokio::time::sleep(FIRST_USER_POLL).await;
         }
     }
+}
+
+/// Reads the files of the HTTP listeners. `start` has always accepted their settings, so there a bad file only keeps
+/// its listener closed.
+fn open_http(
+    config: &Config,
+    settings: &Security,
+    mut open: impl FnMut(Option<&TlsSettings>, &mut Vec<String>) -> Option<Arc<Tls>>,
+    problems: &mut Vec<String>,
+) -> Vec<(Address, Arc<http::Listener>)> {
+    let mut listeners = Vec::new();
+    for listener in settings.http.iter().filter(|listener| !listener.is_closed) {
+        let (name, mut own) = (listener.name.clone(), Vec::new());
+        let tls = open(listener.security.tls.as_ref(), &mut own);
+        match noted(http::Logins::new(&listener.security), &mut own).filter(|_| own.is_empty()) {
+            Some(logins) => listeners.push((listener.address.clone(), Arc::new(http::Listener { name, tls, logins }))),
+            None if config.is_redpanda_start => {
+                tracing::warn!(listener = name, error = own.join(" | "), "an HTTP listener stays closed");
+            }
+            None => own.into_iter().for_each(|problem| _ = noted::<()>(Err(problem), problems)),
+        }
+    }
+    listeners
 }
 
 /// Parses `name:password[:mechanism]`. A password may contain colons. Without a mechanism, both work.

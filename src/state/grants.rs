@@ -2,7 +2,8 @@
 //!
 //! Under `katomic.txn.staging=auto` a TV2 transaction stays in memory only if its id holds a grant of the current term.
 //! A later leader therefore knows that an id without a grant has lost nothing, and that an id with a grant inherited
-//! from an earlier term may have. TV1 needs no grant, because its begin marker says the same about each transaction.
+//! from an earlier term may have. A TV1 transaction has a begin marker that says the same, or else its id is
+//! restartable and has a grant from a TV1 commit.
 //!
 //! An inherited grant is removed only by the end of the transaction, by an InitProducerId that bumps the epoch, or with
 //! its id. Removing it in any other way would let the rest of a lost transaction commit.
@@ -15,6 +16,12 @@ impl Transactions {
     /// Returns the term that granted in-memory staging to this id, if it holds a grant.
     pub(crate) fn grant(&self, transactional_id: &str) -> Option<Term> {
         self.grants.get(transactional_id).copied()
+    }
+
+    /// Returns the term of the id's grant, if it came with a TV1 commit. Unlike a TV2 commit, that keeps the epoch.
+    pub(crate) fn tv1_grant(&self, transactional_id: &str) -> Option<Term> {
+        let (term, state) = (self.grant(transactional_id)?, self.get(transactional_id)?);
+        (state.last_end?.epoch == state.producer.epoch).then_some(term)
     }
 
     /// Returns whether a leader before `term` may have acknowledged records of this id from its memory.

@@ -123,7 +123,7 @@ impl GroupOffsetsTable {
         }
     }
 
-    fn put(&mut self, now_ms: i64, index: LogIndex, group: &str, write: &OffsetWrite) {
+    pub(super) fn put(&mut self, now_ms: i64, index: LogIndex, group: &str, write: &OffsetWrite) {
         let committed = CommittedOffset {
             offset: write.offset,
             leader_epoch: write.leader_epoch,

@@ -14,6 +14,7 @@
 //! and after KIP-890. `docs/transactions.md` describes them.
 
 pub mod archive;
+mod atomic;
 pub mod command;
 mod compact;
 pub mod configs;
@@ -79,6 +80,9 @@ pub struct Machine {
     /// What the object store has. State format 8 stores it.
     #[serde(skip)]
     pub(crate) archive: Arc<archive::Archive>,
+    /// The results of atomic writes that may be repeated. State format 10 stores them.
+    #[serde(skip)]
+    pub(crate) receipts: atomic::Receipts,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -167,6 +171,8 @@ impl Machine {
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
             Command::Archive(change) => done(self.apply_archive(at, change, effects)),
             Command::RaiseTieredOffsets(offsets) => done(self.apply_tiered_offsets(offsets)),
+            Command::Atomic(atomic) => Outcome::Atomic(self.apply_atomic(at, atomic, effects)),
+            Command::ExpireReceipts(present_ms) => done(self.receipts.apply_expire(*present_ms)),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Forgets the clients of the cluster that a backup was taken from.
 //!
 //! A restore goes back in time, and the old clients may have gone on. None of them may continue a transaction or keep
-//! its place in a group. Users, ACLs, quotas, settings, committed offsets and deduplication keys stay.
+//! its place in a group. Users, ACLs, quotas, settings, offsets, receipts and deduplication keys stay.
 
 use super::Machine;
 use super::command::Effects;

@@ -39,17 +39,21 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
     ("admin", &["types", "config", "log", "state", "leader", "read", "sasl", "tls"]),
+    ("http", &["types", "config", "state", "api", "sasl", "tls"]),
     ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store"]),
 ];
 
 /// Crates that only these modules may name.
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
-    ("kafka_protocol", &["api", "segments", "cli"]),
-    ("tokio", &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store"]),
+    ("kafka_protocol", &["api", "segments", "cli", "http"]),
+    (
+        "tokio",
+        &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store", "http"],
+    ),
     ("object_store", &["store"]),
     ("dashmap", &["segments", "read", "log", "net"]),
-    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store"]),
+    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store", "http"]),
 ];
 
 /// File and folder names that say nothing.

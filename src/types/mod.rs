@@ -2,6 +2,7 @@
 //! module imports no other.
 
 pub mod acl;
+pub(crate) mod atomic;
 pub mod checksum;
 pub mod codec;
 pub mod credential;

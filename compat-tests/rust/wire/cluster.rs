@@ -33,6 +33,8 @@ pub struct Cluster {
     pub admin: Vec<String>,
     /// Where the others do.
     pub rpc: Vec<String>,
+    /// What `{http}` in a setting stands for.
+    pub http: Vec<String>,
     settings: Vec<String>,
     dir: tempfile::TempDir,
 }
@@ -47,7 +49,7 @@ impl Cluster {
         let ports = || (0..3).map(|_| port()).collect();
         let (addrs, admin, rpc) = (ports(), ports(), ports());
         let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut cluster = Self { nodes: Vec::new(), addrs, admin, rpc, settings, dir };
+        let mut cluster = Self { nodes: Vec::new(), addrs, admin, rpc, http: ports(), settings, dir };
         cluster.nodes = (1..=3).map(|node| cluster.launch(node)).collect();
         until("a leader serves", || cluster.leader().is_some());
         // A node that still replays its log refuses what an operator asks of it.
@@ -71,7 +73,7 @@ impl Cluster {
             .stdout(Stdio::null())
             .stderr(log.unwrap());
         for setting in &self.settings {
-            command.args(["--set", setting]);
+            command.args(["--set", &setting.replace("{http}", &self.http[at])]);
         }
         command.spawn().expect("the binary was built with this test")
     }

@@ -23,6 +23,7 @@ const SECURED: &str = "Set up a secured node";
 /// Lines of blocks that are not run, and why.
 const NOT_RUN: &[(&str, &str)] = &[
     ("katomic serve", "takes the default ports; the other commands run against such a node"),
+    ("katomic serve --pandaproxy-addr 127.0.0.1:8082", "likewise"),
     ("systemctl restart katomic", "a service of the reader's machine"),
     ("systemctl reload katomic", "likewise; `reloading.rs` sends what it sends"),
     (
@@ -86,7 +87,8 @@ fn all_commands() -> Vec<(String, Line)> {
                 fenced = !fenced;
                 continue;
             }
-            let ours = ["katomic ", "curl ", "scripts/"].iter().any(|program| line.starts_with(program));
+            let begins = ["katomic ", "curl ", "scripts/"].iter().any(|program| line.starts_with(program));
+            let ours = begins || !command.is_empty();
             let Some(typed) = (if fenced { ours.then_some(line) } else { line.strip_prefix("    ") }) else { continue };
             let typed = typed.split(" # ").next().expect("there is a first part").trim();
             command = format!("{command} {}", typed.trim_end_matches('\\').trim()).trim().to_owned();
@@ -107,13 +109,14 @@ struct Terminal {
     dir: tempfile::TempDir,
     kafka: String,
     admin: String,
+    http: String,
     running: Vec<Child>,
 }
 
 impl Terminal {
     fn new(kafka: &str, admin: &str) -> Self {
         let dir = tempfile::tempdir().expect("there is room");
-        Self { dir, kafka: kafka.to_owned(), admin: admin.to_owned(), running: Vec::new() }
+        Self { dir, kafka: kafka.to_owned(), admin: admin.to_owned(), http: port(), running: Vec::new() }
     }
 
     /// Starts a command in its own process group. Its output goes to a file, which background processes may keep open.
@@ -122,6 +125,7 @@ impl Terminal {
         for default in ["127.0.0.1:9644", "localhost:9644"] {
             command = command.replace(default, &self.admin);
         }
+        command = command.replace("127.0.0.1:8082", &self.http);
         for (written, typed) in TYPED_AS {
             command = command.replace(written, typed);
         }
@@ -206,8 +210,13 @@ fn commands_of_the_pages_work() {
         return;
     }
     let settings = tempfile::NamedTempFile::new().expect("there is room");
+    let http = port();
+    std::fs::write(&settings, format!("pandaproxy_addr = {http:?}")).expect("there is room");
     let mut broker = Broker::start_with_file(settings.path());
-    let terminal = Terminal::new(broker.addr(), broker.admin().expect("ours"));
+    let mut terminal = Terminal::new(broker.addr(), broker.admin().expect("ours"));
+    terminal.http = http;
+    // The README's Python example has created these.
+    terminal.must_work("katomic topic create orders && katomic topic create payments", Path::new("README.md"));
     let data = broker.data_dir().expect("ours");
     std::os::unix::fs::symlink(data, terminal.dir.path().join("katomic-data")).expect("there is room");
     let mut all = commands();

@@ -12,6 +12,7 @@
 )]
 
 mod admin;
+mod atomic;
 mod backup;
 mod bug_reports;
 mod changing;

@@ -1,4 +1,4 @@
-# One broker with a health check by curl. It also asks for the schema registry and the HTTP proxy, which stay closed.
+# One broker with a health check by curl. It also asks for the schema registry and the HTTP proxy, which are missing.
 services:
   redpanda:
     image: katomic:redpanda

@@ -51,10 +51,12 @@ pub struct Api {
     /// This connection's login, on a SASL listener.
     pub(super) login: Option<Login>,
     /// Takes the logins of a listener without SASL, while they are turned on for the cluster.
-    standby: Option<Arc<Authenticator>>,
+    pub(super) standby: Option<Arc<Authenticator>>,
     pub(super) throttle: Throttle,
     /// The connection comes from the peer port. The other node has authenticated and throttled its client.
     pub(super) is_from_peer: bool,
+    /// The client is inside this node. Its requests are relayed as in proxy mode.
+    pub(super) is_session: bool,
 }
 
 impl Api {
@@ -77,6 +79,7 @@ impl Api {
             standby: None,
             throttle: Throttle::default(),
             is_from_peer: false,
+            is_session: false,
         }
     }
 

@@ -3,6 +3,7 @@
 //! The node that runs the handler first applies the API's authorization rule.
 
 mod quotas;
+pub(super) mod session;
 
 use std::sync::Arc;
 

@@ -22,16 +22,24 @@ pub(super) fn of(
     (to, settings): (TopicPartition, &TopicSettings),
     batch: &RecordBatch,
 ) -> Result<Option<SentKeys>, Rejected> {
-    let Some(header) = &settings.dedupe_header else { return Ok(None) };
-    let found = SentKeys::of(batch, (to.topic, header), DEDUPE_RECORDS_MAX, DEDUPE_UNPACKED_BYTES_MAX);
-    let found = found.map_err(|fault| match fault {
-        KeysFault::Malformed => Rejected::new(E::InvalidRecord, fault.to_string()),
-        KeysFault::TooLarge => Rejected::new(E::MessageTooLarge, fault.to_string()),
-    })?;
     // A transaction's duplicates are known only when it commits.
     let prepare =
         |keys: SentKeys| if transactional_id.is_none() { prepared(call, to, settings, batch, keys) } else { keys };
-    Ok(found.map(prepare))
+    Ok(keys(to, settings, batch)?.map(prepare))
+}
+
+/// Does what [`of`] does, without preparing a copy.
+pub(super) fn keys(
+    to: TopicPartition,
+    settings: &TopicSettings,
+    batch: &RecordBatch,
+) -> Result<Option<SentKeys>, Rejected> {
+    let Some(header) = &settings.dedupe_header else { return Ok(None) };
+    let found = SentKeys::of(batch, (to.topic, header), DEDUPE_RECORDS_MAX, DEDUPE_UNPACKED_BYTES_MAX);
+    found.map_err(|fault| match fault {
+        KeysFault::Malformed => Rejected::new(E::InvalidRecord, fault.to_string()),
+        KeysFault::TooLarge => Rejected::new(E::MessageTooLarge, fault.to_string()),
+    })
 }
 
 /// Rebuilds the batch without the records whose keys are already stored. If neither the first nor the last key is

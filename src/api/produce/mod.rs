@@ -49,6 +49,7 @@ use partition::{TopicInfo, locate};
 use records::Budget;
 use validate::{ProduceParams, Rejected};
 
+mod atomic;
 mod compacted;
 mod dedupe;
 mod offload;
@@ -83,6 +84,9 @@ struct Parts {
 /// If the request cannot be decoded.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ProduceRequest = call.decode("Produce")?;
+    if let Some(payload) = request.unknown_tagged_fields.get(&crate::types::atomic::TAG) {
+        return atomic::handle(&call, &request, payload.clone());
+    }
     let (acks, version, timeout_ms) = (request.acks, call.version, request.timeout_ms);
     let transactional_id: Option<Arc<str>> = request.transactional_id.as_ref().map(|id| Arc::from(id.0.as_str()));
     if let Err(refusal) = call.api.cluster.serving() {

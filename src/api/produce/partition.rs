@@ -75,6 +75,12 @@ impl TopicInfo {
         batches.map(|batch| weight(&batch) * batch.size_bytes()).sum()
     }
 
+    /// Estimates the work of building uncompressed batches of this size, as bytes to decompress.
+    pub fn build_bytes(&self, bytes: usize) -> usize {
+        let is_reworked = self.compression.is_some_and(|how| how.codec != 0) || self.settings.dedupe_header.is_some();
+        if is_reworked { bytes * REWORK_WEIGHT } else { bytes / REWORK_WEIGHT }
+    }
+
     /// Checks `min.insync.replicas`. As in Kafka, it applies only to `acks=all`.
     ///
     /// # Errors

@@ -4,7 +4,6 @@ pub(super) mod batch;
 pub(super) mod consume;
 pub(super) mod format;
 mod input;
-mod partitioner;
 pub(super) mod position;
 pub(super) mod produce;
 mod sender;

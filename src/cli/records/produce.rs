@@ -11,12 +11,12 @@ use memchr::memmem::Finder;
 use super::batch::{Content, each_record, encode_headers};
 use super::format::{Format, print, unescape};
 use super::input::{Lines, looks_like_utf16, read_stdin};
-use super::partitioner::partition_of;
 use super::sender::Sender;
 use crate::cli::client::{Client, topics};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn};
 use crate::config::limits::REQUEST_BYTES_MAX;
+use crate::types::records::partitioner::partition_of;
 
 /// How long a record waits for further input that could share its batch.
 const LINGER: Duration = Duration::from_millis(2);

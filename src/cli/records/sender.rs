@@ -114,7 +114,7 @@ impl<'a> Sender<'a> {
             bootstrap,
             topic,
             client,
-            origin: Origin { producer_id, producer_epoch, codec, ..Origin::anonymous() },
+            origin: Origin { producer_id, producer_epoch, codec, ..Origin::anonymous(super::now_ms()) },
             open: BTreeMap::new(),
             open_bytes: 0,
             next_sequences: BTreeMap::new(),

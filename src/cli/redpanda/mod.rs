@@ -75,6 +75,9 @@ impl Line {
 
     fn add_setting(&mut self, setting: &str) {
         let (key, rest) = setting.split_at(setting.find(['=', ' ']).unwrap_or(setting.len()));
+        // The proxy's listeners are translated with the files, whose sections stand beside the properties.
+        let key =
+            &if key.starts_with("pandaproxy.pandaproxy_api") { format!("redpanda.{key}") } else { key.to_owned() };
         match rest.trim_start() {
             // The value is left out, because it may be a password.
             _ if OTHER_SECTIONS.iter().any(|section| key.starts_with(section)) => self.ignored.push(key.to_owned()),
@@ -98,7 +101,11 @@ fn flags() -> BTreeMap<String, bool> {
     cli.build();
     let serve = cli.find_subcommand("serve").into_iter().flat_map(clap::Command::get_arguments);
     let valued = |flag: &clap::Arg| flag.get_num_args().is_some_and(|values| values.min_values() > 0);
-    serve.filter_map(|flag| Some((format!("--{}", flag.get_long()?), valued(flag)))).collect()
+    let names = |flag: &clap::Arg| {
+        let all = flag.get_long_and_visible_aliases().unwrap_or_default();
+        all.into_iter().map(|name| (format!("--{name}"), valued(flag))).collect::<Vec<_>>()
+    };
+    serve.flat_map(names).collect()
 }
 
 #[cfg(test)]

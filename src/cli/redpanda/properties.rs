@@ -158,6 +158,13 @@ impl Properties {
         Ok(())
     }
 
+    /// Drops the addresses of the HTTP proxy.
+    pub fn drop_proxy_listeners(&mut self) {
+        if let Some(Value::Object(section)) = self.0.get_mut("pandaproxy") {
+            section.remove("pandaproxy_api");
+        }
+    }
+
     /// Drops a Kafka listener that has only an address, such as the image's, because `--kafka-addr` replaces it.
     pub fn drop_default_listener(&mut self) {
         if let Some(listeners) = self.0.get_mut("kafka_api") {

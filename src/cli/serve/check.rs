@@ -11,7 +11,9 @@ use super::sources::{self, FLAGS, Resolved};
 use super::{ServeArgs, start_logging, warn_of_unused};
 use crate::cli::output::{Output, end, warn};
 use crate::cli::redpanda::{self, Line};
+use crate::config::security::http::HttpListener;
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
+use crate::config::settings::added::HTTP_PROXY_ADDR;
 use crate::config::{Choices, Config, Mode};
 use crate::types::settings::names::{self, BROKER_NAMES};
 
@@ -122,6 +124,11 @@ fn values(args: &ServeArgs, Resolved { config, layers, .. }: &Resolved) -> Vec<V
             origins.insert(names::renamed(BROKER_NAMES, key.trim_start_matches("redpanda."), "").0, origin.to_owned());
         }
     }
+    if args.pandaproxy_addr.iter().any(|list| !list.trim().is_empty()) {
+        let origin =
+            if args.is_by_variable("pandaproxy_addr") { "KATOMIC_PANDAPROXY_ADDR" } else { "--pandaproxy-addr" };
+        origins.insert(HTTP_PROXY_ADDR.to_owned(), origin.to_owned());
+    }
     let mut settings = config.settings.all();
     settings.extend(config.settings.security.shown().map(|(name, value)| (name.to_owned(), value.to_owned())));
     let secrets = origins.keys().filter(|name| crate::config::settings::Settings::is_secret(name));
@@ -154,6 +161,14 @@ fn ports(config: &Config) -> Vec<Value> {
     for (listener, ListenerSettings { tls, sasl, .. }) in config.listeners.iter().zip(&security.listeners) {
         let login = login(tls, sasl.as_ref().map(|sasl| joined(sasl.mechanisms.iter().map(|it| it.name()), ",")));
         rows.push(row(&format!("kafka {}", listener.name), &listener.address, tls.is_some(), &login, &rights));
+    }
+    for HttpListener { name, address, security: ListenerSettings { tls, sasl, .. }, is_closed } in &security.http {
+        let login = login(
+            tls,
+            sasl.as_ref().map(|it| if it.oauth.is_some() { "password or token" } else { "password" }.into()),
+        );
+        let (login, rights) = if *is_closed { ("closed", "nothing") } else { (&*login, &*rights) };
+        rows.push(row(name, address, tls.is_some(), login, rights));
     }
     let rights = match security.admin_requires_auth || (security.admin_takes_clients && acls.is_some()) {
         true => format!("only {superusers}; metrics and probes are open"),

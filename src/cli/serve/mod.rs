@@ -17,6 +17,7 @@ use clap::{ArgMatches, Args};
 use super::redpanda::properties::Findings;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
+use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED};
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use sources::Resolved;
@@ -47,6 +48,12 @@ pub struct ServeArgs {
     /// HTTP address for health checks, metrics and the admin API [default: 127.0.0.1:9644]
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
+    /// HTTP address for atomic writes, with names as in --kafka-addr [default: none]
+    #[arg(long, visible_alias = "http-proxy-addr", env = "KATOMIC_PANDAPROXY_ADDR", value_name = "HOST:PORT,…")]
+    pandaproxy_addr: Vec<String>,
+    /// Accepted for Redpanda's command lines, with a warning that it has no effect
+    #[arg(long, env = "KATOMIC_ADVERTISE_PANDAPROXY_ADDR", value_name = "HOST:PORT,…")]
+    advertise_pandaproxy_addr: Vec<String>,
     /// RPC addresses of all founding nodes, of the first node, or of any member [default: none, start a cluster]
     #[arg(long, env = "KATOMIC_SEEDS", value_name = "HOST:PORT,…")]
     seeds: Vec<String>,
@@ -104,9 +111,13 @@ fn rejoined(pieces: &[String]) -> Vec<String> {
 
 /// Returns whether a setting's value may contain commas.
 fn takes_commas(key: &str) -> bool {
-    let lists = ["katomic.txn.logged.id.prefixes", "katomic.delete.topic.protected", "log.cleanup.policy"];
+    let lists = ["katomic.delete.topic.protected", "log.cleanup.policy", HTTP_PROXY_ADDR];
     let is_foreign = key.starts_with("redpanda.") || names::meaning(BROKER_NAMES, key).is_some();
-    lists.contains(&key) || is_foreign || Settings::is_secret(key) || Given::default().set(key, "")
+    lists.contains(&key)
+        || key.ends_with(".id.prefixes")
+        || is_foreign
+        || Settings::is_secret(key)
+        || Given::default().set(key, "")
 }
 
 /// Parses `--unsafe-bypass-fsync` or its variable. An empty value keeps fsync on.
@@ -145,6 +156,14 @@ impl ServeArgs {
         // An empty value counts as none: compose files and charts pass unset variables on that way.
         let given = |value: &Option<String>| Some(value.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
         let list = |values: &[String]| given(&Some(values.join(",")));
+        let of_http =
+            [(HTTP_PROXY_ADDR, &self.pandaproxy_addr), (HTTP_PROXY_ADVERTISED, &self.advertise_pandaproxy_addr)];
+        for (name, value) in of_http.into_iter().filter_map(|(name, values)| Some((name, list(values)?))) {
+            let value = SettingValue::Text(value);
+            if set.insert(name.to_owned(), value.clone()).is_some_and(|earlier| earlier != value) {
+                findings.warn(name, sources::REPEATED);
+            }
+        }
         // Only as a flag does an empty value remove the file's seeds.
         let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
         let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
@@ -227,7 +246,7 @@ fn warn_of_unused(flags: &[String], resolved: &Resolved) {
     let (services, others): (Vec<&str>, Vec<&str>) = flags.iter().map(String::as_str).partition(is_service);
     if !services.is_empty() {
         let flags = services.join(" ");
-        tracing::warn!(flags, "Katomic has no schema registry (port 8081) and no HTTP proxy (port 8082)");
+        tracing::warn!(flags, "Katomic has no schema registry (port 8081), and its HTTP proxy serves only /v1/atomic");
     }
     if !others.is_empty() {
         tracing::warn!(flags = others.join(" "), "accepted and ignored: these flags tune Redpanda's own process");

@@ -9,6 +9,7 @@ use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::properties::{Findings, Properties, text};
 use crate::cli::redpanda::translation::translate;
 use crate::config::security::Security;
+use crate::config::settings::added::HTTP_PROXY_ADDR;
 use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, file, kafka_file};
 use crate::server::protections::Sources;
 use crate::server::upkeep;
@@ -125,6 +126,10 @@ impl Files {
         };
         for (key, value) in flags.set.extract_if(.., |key, _| is_property(key)).flat_map(|(key, it)| it.pairs(&key)) {
             findings.note(properties.set(key.trim_start_matches("redpanda."), &value));
+        }
+        // `serve` opens no HTTP listener by Redpanda's file alone.
+        if !args.is_start && !flags.set.contains_key(HTTP_PROXY_ADDR) {
+            steps.iter_mut().map(|(_, step)| step).chain([&mut properties]).for_each(Properties::drop_proxy_listeners);
         }
         // The properties are translated together. A value is then credited to the first file that leads to it.
         let mut rest = translate(&properties, &flags, findings);

@@ -15,6 +15,7 @@ const MECHANISM_PREFIXES: [&str; 5] = ["oauthbearer.", "plain.", "scram-sha-256.
 /// The settings that can be given for all listeners or for one.
 pub(super) const OF_LISTENERS: &[&str] = &[
     "connections.max.reauth.ms",
+    "katomic.http.login",
     "katomic.sasl.exempt",
     "katomic.sasl.oauthbearer.discovery.url",
     "katomic.sasl.oauthbearer.mapping.rules",
@@ -249,7 +250,11 @@ impl<'a> Reader<'a> {
                 .map_or((!secured.is_empty(), key.as_str()), |(of, name)| (secured.contains(&of), name));
             match name {
                 "allow.everyone.if.no.acl.found" | "sasl.jaas.config" | "katomic.sasl.exempt" => self.warn(key, WHY),
-                _ if is_secured && name != "ssl.client.auth" && name != "katomic.rpc.principals" => self.warn(key, WHY),
+                _ if is_secured
+                    && !["ssl.client.auth", "katomic.rpc.principals", "katomic.http.login"].contains(&name) =>
+                {
+                    self.warn(key, WHY)
+                }
                 _ => self.refuse(key, &format!("left out, because {WHY}")),
             }
         }

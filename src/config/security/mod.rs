@@ -2,6 +2,7 @@
 //! cannot be given stops the start.
 
 mod given;
+pub(crate) mod http;
 pub(crate) mod jaas;
 mod java_pattern;
 mod mapping;
@@ -15,6 +16,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::address::Address;
 use super::{Config, ConfigError, Mode};
 use crate::types::acl::{Policy, USER_PREFIX};
 use given::Reader;
@@ -26,6 +28,7 @@ use tls::CLIENT_AUTH;
 pub(crate) use tls::{ClientAuth, SubjectFormat, TlsSettings};
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const UNSECURED_PORTS: &str = "katomic.unsecured.ports";
 /// The name, in settings, of a Kafka listener that has none.
 pub(crate) const UNNAMED: &str = "default";
 const ADMIN: &str = "admin";
@@ -60,6 +63,10 @@ pub(crate) struct ListenerSettings {
 }
 
 impl ListenerSettings {
+    fn is_on(&self) -> bool {
+        self.tls.is_some() || self.sasl.is_some()
+    }
+
     /// Returns whether every client must prove who it is.
     pub fn authenticates(&self) -> bool {
         self.sasl.is_some() || self.tls.as_ref().is_some_and(TlsSettings::needs_certificate)
@@ -71,6 +78,7 @@ impl ListenerSettings {
 pub(crate) struct Security {
     /// In the order of [`Config::listeners`].
     pub listeners: Vec<ListenerSettings>,
+    pub http: Vec<http::HttpListener>,
     pub admin_tls: Option<TlsSettings>,
     pub admin_requires_auth: bool,
     /// The admin port asks for certificates because the Kafka listeners do, so every client has one.
@@ -98,13 +106,15 @@ impl Security {
 
     /// Returns the settings as far as they are valid, and all problems.
     pub fn examine(config: &Config) -> (Self, Vec<ConfigError>) {
-        let findings = RefCell::default();
+        let findings = RefCell::<given::Findings>::default();
         let from = Reader::new(&config.settings.security, &findings);
         let name = |name: &str| if name.is_empty() { UNNAMED.to_owned() } else { name.to_ascii_lowercase() };
         let names: Vec<String> = config.listeners.iter().map(|listener| name(&listener.name)).collect();
         let controller = name(from.text("katomic.rpc.listener.name").unwrap_or("controller"));
         let controller = if names.contains(&controller) { RPC } else { &controller };
-        let map = protocol_map(from, &names, controller);
+        let of_http = http::addresses(&config.settings.others.added.http_proxy_addr);
+        let of_http = of_http.map_err(|problem| findings.borrow_mut().problems.push(problem)).unwrap_or_default();
+        let map = protocol_map(from, &names, controller, &of_http);
         let has_ssl = names.iter().any(|name| protocol(&map, name) == Some((true, false)));
         let inherits = from.flag_or("katomic.sasl.inherits.client.auth", true) || !has_ssl;
         let listeners: Vec<_> = names.iter().map(|name| listener(from.on(name), &map, inherits)).collect();
@@ -114,6 +124,7 @@ impl Security {
         let (peers, closes_peer_port) = peers::read(from, config, &map, controller);
         let mut security = Self {
             listeners,
+            http: Vec::new(),
             admin_tls,
             admin_requires_auth: from.flag("katomic.admin.require.auth"),
             admin_takes_clients,
@@ -126,6 +137,10 @@ impl Security {
             connections_per_second_max: from.number("max.connection.creation.rate", 1),
             warnings: BTreeSet::new(),
         };
+        let others = [security.admin_requires_auth, security.admin_tls.is_some(), security.peers.is_some()];
+        let around =
+            http::Surroundings { config, map: &map, is_secured: security.is_on() || others.contains(&true), inherits };
+        security.http = of_http.iter().map(|listener| http::read(from, listener, &around)).collect();
         security.check_superusers(from);
         security.check_ports(config, from);
         let all = names.iter().map(String::as_str).chain([controller].into_iter().filter(|it| map.contains_key(*it)));
@@ -135,7 +150,8 @@ impl Security {
         if expected != (false, false) && names.iter().all(|name| protocol(&map, name) != Some(expected)) {
             from.refuse("security.protocol", &format!("given in {PROTOCOL_MAP}"));
         }
-        from.check_all_used(&secured.collect::<Vec<_>>());
+        let of_http = security.http.iter().filter(|it| it.security.is_on()).flat_map(|it| [&it.name, http::PROXY]);
+        from.check_all_used(&secured.chain(of_http).collect::<Vec<_>>());
         let findings = findings.take();
         security.warnings = findings.warnings;
         (security, findings.problems)
@@ -162,7 +178,8 @@ impl Security {
     /// Returns whether clients have an identity or rights, or their traffic is encrypted. Requests are then forwarded
     /// over the peer port, because a Kafka port believes no claimed principal.
     pub fn is_on(&self) -> bool {
-        self.policy.is_some() || self.listeners.iter().any(|listener| listener.tls.is_some() || listener.sasl.is_some())
+        let mut listeners = self.listeners.iter().chain(self.http.iter().map(|it| &it.security));
+        self.policy.is_some() || listeners.any(ListenerSettings::is_on)
     }
 
     /// Returns the admin and peer ports that strangers can use from other machines, with their addresses.
@@ -179,8 +196,9 @@ impl Security {
 
     /// Refuses ACLs in production while another port lets strangers bypass them.
     fn check_ports(&self, config: &Config, from: Reader<'_>) {
-        const NAME: &str = "katomic.unsecured.ports";
-        let named = from.list(NAME, ',').filter_map(|word| from.choose(NAME, word, &[(ADMIN, ADMIN), (RPC, RPC)]));
+        let ports = [ADMIN, RPC, http::PROXY].into_iter().chain(self.http.iter().map(|it| it.name.as_str()));
+        let ports: Vec<_> = ports.collect::<BTreeSet<_>>().into_iter().map(|port| (port, port)).collect();
+        let named = from.list(UNSECURED_PORTS, ',').filter_map(|word| from.choose(UNSECURED_PORTS, word, &ports));
         let named: Vec<_> = named.collect();
         let enforces = self.policy.as_ref().is_some_and(|policy| !policy.audit) && config.mode == Mode::Production;
         for (port, address) in self.open_ports(config).into_iter().filter(|(port, _)| enforces && !named.contains(port))
@@ -189,7 +207,7 @@ impl Security {
             let expected = format!(
                 "a list with {port}, or else set {remedy}: anyone who reaches {address} can get around the ACLs"
             );
-            from.refuse(NAME, &expected);
+            from.refuse(UNSECURED_PORTS, &expected);
         }
     }
 
@@ -198,11 +216,11 @@ impl Security {
         for (setting, reason) in &self.warnings {
             tracing::warn!(setting, reason, "check this security setting");
         }
-        let listeners = config.listeners.iter().zip(&self.listeners);
-        let kafka =
-            listeners.filter(|(listener, security)| !security.authenticates() && !listener.address.is_loopback());
+        let of_http = self.http.iter().filter(|it| !it.is_closed).map(|it| (&it.address, &it.security));
+        let listeners = config.listeners.iter().map(|it| &it.address).zip(&self.listeners).chain(of_http);
+        let kafka = listeners.filter(|(address, security)| !security.authenticates() && !address.is_loopback());
         let others = self.open_ports(config).into_iter().filter(|(port, _)| *port == ADMIN || self.is_on());
-        let kafka = kafka.map(|(listener, _)| listener.address.to_string());
+        let kafka = kafka.map(|(address, _)| address.to_string());
         let open: Vec<String> = kafka.chain(others.map(|(_, address)| address)).collect();
         if !open.is_empty() {
             tracing::warn!(
@@ -231,7 +249,7 @@ impl Given {
 /// Whether TLS and SASL are used, by listener name. The empty name stands for all other Kafka listeners.
 type ProtocolMap = BTreeMap<String, (bool, bool)>;
 
-fn protocol_map(from: Reader<'_>, names: &[String], controller: &str) -> ProtocolMap {
+fn protocol_map(from: Reader<'_>, names: &[String], controller: &str, of_http: &[(String, Address)]) -> ProtocolMap {
     let mut map = ProtocolMap::new();
     for entry in from.list(PROTOCOL_MAP, ',') {
         let (name, protocol) = entry.split_once(':').unwrap_or(("", entry));
@@ -239,9 +257,11 @@ fn protocol_map(from: Reader<'_>, names: &[String], controller: &str) -> Protoco
         let name = name.trim().to_ascii_lowercase();
         // Kafka's files also map each protocol to itself, and list listeners without security that they do not have.
         let is_idle = name.eq_ignore_ascii_case(protocol.trim()) || uses == (false, false);
-        if !(["", ADMIN, controller].contains(&name.as_str()) || names.contains(&name) || is_idle) {
+        let is_http = of_http.iter().any(|(own, _)| *own == name || name == http::PROXY);
+        if !(["", ADMIN, controller].contains(&name.as_str()) || names.contains(&name) || is_http || is_idle) {
             let expected = format!("about the listeners of --kafka-addr ({}) or admin, not {name}", names.join(", "));
-            from.refuse(PROTOCOL_MAP, &expected);
+            let of_http = format!("without {name}, unless --pandaproxy-addr gives that listener");
+            from.refuse(PROTOCOL_MAP, if http::is_name(&name) { &of_http } else { &expected });
         }
         if map.insert(name, uses).is_some_and(|earlier| earlier != uses) {
             from.refuse(PROTOCOL_MAP, "a list with one protocol for each listener");
@@ -253,7 +273,7 @@ fn protocol_map(from: Reader<'_>, names: &[String], controller: &str) -> Protoco
 /// Returns whether a Kafka listener uses TLS and SASL. As in Kafka, one that is named after a protocol uses it.
 fn protocol(map: &ProtocolMap, listener: &str) -> Option<(bool, bool)> {
     let by_name = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(listener)).map(|(_, uses)| uses);
-    let unlisted = map.keys().all(|name| name == ADMIN).then_some(&(false, false));
+    let unlisted = map.keys().all(|name| name == ADMIN || http::is_name(name)).then_some(&(false, false));
     map.get(listener).or(map.get("")).or(by_name).or(unlisted).copied()
 }
 

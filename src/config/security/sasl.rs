@@ -87,6 +87,13 @@ impl SaslSettings {
         }
         Self { oauth: has_tokens.then(|| OAuthSettings::read(from)).flatten(), ..own }
     }
+
+    /// Reads what an HTTP listener takes besides the stored users' passwords.
+    pub(super) fn read_for_http(from: Reader<'_>) -> Self {
+        let has = |name: &str| from.list(MECHANISMS, ',').any(|word| word.eq_ignore_ascii_case(name));
+        let plain_users = if has("PLAIN") { jaas::plain_users(from) } else { BTreeMap::new() };
+        Self { plain_users, oauth: has("OAUTHBEARER").then(|| OAuthSettings::read(from)).flatten(), ..Self::default() }
+    }
 }
 
 /// Returns how long a login lasts. Where the listener's mechanisms differ in it, the shortest time counts.

@@ -2,6 +2,7 @@
 //!
 //! The doc comments of the fields are the descriptions in `docs/settings.md` (see `reference.rs`).
 
+pub(crate) mod added;
 mod other_names;
 pub(crate) mod store;
 mod text;
@@ -275,6 +276,10 @@ impl Settings {
         if let Some(name) = first.filter(|_| self.feature_level_max == 0) {
             return Err(ConfigError::bad("katomic.feature.level.max", "0", &format!("at least 1 to follow {name}")));
         }
+        if self.txn_staging != "auto" && !self.others.added.restartable_id_prefixes.trim().is_empty() {
+            let expected = "auto to follow katomic.txn.restartable.id.prefixes";
+            return Err(ConfigError::bad("katomic.txn.staging", self.txn_staging, expected));
+        }
         if self.retention_paused {
             let expected = "set for the whole cluster while it runs, and not when a node starts";
             return Err(ConfigError::bad("katomic.retention.paused", "true", expected));
@@ -331,7 +336,7 @@ impl Settings {
             log_retention_bytes: new.log_retention_bytes,
             slow_request_ms: new.slow_request_ms,
             feature_level_max: new.feature_level_max,
-            others: new.others.clone(),
+            others: new.others.clone().keeping(&self.others.added),
             ..self.clone()
         }
     }
@@ -373,7 +378,7 @@ type Row = (&'static str, for<'a> fn(&'a mut Settings) -> Place<'a>);
 
 /// Returns every setting that has a field. Reading and writing both use these rows, so they cannot drift apart.
 fn rows() -> impl Iterator<Item = &'static Row> {
-    TABLE.iter().chain(store::TABLE)
+    TABLE.iter().chain(store::TABLE).chain(added::TABLE)
 }
 
 const TABLE: &[Row] = &[

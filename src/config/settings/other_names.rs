@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
+use super::added::Added;
 use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
@@ -20,6 +21,14 @@ pub struct Others {
     pub(in crate::config) needs_seeds: bool,
     /// Which of the settings for retention were given.
     pub(in crate::config) given_retention: std::collections::BTreeSet<&'static str>,
+    pub(crate) added: Added,
+}
+
+impl Others {
+    /// Replaces the settings that a reload does not change.
+    pub(super) fn keeping(self, added: &Added) -> Self {
+        Self { added: added.clone(), ..self }
+    }
 }
 
 /// Returns the broker settings that are kept in [`Others::topic_defaults`].

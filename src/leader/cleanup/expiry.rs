@@ -5,6 +5,7 @@
 //!   an aborted stage does not keep an id, or the ids of crashed producers would stay forever. Outbox workers without
 //!   members expire after the same time.
 //! - Offsets expire after `offsets.retention.minutes` if their group is empty or does not subscribe to their topic.
+//! - Receipts of atomic writes expire at the time that each names.
 //!
 //! The entry carries the cutoff time, so anything used before the entry is applied stays. While
 //! `katomic.retention.paused` is true nothing expires by age, but the limits on the number of producer ids still hold.
@@ -125,6 +126,9 @@ impl Leader {
         }
         if !is_paused {
             self.forget_idle_workers(cx, now_ms);
+        }
+        if !is_paused && cx.machine.receipts().has_expired(now_ms) {
+            self.proposals.propose(cx, Command::ExpireReceipts(now_ms), Purpose::Nothing);
         }
     }
 

@@ -3,6 +3,7 @@
 //! The response is sent when every batch has its result. Sequences are validated (`admission`) before duplicate records
 //! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
 
+mod atomic;
 pub(super) mod dedupe;
 pub(super) mod sequences;
 
@@ -23,6 +24,7 @@ use sequences::Admitted;
 pub(super) struct Produces {
     pub admission: sequences::Admission,
     pub dedupe: dedupe::Dedupe,
+    atomics: atomic::Atomics,
     /// Plain Produce requests that wait for entries.
     pub calls: BTreeMap<Token, ProduceCall>,
     /// Proposals that timed out. A retry of their batches gets `FateUnknown` at once.
@@ -33,6 +35,7 @@ impl Produces {
     /// Refuses the waiting requests, and forgets what is in flight.
     pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
         std::mem::take(&mut self.calls).into_keys().for_each(|token| refuse(token, Refusal::FateUnknown));
+        self.atomics.end_term(refuse);
         self.admission.clear();
         self.dedupe.clear();
         self.unknown.clear();

@@ -37,6 +37,7 @@ impl Request {
             | Self::Archive(_)
             | Self::RaiseTieredOffsets(_)
             | Self::Security(_) => true,
+            Self::Atomic(atomic) => atomic.writes.is_some(),
         }
     }
 
@@ -53,6 +54,7 @@ impl Request {
             | Self::OffsetCommit(_)
             | Self::CreateTopics(_)
             | Self::CreatePartitions(_) => true,
+            Self::Atomic(atomic) => atomic.writes.is_some(),
             Self::JoinGroup(_)
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
@@ -107,6 +109,7 @@ impl Request {
             | Self::Archive(_)
             | Self::RaiseTieredOffsets(_)
             | Self::Security(_)
+            | Self::Atomic(_)
             | Self::DescribeTransactions(_) => None,
         }
     }

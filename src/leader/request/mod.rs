@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use super::groups::consumer::assignor::Assignor;
+use crate::state::command::atomic::{AtomicResult, RequestId, Writes};
 use crate::state::command::{ConfigChange, NewPartitions, NewTopic, OffsetWrite, ProduceOutcome, Trim};
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 pub(super) use caller::ClientKey;
@@ -92,6 +93,17 @@ pub enum Request {
     AbortDenied(Arc<str>, ProducerIdAndEpoch),
     /// Lets nodes evict segments below these offsets. Refused with `PolicyViolation` below feature level 2.
     RaiseTieredOffsets(Vec<(TopicPartition, crate::types::Offset)>),
+    /// An atomic write. Refused with `PolicyViolation` below feature level 2.
+    Atomic(AtomicWrite),
+}
+
+/// An atomic write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AtomicWrite {
+    /// Present if the request may be repeated.
+    pub id: Option<RequestId>,
+    /// `None` asks only for the receipt.
+    pub writes: Option<Writes>,
 }
 
 /// Produce.
@@ -307,6 +319,8 @@ pub enum Response {
     Transactions(Box<ListedTransactions>),
     /// DescribeTransactions: per id, in order; None for an unknown id.
     DescribedTransactions(Vec<Option<DescribedTransaction>>),
+    /// An atomic write.
+    Atomic(AtomicResult),
 }
 
 impl Response {
@@ -344,6 +358,7 @@ impl Response {
             | Response::Trimmed(_)
             | Response::Transactions(_)
             | Response::DescribedTransactions(_)
+            | Response::Atomic(_)
             | Response::Topics(_) => false,
         }
     }

@@ -24,6 +24,8 @@ fn the_scripts_play_as_written() {
         "promotion",
         "auto",
         "replicated",
+        "restartable",
+        "atomic",
         "rounds",
         "init",
         "admission",

@@ -37,11 +37,13 @@ pub(crate) enum AbortCause {
     EntryLost,
     /// The ACLs denied one of its batches.
     Denied,
+    /// Its id is restartable, and an earlier leader may have acknowledged a part of it from memory.
+    RestartableFenced,
 }
 
 impl AbortCause {
     /// Every cause, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::LeaderLost,
         Self::Inherited,
         Self::TimedOut,
@@ -54,6 +56,7 @@ impl AbortCause {
         Self::Refused,
         Self::EntryLost,
         Self::Denied,
+        Self::RestartableFenced,
     ];
 
     /// Returns its name in logs and metrics.
@@ -71,6 +74,7 @@ impl AbortCause {
             Self::Refused => "commit_refused",
             Self::EntryLost => "entry_lost",
             Self::Denied => "access_denied",
+            Self::RestartableFenced => "restartable_id_fenced",
         }
     }
 
@@ -86,6 +90,10 @@ impl AbortCause {
                  katomic.txn.principal.bytes.max, or finish the rolling upgrade"
             }
             Self::Denied => "allow the producer to write to every topic of its transaction",
+            Self::RestartableFenced => {
+                "the producer is fenced: make a new one and resume at the committed offsets, because its last commit \
+                 may have succeeded; or take its id out of katomic.txn.restartable.id.prefixes"
+            }
             Self::TooWide => "write to fewer partitions in one transaction",
             Self::MemberExpelled => "raise the consumer's session.timeout.ms or max.poll.interval.ms",
             Self::OffsetsRead => "set isolation.level=read_committed on the group's consumers",

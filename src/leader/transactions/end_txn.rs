@@ -118,10 +118,11 @@ impl Leader {
     ) {
         let bump = request.version >= END_TXN_TV2;
         let is_busy = self.note_end(cx, id, caller, request.commit);
+        let is_restartable = !bump && self.is_restartable(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_ref();
-        // An in-memory TV2 transaction has its grant already, and keeps it.
-        let grants = is_busy && bump && stage.is_some_and(|stage| stage.steps.is_some());
+        // An in-memory TV2 transaction has its grant already, and keeps it. A TV1 grant ends with each transaction.
+        let grants = is_busy && (is_restartable || bump && stage.is_some_and(|stage| stage.steps.is_some()));
         let mut held = Vec::new();
         let mut command = match stage.filter(|_| request.commit) {
             Some(stage) => {

@@ -19,6 +19,7 @@ mod promotion;
 mod queries;
 mod queue;
 mod replicated;
+mod restartable;
 pub(super) mod stage;
 mod staged_offsets;
 pub(super) mod writes;
@@ -97,6 +98,8 @@ struct Transaction {
     pub activity: Activity,
     /// Its producer's connections.
     pub connections: Newest,
+    /// The server log has said that an inherited TV1 grant fences its producer.
+    pub is_fence_reported: bool,
 }
 
 impl Transaction {
@@ -353,11 +356,12 @@ impl Leader {
                 self.transactions.check_promotion_at(id, check_ms);
             }
         }
+        let has_grant = txn_caller.tv1 && self.has_tv1_grant(cx, id);
         let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
         if txn_caller.tv1 && !stage.gated {
             stage.gated = true;
             // A logged stage needs no begin marker: its steps show that it was open.
-            if stage.is_live() && stage.steps.is_none() {
+            if stage.is_live() && stage.steps.is_none() && !has_grant {
                 let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
                 let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
                 stage.begin = Begin::Proposed(ticket);

@@ -3,7 +3,7 @@
 //! Under `auto`, memory is only for *busy* producers: those with three short commits in a row, whose client can repeat
 //! a lost transaction. A TV2 producer also needs a *grant* (`state/grants.rs`), a replicated permission that comes with
 //! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
-//! because each of its in-memory transactions writes a begin marker.
+//! because each of its in-memory transactions writes a begin marker, unless its id is restartable (`restartable.rs`).
 //!
 //! A grant is revoked by InitProducerId, by a promotion, when its id is idle, and before a planned stop.
 
@@ -44,6 +44,10 @@ pub struct StagingSettings {
     pub logged_id_prefixes: Vec<String>,
     /// `katomic.txn.bytes.max`: the size limit of one transaction.
     pub txn_bytes_max: usize,
+    /// `katomic.txn.restartable.id.prefixes`: transactional ids whose TV1 transactions need no begin marker.
+    pub restartable_id_prefixes: Vec<String>,
+    /// `katomic.atomic.receipt.ms` of this node.
+    pub(crate) receipt_ms: i64,
     /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
     pub(crate) super_users: std::collections::BTreeSet<String>,
 }
@@ -54,6 +58,8 @@ impl Default for StagingSettings {
             auto: false,
             logged_id_prefixes: Vec::new(),
             txn_bytes_max: limits::TXN_BYTES_DEFAULT,
+            restartable_id_prefixes: Vec::new(),
+            receipt_ms: limits::RECEIPT_MS_DEFAULT,
             super_users: [].into(),
         }
     }

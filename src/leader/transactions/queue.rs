@@ -75,6 +75,9 @@ impl Leader {
     }
 
     fn run(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
+        if self.fence_restartable(cx, id, token, &request) {
+            return;
+        }
         match request {
             Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
             Request::InitProducerId(init) => self.init_transactional(cx, id, token, &init),
@@ -88,6 +91,7 @@ impl Leader {
             Request::EndTxn(end) => self.end_txn(cx, id, caller, token, &end),
             Request::AbortDenied(_, producer) => self.abort_denied(cx, id, caller, token, producer),
             Request::Security(_)
+            | Request::Atomic(_)
             | Request::Archive(_)
             | Request::RaiseTieredOffsets(_)
             | Request::JoinGroup(_)

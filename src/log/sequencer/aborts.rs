@@ -58,7 +58,7 @@ impl AbortLog {
 }
 
 impl Sequencer {
-    /// Publishes the counts of logged, promoted and aborted transactions.
+    /// Publishes the counts of logged, promoted and aborted transactions, and of the receipts of atomic writes.
     pub(in crate::log) fn publish_staging_metrics(&self) {
         let stats = self.state.lock().leader.staging_stats();
         counter!("katomic_txn_logged_commits_total").absolute(stats.logged_commits);
@@ -68,11 +68,21 @@ impl Sequencer {
         for (cause, count) in AbortCause::ALL.into_iter().zip(stats.aborts) {
             counter!("katomic_txn_broker_aborts_total", "cause" => cause.name()).absolute(count);
         }
+        let (count, bytes, evicted) = self.replica.read().receipts().usage();
+        gauge!("katomic_atomic_receipts").set(count as f64);
+        gauge!("katomic_atomic_receipt_bytes").set(bytes as f64);
+        counter!("katomic_atomic_receipts_evicted_total").absolute(evicted);
     }
 }
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
+    describe_gauge!("katomic_atomic_receipts", "Stored receipts of atomic writes that had an idempotency key");
+    describe_gauge!("katomic_atomic_receipt_bytes", Unit::Bytes, "Memory of the receipts of atomic writes");
+    describe_counter!(
+        "katomic_atomic_receipts_evicted_total",
+        "Receipts of atomic writes that were removed before they expired, because their memory was full"
+    );
     describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "Bytes that open transactions hold in the Raft log");
     describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were staged in the Raft log");
     describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::Sequencer;
 use crate::leader::request::Request;
+use crate::state::command::Batch;
 
 /// How full the disk of a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -48,6 +49,9 @@ impl Sequencer {
                 let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
                 // Written to the log and the segments. A large transaction also goes to its hidden partition.
                 bytes * if produce.transactional_id.is_some() { 3 } else { 2 }
+            }
+            Request::Atomic(atomic) => {
+                2 * atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum::<usize>()
             }
             _ => 0,
         };

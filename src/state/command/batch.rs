@@ -102,6 +102,7 @@ macro_rules! without_batches {
             | Command::Security(_)
             | Command::Archive(_)
             | Command::RaiseTieredOffsets(_)
+            | Command::ExpireReceipts(_)
             | Command::Group(_)
     };
 }
@@ -116,6 +117,7 @@ impl Command {
             Command::ProduceBehind(produce) => &produce.batches,
             Command::Fused(fused) | Command::StampedFused(_, fused) => &fused.batches,
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
+            Command::Atomic(atomic) => &atomic.writes.batches,
             without_batches!() => &[],
         }
     }
@@ -129,6 +131,7 @@ impl Command {
             Command::ProduceBehind(produce) => &mut produce.batches,
             Command::Fused(fused) | Command::StampedFused(_, fused) => &mut fused.batches,
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &mut step.batches,
+            Command::Atomic(atomic) => &mut atomic.writes.batches,
             without_batches!() => &mut [],
         }
     }

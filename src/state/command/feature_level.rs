@@ -21,6 +21,8 @@ impl FeatureLevel {
     pub const RESTARTS: Self = Self(1);
     /// A replicated offset below which nodes may evict, and segments that are archived again.
     pub const TIERED_OFFSETS: Self = Self(2);
+    /// Atomic writes with their receipts, and grants for TV1.
+    pub(crate) const ATOMIC: Self = Self(2);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::TIERED_OFFSETS;
 }
@@ -77,6 +79,7 @@ impl Command {
             | Command::Archive(_)
             | Command::Group(_) => FeatureLevel::RESTARTS,
             Command::RaiseTieredOffsets(_) => FeatureLevel::TIERED_OFFSETS,
+            Command::Atomic(_) | Command::ExpireReceipts(_) => FeatureLevel::ATOMIC,
         }
     }
 }

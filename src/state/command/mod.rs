@@ -6,6 +6,7 @@
 //!
 //! Append new variants and never reorder them: their numbers are part of the log format.
 
+pub mod atomic;
 mod batch;
 mod feature_level;
 mod stage_effects;
@@ -105,6 +106,10 @@ pub enum Command {
     Archive(super::archive::ArchiveChange),
     /// Lets nodes evict the archived segments of tiered partitions that end at or below these offsets.
     RaiseTieredOffsets(Vec<(TopicPartition, Offset)>),
+    /// Writes batches and offsets if all conditions hold, and otherwise nothing.
+    Atomic(atomic::Atomic),
+    /// Removes the oldest receipts of atomic writes that have expired by this time.
+    ExpireReceipts(i64),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -459,6 +464,8 @@ pub enum Outcome {
     Trimmed(Vec<Result<Offset, Refusal>>),
     /// FusedArm or Fused: a refusal means that nothing was applied.
     Fused(Result<(), Refusal>),
+    /// Atomic.
+    Atomic(atomic::AtomicResult),
 }
 
 /// Compacts the segments of a partition that end at or before an offset.

@@ -6,12 +6,13 @@
 //! | from format 6 on: feature level, grants, details of the stages and group members in postcard
 //! | from format 7 on: users, ACLs and quotas in postcard
 //! | from format 8 on: the catalogue of the object store in postcard
-//! | format 9 only: the tiered offsets in postcard
+//! | from format 9 on: the tiered offsets in postcard
+//! | format 10 only: the receipts of atomic writes in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Format 9 is written from feature level 2 on, if it has something to add to format 8.
+//! Formats 9 and 10 are written from feature level 2 on, each if it has something to add to the one before.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -44,7 +45,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_TIERED_OFFSETS}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_RECEIPTS}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -72,6 +73,8 @@ const FORMAT_WITH_SECURITY: u8 = 7;
 const FORMAT_WITH_ARCHIVE: u8 = 8;
 /// The format of a catalogue with the additions of feature level 2.
 const FORMAT_WITH_TIERED_OFFSETS: u8 = 9;
+/// The format of a state with receipts of atomic writes.
+const FORMAT_WITH_RECEIPTS: u8 = 10;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -114,6 +117,7 @@ impl Machine {
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self.feature_level {
+            _ if self.receipts.usage() != (0, 0, 0) => FORMAT_WITH_RECEIPTS,
             _ if self.archive.extension != Default::default() => FORMAT_WITH_TIERED_OFFSETS,
             _ if !self.archive.is_unused() => FORMAT_WITH_ARCHIVE,
             _ if *self.security != Default::default() => FORMAT_WITH_SECURITY,
@@ -146,6 +150,9 @@ impl Machine {
         if format >= FORMAT_WITH_TIERED_OFFSETS {
             out = postcard::to_extend(&self.archive.extension, out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_RECEIPTS {
+            out = postcard::to_extend(&self.receipts, out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -171,7 +178,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_TIERED_OFFSETS).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_RECEIPTS).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -256,6 +263,10 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     if format >= FORMAT_WITH_TIERED_OFFSETS {
         (Arc::make_mut(&mut machine.archive).extension, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if format >= FORMAT_WITH_RECEIPTS {
+        (machine.receipts, rest) = postcard::take_from_bytes(rest)?;
+        machine.receipts.index();
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

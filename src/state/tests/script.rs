@@ -387,6 +387,7 @@ impl Script {
             Outcome::Offsets(results) => lines(results, |()| "committed".into()),
             Outcome::Trimmed(results) => lines(results, |start| format!("starts at {}", start.0)),
             Outcome::Fused(result) => lines(&[*result], |()| "applied".into()),
+            Outcome::Atomic(result) => format!("{result:?}"),
         }
     }
 

@@ -3,7 +3,9 @@
 //! The results are the same on every node of one build. Recompressed bytes may differ between builds with different
 //! codec libraries.
 
+pub(crate) mod partitioner;
 pub(crate) mod validate;
+pub(crate) mod writer;
 
 use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};

@@ -3,6 +3,7 @@
 //!
 //! These tests start their own nodes, also if `BOOTSTRAP` is set.
 
+mod atomic;
 mod logins;
 mod ports;
 mod quotas;
@@ -43,6 +44,8 @@ struct Secured {
     nodes: Vec<Child>,
     /// The Kafka, admin and peer address of each node.
     addresses: Vec<[String; 3]>,
+    /// What `{http}` in a setting stands for at each node.
+    http: Vec<String>,
     settings: Vec<String>,
     /// Variables for the nodes and for the commands.
     variables: Vec<(&'static str, String)>,
@@ -60,7 +63,8 @@ impl Secured {
             ("KATOMIC_BOOTSTRAP", addresses[0][0].clone()),
         ];
         let settings = SASL.iter().chain(settings).map(ToString::to_string).collect();
-        Self { nodes: Vec::new(), addresses, settings, variables, dir: tempfile::tempdir().unwrap() }
+        let http = (0..nodes).map(|_| port()).collect();
+        Self { nodes: Vec::new(), addresses, http, settings, variables, dir: tempfile::tempdir().unwrap() }
     }
 
     fn start(settings: &[&str]) -> Self {
@@ -95,7 +99,8 @@ impl Secured {
             if seeds.len() > 1 {
                 command.args(["--rpc-addr", rpc, "--seeds", &seeds.join(",")]);
             }
-            command.args(self.settings.iter().flat_map(|setting| ["--set", setting])).stderr(log).spawn().unwrap()
+            let set = |setting: &String| ["--set".to_owned(), setting.replace("{http}", &self.http[id])];
+            command.args(self.settings.iter().flat_map(set)).stderr(log).spawn().unwrap()
         };
         self.nodes = self.addresses.iter().enumerate().map(launch).collect();
         for [kafka, admin, _] in &self.addresses {

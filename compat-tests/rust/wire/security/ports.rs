@@ -23,7 +23,7 @@ fn issue(node: &Secured, names: &[&str]) {
     }
 }
 
-fn with_tls(nodes: usize, settings: &[&str]) -> Secured {
+pub fn with_tls(nodes: usize, settings: &[&str]) -> Secured {
     let tls =
         ["listener.security.protocol.map=SASL_SSL", "ssl.keystore.location=node.pem", "ssl.truststore.location=ca.pem"];
     let mut secured = Secured::new(nodes, &[&tls, settings].concat());

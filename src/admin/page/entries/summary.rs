@@ -134,7 +134,15 @@ impl Summary {
             }
             Command::DeleteOffsets(all) => self.named("delete_offsets", all.iter().map(|deleted| &deleted.group)),
             Command::Group(change) => self.named("group_members", [&change.group]),
-            Command::Expire(_) => "expire",
+            Command::Atomic(atomic) => {
+                atomic
+                    .writes
+                    .offsets
+                    .iter()
+                    .for_each(|it| self.add_offsets(&it.group, std::slice::from_ref(&it.write)));
+                "atomic_write"
+            }
+            Command::Expire(_) | Command::ExpireReceipts(_) => "expire",
             Command::DropStages(_) => "drop_stages",
             Command::HandOver(_) => "handover",
             Command::TxnStaging { .. } => "staging_mode",

@@ -3,6 +3,7 @@
 //! Those about security, listeners and the node's identity are translated. The others are passed on as settings
 //! (`types::settings::names`).
 
+mod proxy;
 mod security;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ fn is_critical(name: &str, value: &Value) -> bool {
 /// Translates the properties. An address may be incomplete if `flags` replace it.
 pub(in crate::cli) fn translate(properties: &Properties, flags: &Choices, findings: &mut Findings) -> Choices {
     let mut to = Translation { from: properties.0.clone(), set: BTreeMap::new(), findings };
+    to.proxy(flags);
     to.security();
     let further = to.from.get("admin").and_then(Value::as_array).into_iter().flatten().skip(1);
     let further: Vec<String> = further.filter_map(endpoint_address).collect();

@@ -55,7 +55,7 @@ impl Translation<'_> {
     }
 
     /// Translates one entry of a `…_tls` property. Returns whether it turns TLS on.
-    fn tls(&mut self, property: &str, listener: &str, entry: &Value) -> bool {
+    pub(super) fn tls(&mut self, property: &str, listener: &str, entry: &Value) -> bool {
         let Some(fields) = self.findings.note(entry.as_object().ok_or_else(|| unsupported(property))) else {
             return false;
         };

@@ -11,6 +11,8 @@
 //! produce ID|- PID/EPOCH|- a-0:SEQUENCE+COUNT[=BODY] … [plain|txn]
 //!     +@k,l,-[/CODEC]     real records with these ids; `-` is a record without one
 //!     later=MS            a retry with new timestamps, as kafkajs sends it
+//! atomic [a-0:-1+COUNT …] [GROUP/a-0=OFFSET[?EXPECTED] …] [a-0==END …] [key=K] [body=B] [receipt]
+//!     receipt             asks only for the receipt
 //! txnoffsets ID PID/EPOCH GROUP a-0=OFFSET … [member=M gen=N]
 //! end ID PID/EPOCH commit|abort
 //! commit GROUP a-0=OFFSET … [member=M gen=N]
@@ -54,6 +56,7 @@
 //! set NAME VALUE          a leader setting, such as `set fused 1` or `set flush_ms N`
 //! staging auto|memory|replicated      the staging mode from each node's next term on
 //! prefix P                transactional ids with this prefix are always logged
+//! restartable [P]         transactional ids with this prefix are restartable; without it, none is
 //! level N                 the initial feature level; the default is the latest
 //! raise                   every member supports the latest feature level
 //! group_entries           treats group membership entries like other proposals; by default they are hidden
@@ -206,6 +209,10 @@ impl Player {
             "staging" => self.stage_as(words[0]),
             "prefix" => {
                 self.staging.logged_id_prefixes.push(words[0].to_owned());
+                self.leader.change_staging(self.staging.clone());
+            }
+            "restartable" => {
+                self.staging.restartable_id_prefixes = words.iter().map(|prefix| (*prefix).to_owned()).collect();
                 self.leader.change_staging(self.staging.clone());
             }
             "aborts" => {

@@ -8,7 +8,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::Player;
 use crate::leader::groups::consumer_protocol;
 use crate::leader::request::*;
-use crate::state::command::{OffsetWrite, Trim};
+use crate::state::command::atomic::{OffsetChange, RequestId, Writes};
+use crate::state::command::{Batch, OffsetWrite, Trim};
 use crate::types::record_batch::sample;
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicId, TopicPartition, keys};
 
@@ -109,6 +110,7 @@ impl Player {
                 group: words[2].into(),
             }),
             "produce" => self.produce(words, line),
+            "atomic" => self.atomic(words, line),
             "txns" => Request::ListTransactions,
             "txn" => Request::DescribeTransactions(words.iter().map(|id| Arc::from(*id)).collect()),
             "txnoffsets" => Request::TxnOffsetCommit(TxnOffsetCommit {
@@ -171,6 +173,29 @@ impl Player {
             batches,
             refused: line.option("refused").map(pair),
         })
+    }
+
+    fn atomic(&self, words: &[&str], line: &Line<'_>) -> Request {
+        let hash = |word: &str| *blake3::hash(word.as_bytes()).as_bytes().first_chunk().unwrap();
+        let id =
+            line.option("key").map(|key| RequestId { key: hash(key), body: hash(line.option("body").unwrap_or("")) });
+        let (mut writes, mut sent) = (Writes::default(), Vec::new());
+        for word in words {
+            if let Some((at, end)) = word.split_once("==") {
+                writes.conditions.push((self.partition(at), Offset(end.parse().unwrap())));
+            } else if let Some((group, rest)) = word.split_once('/') {
+                let (write, expected) =
+                    rest.split_once('?').map_or((rest, None), |(write, it)| (write, it.parse().ok()));
+                let (write, expected) = (self.writes(&[write]).remove(0), expected.map(Offset));
+                writes.offsets.push(OffsetChange { group: group.into(), write, expected });
+            } else if word.contains(':') {
+                sent.push(self.batch(word, (-1, -1), false));
+            }
+        }
+        let keys = self.keys_of(&sent);
+        writes.batches =
+            (0..).zip(&sent).map(|(at, (to, it))| Batch::new(*to, it).with_sent_keys(keys.get(&at))).collect();
+        Request::Atomic(AtomicWrite { id, writes: (!words.contains(&"receipt")).then_some(writes) })
     }
 
     /// What `api` finds in batches for deduplicated topics.

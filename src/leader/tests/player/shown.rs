@@ -3,6 +3,7 @@
 use super::Player;
 use crate::leader::request::*;
 use crate::leader::transactions::describe::TransactionStatus;
+use crate::state::command::atomic::{AtomicResult, Written};
 use crate::state::command::{
     Appended, Command, Compact, DeletedOffsets, Gap, GroupOffsets, OffsetWrite, Trim, TxnFence, TxnStep,
 };
@@ -12,6 +13,14 @@ use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, To
 fn ids_told(batch: &RecordBatch) -> String {
     let one = |(at, (delta, id)): (i64, (i64, String))| if at == delta { id } else { format!("{delta}={id}") };
     (0..).zip(keys::sample::ids(batch)).map(one).collect::<Vec<_>>().join(",")
+}
+
+fn written_told(written: &Written) -> String {
+    let batch = |(base, dropped): &(Offset, Vec<u32>)| match dropped[..] {
+        [] => format!(", offset {}", base.0),
+        _ => format!(", offset {} without {dropped:?}", base.0),
+    };
+    format!("at @{}{}", written.index.0, written.batches.iter().map(batch).collect::<String>())
 }
 
 fn described_told(group: &Option<DescribedGroup>) -> String {
@@ -102,6 +111,9 @@ impl Player {
                 };
                 ids.iter().map(one).collect::<Vec<_>>().join(", ")
             }
+            Response::Atomic(AtomicResult::Written(written)) => format!("written {}", written_told(written)),
+            Response::Atomic(AtomicResult::Replayed(written)) => format!("replayed {}", written_told(written)),
+            Response::Atomic(other) => format!("{other:?}"),
             other => format!("{other:?}"),
         }
     }
@@ -251,6 +263,12 @@ impl Player {
             Command::Security(change) => format!("{change:?}"),
             Command::Archive(change) => format!("{change:?}"),
             Command::RaiseTieredOffsets(offsets) => format!("RaiseTieredOffsets {offsets:?}"),
+            Command::Atomic(atomic) => {
+                let offsets = atomic.writes.offsets.iter();
+                let offsets = offsets.map(|it| self.writes_told(&it.group, std::slice::from_ref(&it.write)));
+                format!("Atomic{}{}", self.batches(&atomic.writes.batches), offsets.collect::<String>())
+            }
+            Command::ExpireReceipts(_) => "ExpireReceipts".to_owned(),
             Command::Group(change) => super::groups::shown(change),
             Command::TxnStaging { replicated } => {
                 format!("TxnStaging {}", if *replicated { "replicated" } else { "memory" })

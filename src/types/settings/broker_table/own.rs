@@ -7,6 +7,13 @@ use crate::types::settings::Valid::{Any, OneOf};
 
 pub(super) const OWN: &[Setting] = &[
     setting(
+        "katomic.atomic.receipt.ms",
+        Long,
+        Some("3600000"),
+        Any,
+        "How long an atomic write can be repeated with its idempotency key; at least 60000.",
+    ),
+    setting(
         "katomic.backup.retention.ms",
         Long,
         Some("0"),
@@ -44,6 +51,13 @@ pub(super) const OWN: &[Setting] = &[
         Some("true"),
         Any,
         "Whether to hold the Fetch of a consumer that commits synchronously until its offset commit completes.",
+    ),
+    setting(
+        "katomic.http.proxy.addr",
+        String,
+        Some(""),
+        Any,
+        "The HTTP listeners for atomic writes, as --pandaproxy-addr gives them.",
     ),
     setting(
         "katomic.log.cache.bytes",
@@ -222,6 +236,13 @@ pub(super) const OWN: &[Setting] = &[
     ),
     setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
     setting("katomic.txn.principal.bytes.max", Long, None, Any, "Bytes of one principal's open transactions."),
+    setting(
+        "katomic.txn.restartable.id.prefixes",
+        String,
+        Some(""),
+        Any,
+        "Comma-separated prefixes of transactional ids whose TV1 transactions take one entry. A crash of the leader fences their producers.",
+    ),
     setting(
         "katomic.txn.staged.bytes.max",
         Long,

@@ -7,7 +7,8 @@ use super::{OFF, Row};
 const ONLY_S3: &str = "the store is a folder or S3; Azure and Google Cloud Storage are not supported";
 const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 const NO_PLUGINS: &str = "Katomic loads no Java classes";
-const NO_REGISTRY: &str = "Katomic has no schema registry (port 8081) and no HTTP proxy (port 8082)";
+const NO_REGISTRY: &str = "Katomic has no schema registry (port 8081)";
+const NO_PROXY: &str = "the HTTP proxy has only the listeners of pandaproxy_api, and serves only /v1/atomic";
 
 /// What each of those names means.
 pub(crate) const BROKER_NAMES: &[Row] = &[
@@ -216,7 +217,9 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Security,
     ),
     // What is not provided, but puts no data at risk.
-    ("pandaproxy* advertised_pandaproxy_api schema_registry* kafka_schema_id_* pp_sr_*", Prefers("", NO_REGISTRY)),
+    ("pandaproxy*", Prefers("", NO_PROXY)),
+    ("advertised_pandaproxy_api", Prefers("", "no response of the HTTP proxy names an address")),
+    ("schema_registry* kafka_schema_id_* pp_sr_*", Prefers("", NO_REGISTRY)),
     ("admin_further_listeners", Prefers("", "a node has one admin port, the first of Redpanda's `admin` list")),
     ("data_transforms_enabled", Prefers(OFF, "Katomic runs no data transforms")),
     ("enable_idempotence enable_transactions", Prefers("true", "idempotence and transactions are always available")),

@@ -1,7 +1,7 @@
 //! Chooses a key's partition as Kafka's Java producer does.
 
 /// Returns the index of the partition for `key`, among `partitions` (at least one).
-pub(super) fn partition_of(key: &[u8], partitions: usize) -> usize {
+pub(crate) fn partition_of(key: &[u8], partitions: usize) -> usize {
     // Kafka clears the sign bit; it does not take the absolute value.
     (murmur2(key) & 0x7fff_ffff) as usize % partitions
 }

@@ -1,0 +1,111 @@
+//! Receipts and conditions on three nodes, and across the loss of a leader or of the whole cluster.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use super::*;
+use crate::client::{page_of, until};
+use crate::cluster::Cluster;
+
+/// Repeats a request with a key, as a client must, until it is decided.
+fn decided(addresses: &[String], key: &str, body: &Value) -> Reply {
+    let (mut reply, mut nodes) = (None, addresses.iter().cycle());
+    until("the request is decided", || {
+        reply = post(nodes.next().unwrap(), &[&format!("Idempotency-Key: {key}")], &body.to_string());
+        reply.as_ref().is_some_and(|reply| ![503, 504].contains(&reply.status))
+    });
+    reply.unwrap()
+}
+
+/// Runs `katomic` until it succeeds, and returns its output.
+fn katomic(bootstrap: &str, words: &str) -> String {
+    let mut output = String::new();
+    until(words, || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
+        let result = command.args(words.split(' ')).env("KATOMIC_BOOTSTRAP", bootstrap).output().unwrap();
+        output = String::from_utf8(result.stdout).unwrap();
+        result.status.success()
+    });
+    output
+}
+
+#[test]
+fn nine_copies_at_three_nodes_write_once_and_the_receipt_outlives_the_leader() {
+    let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
+    let topic = cluster.topic_by(1).to_string();
+    let body = json!({ "records": [{ "topic": topic, "value": "once" }] });
+    let replies: Vec<Value> = std::thread::scope(|scope| {
+        let (http, body) = (&cluster.http, &body);
+        let copies: Vec<_> = (0..9).map(|at| scope.spawn(move || decided(&http[at % 3..][..1], "k", body))).collect();
+        copies.into_iter().map(|copy| copy.join().unwrap().ok()).collect()
+    });
+    assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:?}");
+    cluster.kill(cluster.await_leader());
+    let again = decided(&cluster.http, "k", &body);
+    assert!(again.is_replayed() && again.ok() == replies[0]);
+    assert_eq!(decided(&cluster.http, "another", &body).ok()["records"][0]["offset"], 1);
+}
+
+#[test]
+fn racing_workers_store_each_output_once_while_the_leader_is_killed() {
+    const INPUTS: i64 = 150;
+    let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
+    let (topic, http) = (cluster.topic_by(1).to_string(), cluster.http.clone());
+    let work = |worker: usize| {
+        let (mut nodes, mut committed) = (http.clone(), -1);
+        nodes.rotate_left(worker);
+        while committed < INPUTS {
+            let input = committed.max(0);
+            let offset =
+                json!({ "group": "g", "topic": topic, "partition": 0, "offset": input + 1, "expected": committed });
+            let body = json!({ "records": [{ "topic": topic, "value_json": input }], "offsets": [offset] });
+            let reply = decided(&nodes, &format!("{worker}-{input}"), &body);
+            committed = match reply.error() {
+                (200, _) => input + 1,
+                (409, "CONDITION_FAILED") => reply.body["offsets"][0]["actual"].as_i64().unwrap(),
+                _ => panic!("{reply:?}"),
+            };
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..3).for_each(|worker| drop(scope.spawn(move || work(worker))));
+        until("the workers have begun", || {
+            let reply = send(&http[0], "GET /v1/groups/g/offsets", &[], "");
+            reply.is_some_and(|reply| reply.body["offsets"][0]["offset"].as_i64() > Some(10))
+        });
+        cluster.kill(cluster.await_leader());
+    });
+    let expected: String = (0..INPUTS).map(|input| format!("{input}\n")).collect();
+    assert_eq!(katomic(&cluster.addrs[cluster.await_leader() - 1], &format!("topic consume {topic}")), expected);
+}
+
+#[test]
+fn a_retry_gets_its_response_after_new_partitions_a_deletion_a_checkpoint_and_a_restore() {
+    let store = tempfile::tempdir().unwrap();
+    let backup = format!("katomic.store.url={}", store.path().display());
+    let Some(mut node) = Node::start(&[&backup, "katomic.backup.retention.ms=86400000"]) else { return };
+    let topic = node.topic(3, &[]);
+    let records = [Some("a"), Some("b"), Some("c"), Some("d"), None].map(|key| json!({ "topic": topic, "key": key }));
+    let body = json!({ "records": records });
+    let written = node.post_keyed("k", &body).ok();
+    for words in [format!("topic add-partitions {topic} --total 7"), format!("topic delete {topic}")] {
+        katomic(node.broker.addr(), &words);
+        assert_eq!(node.post_keyed("k", &body).ok(), written, "{words}");
+    }
+    node.broker.terminate();
+    node.broker.restart();
+    assert_eq!(node.post_keyed("k", &body).ok(), written);
+    until("the receipt is counted", || {
+        page_of(node.broker.admin().unwrap(), "/metrics").unwrap().1.contains("\nkatomic_atomic_receipts 1\n")
+    });
+
+    let data = node.broker.data_dir().unwrap();
+    let (from, to) = (store.path().display(), data.display());
+    katomic("", &format!("backup verify --from {from}"));
+    node.broker.terminate();
+    std::fs::remove_dir_all(&data).unwrap();
+    katomic("", &format!("restore --from {from} --data-dir {to}"));
+    node.broker.restart();
+    assert_eq!(node.post_keyed("k", &body).ok(), written);
+}

@@ -1,0 +1,111 @@
+//! A Kafka client inside the node, for the HTTP listeners. Its frames take the path of a connection in proxy mode, so
+//! ACLs, quotas, validation and relaying to the leader exist once.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, Request};
+use tokio::time::timeout;
+
+use crate::api::connection::link::Link;
+use crate::api::reply::joined;
+use crate::api::{Api, Caller, Frame, Reply, upstream};
+use crate::types::Term;
+
+/// The client id that quotas and logs see.
+const CLIENT_ID: &str = "http-proxy";
+/// The leader may close an idle connection just as a write is sent on it. So after this long a new one is opened.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+/// How long a request waits for an overloaded leader to admit writes.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(10);
+/// How long it waits for its response. The leader's own limit and a quota's delay are shorter together.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(16);
+
+/// Why a request has no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// No leader has received it.
+    NotSent,
+    /// A leader may have executed it.
+    Unknown,
+}
+
+/// The requests of one principal on one HTTP connection, one at a time.
+pub(crate) struct Session {
+    api: Api,
+    caller: Arc<Caller>,
+    /// The term and the time of the last response. Without them, the next request gets a new way to the leader.
+    answered: Option<(Term, Instant)>,
+}
+
+impl Session {
+    /// Creates a session for a client that has logged in. `host` is its address, as Kafka shows it.
+    pub fn new(api: &Api, principal: Arc<str>, host: Arc<str>) -> Self {
+        let is_fused = api.guard.fused_prefix.as_ref().is_some_and(|prefix| CLIENT_ID.starts_with(prefix));
+        let client_id = if is_fused { "" } else { CLIENT_ID }.into();
+        let caller = Arc::new(Caller { principal, host, client_id, ..Caller::this_node() });
+        Self { api: Api { is_session: true, ..api.for_connection() }, caller, answered: None }
+    }
+
+    pub fn principal(&self) -> &str {
+        &self.caller.principal
+    }
+
+    /// Returns until when a quota forbids the next request.
+    pub fn muted_until(&self) -> Option<Instant> {
+        self.api.muted_until()
+    }
+
+    /// Builds the frame of a request, which may be sent several times.
+    pub fn frame<R: Request>(&self, request: &R, version: i16) -> Bytes {
+        let key = ApiKey::try_from(R::KEY).expect("a request's type has a known key");
+        upstream::frame(key, version, 0, &self.caller, &[], |out| {
+            out.reserve(request.compute_size(version).unwrap_or(0));
+            request.encode(out, version).expect("the caller fills only what the version has");
+        })
+    }
+
+    /// Sends the frame of an `R` to the leader, which may be this node, and returns the response.
+    pub async fn ask<R: Request>(&mut self, frame: &Bytes) -> Result<R::Response, Unanswered> {
+        timeout(ADMITTED_WITHIN, self.api.log.admitted()).await.map_err(|_| Unanswered::NotSent)?;
+        let term = self.reach_leader().await.ok_or(Unanswered::NotSent)?;
+        let frame = Frame::parse(frame.clone()).map_err(|_| Unanswered::NotSent)?;
+        let (version, key) = (frame.version, crate::api::APIS[frame.row].key);
+        let called = self.api.call(&mut self.caller, frame).map_err(|_| Unanswered::NotSent)?;
+        let encoded = match called.reply {
+            Reply::Now(encoded) => Some(encoded),
+            Reply::Later(response) => timeout(ANSWERED_WITHIN, response).await.ok().flatten(),
+            Reply::Silent(_) => None,
+        };
+        let mut body = encoded.and_then(joined).ok_or(Unanswered::Unknown)?;
+        // A relayed response still begins with the tagged fields of the leader's header.
+        if called.header_version < key.response_header_version(version) && body.try_get_u8() != Ok(0) {
+            return Err(Unanswered::Unknown);
+        }
+        self.answered = Some((term, Instant::now()));
+        R::Response::decode(&mut body, version).map_err(|_| Unanswered::Unknown)
+    }
+
+    /// Returns the term if this node serves as the leader, or is connected to the node that does.
+    async fn reach_leader(&mut self) -> Option<Term> {
+        let answered = self.answered.take().filter(|(_, at)| at.elapsed() < IDLE_MAX).map(|(term, _)| term);
+        let status = self.api.cluster.serving().map_err(|_| self.api.cluster.status());
+        let term = status.as_ref().map_or_else(|status| status.term, |term| *term);
+        if answered != Some(term) {
+            self.api.link = Link::default();
+        }
+        if let Err(status) = status {
+            self.api.link.upstream(self.api.peer_route(), &status, &self.caller)?.connected().await.ok()?;
+        }
+        Some(term)
+    }
+}
+
+impl Api {
+    /// Returns whether logins were turned on for the cluster at run time.
+    pub(crate) fn are_logins_on(&self) -> bool {
+        self.rules().needs_login
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads a request's body within the limits on its size and time, and on the memory of all requests.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use hyper::{HeaderMap, StatusCode};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
+
+use super::reply::Failure;
+use crate::types::atomic::BODY_BYTES_MAX;
+
+/// The time for a whole body, with the wait for memory.
+const BODY_WITHIN: Duration = Duration::from_secs(60);
+/// Bodies up to this size take nothing from [`MEMORY`], so that slow senders of large ones block no ordinary request.
+/// The number of connections bounds them.
+const SMALL_BYTES: usize = 16 << 10;
+/// How many times a body counts: as JSON, as a request to the leader, and as batches or a response.
+const COPIES: usize = 3;
+
+/// The memory of all larger requests and their responses.
+static MEMORY: Semaphore = Semaphore::const_new(128 << 20);
+
+/// A request's part of [`MEMORY`].
+pub(super) type Share = Option<SemaphorePermit<'static>>;
+
+/// Returns the bytes of a response, which hold the share until they are sent.
+pub(super) fn holding(bytes: Bytes, share: Share) -> Bytes {
+    struct Held(Bytes, #[allow(dead_code, reason = "it is only dropped")] Share);
+    impl AsRef<[u8]> for Held {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+    if share.is_some() { Bytes::from_owner(Held(bytes, share)) } else { bytes }
+}
+
+/// Refuses a body that is not declared as JSON. A web page cannot send that to another origin without its consent.
+fn check_type(headers: &HeaderMap) -> Result<(), Failure> {
+    let declared = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let kind = declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let message = if kind != "application/json" && !(kind.starts_with("application/") && kind.ends_with("+json")) {
+        "the body needs the header Content-Type: application/json"
+    } else if headers.get(CONTENT_ENCODING).is_some_and(|value| value != "identity") {
+        "the body cannot be compressed"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_MEDIA_TYPE", message))
+}
+
+/// Returns a JSON body, and takes its share of the memory.
+pub(super) async fn read(headers: &HeaderMap, mut body: Incoming, share: &mut Share) -> Result<Vec<u8>, Failure> {
+    check_type(headers)?;
+    let too_large = || Failure::too_large(format!("a body may have {} MiB", BODY_BYTES_MAX >> 20));
+    let declared = body.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let (deadline, mut bytes) = (Instant::now() + BODY_WITHIN, Vec::new());
+    let mut next = Bytes::new();
+    loop {
+        let least = declared.unwrap_or(bytes.len() + next.len());
+        if least > BODY_BYTES_MAX {
+            return Err(too_large());
+        }
+        if least > SMALL_BYTES && share.is_none() {
+            let most = declared.unwrap_or(BODY_BYTES_MAX);
+            let taken = timeout_at(deadline, MEMORY.acquire_many((most * COPIES) as u32)).await;
+            *share = taken.map_err(|_| Failure::unavailable("too many large requests are in progress"))?.ok();
+            bytes.reserve_exact(declared.unwrap_or(0));
+        }
+        bytes.extend_from_slice(&next);
+        let late = |_| Failure::new(StatusCode::REQUEST_TIMEOUT, "REQUEST_TIMEOUT", "the body did not arrive in 60 s");
+        let Some(frame) = timeout_at(deadline, body.frame()).await.map_err(late)? else { break };
+        let frame = frame.map_err(|error| Failure::invalid(format!("the body cannot be read: {error}")))?;
+        next = frame.into_data().unwrap_or_default();
+    }
+    if let Some(share) = share {
+        drop(share.split(share.num_permits().saturating_sub(bytes.len() * COPIES)));
+    }
+    Ok(bytes)
+}
+
+/// Runs work that grows with a body. For a large one, the thread's other connections move to another thread.
+pub(super) fn compute<T>(body_bytes: usize, work: impl FnOnce() -> T) -> T {
+    if body_bytes > 16 * SMALL_BYTES { tokio::task::block_in_place(work) } else { work() }
+}

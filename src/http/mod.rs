@@ -1,0 +1,97 @@
+//! The HTTP listeners for applications (`docs/http.md`, `docs/openapi.yaml`).
+//!
+//! | route | does |
+//! |---|---|
+//! | `POST /v1/atomic` | writes records and offsets as one entry, if its conditions hold |
+//! | `GET /v1/groups/{group}/offsets` | returns a group's committed offsets |
+//! | `GET /status/ready` | 200 once this node has caught up and knows a leader; it needs no login |
+//!
+//! This module is a Kafka client inside the node ([`Session`](crate::api::Session)), with the principal of its user. So
+//! every node serves every route, and `api` checks all rights and quotas.
+
+mod atomic;
+mod body;
+mod connection;
+mod json;
+mod leader;
+mod login;
+mod offsets;
+mod reply;
+mod routes;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use metrics::{Unit, describe_counter, describe_gauge, describe_histogram, gauge};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::api::Api;
+use crate::config::limits::ACCEPT_RETRY_MS;
+use crate::config::log_throttle::LogThrottle;
+use crate::tls::Tls;
+pub(crate) use login::Logins;
+
+/// The most open connections of all listeners. Any further one is closed at once.
+const CONNECTIONS_MAX: usize = 1_024;
+/// How long pending responses may take during a stop.
+const CLOSE_WITHIN: Duration = Duration::from_secs(2);
+
+/// One listener's name and protection.
+pub(crate) struct Listener {
+    pub name: String,
+    pub tls: Option<Arc<Tls>>,
+    pub logins: Logins,
+}
+
+/// Serves the listeners until `stop` turns true. `api` is set once the node may serve clients.
+pub(crate) async fn serve(
+    sockets: Vec<(std::net::TcpListener, Arc<Listener>)>,
+    api: Arc<OnceLock<Api>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    static THROTTLE: LogThrottle = LogThrottle::new();
+    let register = |(socket, listener)| (TcpListener::from_std(socket).expect("it was bound by tokio"), listener);
+    let sockets: Vec<(TcpListener, Arc<Listener>)> = sockets.into_iter().map(register).collect();
+    let (mut connections, of_connections) = (JoinSet::new(), stop.clone());
+    loop {
+        gauge!("katomic_http_connections").set(connections.len() as f64);
+        let accept = futures_util::future::select_all(sockets.iter().map(|(socket, _)| Box::pin(socket.accept())));
+        tokio::select! {
+            biased;
+            () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
+            // The panic hook has logged a panic.
+            Some(_) = connections.join_next() => {}
+            (accepted, at, _) = accept => match accepted {
+                Ok(client) if connections.len() < CONNECTIONS_MAX => {
+                    connections.spawn(connection::serve(client, sockets[at].1.clone(), api.clone(), of_connections.clone()));
+                }
+                Ok((_, peer)) => if let Some(left_out) = THROTTLE.allow() {
+                    tracing::warn!(%peer, limit = CONNECTIONS_MAX, left_out, "HTTP connection refused: too many are open");
+                },
+                Err(error) => {
+                    tracing::error!(%error, "cannot accept HTTP connections");
+                    tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+                }
+            },
+        }
+    }
+    drop(sockets);
+    let finished = async { while connections.join_next().await.is_some() {} };
+    if tokio::time::timeout(CLOSE_WITHIN, finished).await.is_err() {
+        tracing::info!("HTTP connections are closed with responses outstanding");
+    }
+}
+
+/// Registers the help texts of this module's metrics.
+pub(crate) fn describe_metrics() {
+    describe_gauge!("katomic_http_connections", "Open connections to the HTTP listeners");
+    describe_counter!("katomic_http_requests_total", "Requests to the HTTP listeners, by route and status");
+    describe_histogram!(
+        "katomic_http_request_latency_seconds",
+        Unit::Seconds,
+        "Time from the headers of an HTTP request to its response, by route"
+    );
+    describe_counter!("katomic_atomic_replays_total", "Atomic writes that were answered from their receipt");
+}

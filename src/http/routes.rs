@@ -1,0 +1,140 @@
+//! Takes a request to its route: after the login, and before its body is read.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::header::ALLOW;
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
+use metrics::{counter, histogram};
+use serde_json::json;
+
+use super::body::{self, Share};
+use super::leader::Tries;
+use super::reply::{self, Failure, Reply};
+use super::{Listener, atomic, offsets};
+use crate::api::{Api, Session};
+
+/// The other end of one connection.
+pub(super) struct Client {
+    listener: Arc<Listener>,
+    api: Arc<OnceLock<Api>>,
+    /// Its address, as Kafka shows it.
+    host: Arc<str>,
+    /// The principal of its certificate.
+    certificate: Option<String>,
+    /// That of its last request's principal.
+    session: tokio::sync::Mutex<Option<Session>>,
+}
+
+impl Client {
+    pub fn new(
+        listener: Arc<Listener>,
+        api: Arc<OnceLock<Api>>,
+        peer: SocketAddr,
+        certificate: Option<String>,
+    ) -> Self {
+        let host = format!("/{}", peer.ip()).into();
+        Self { listener, api, host, certificate, session: None.into() }
+    }
+
+    /// Waits until this node knows the cluster's users and logins.
+    async fn current_api(&self) -> Result<&Api, Failure> {
+        let tries = Tries::new();
+        loop {
+            match self.api.get().filter(|api| api.log.is_current()) {
+                Some(api) => return Ok(api),
+                None if tries.again().await => {}
+                None => return Err(Failure::unavailable("this node is starting, lags or has no leader; try another")),
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route<'a> {
+    Atomic,
+    Offsets(&'a str),
+    Ready,
+    Unknown,
+}
+
+impl<'a> Route<'a> {
+    fn of(path: &'a str) -> Self {
+        let path = path.strip_suffix('/').unwrap_or(path);
+        let group = path.strip_prefix("/v1/groups/").and_then(|rest| rest.strip_suffix("/offsets"));
+        match (path, group.filter(|group| !group.is_empty() && !group.contains('/'))) {
+            ("/v1/atomic", _) => Self::Atomic,
+            ("/status/ready", _) => Self::Ready,
+            (_, Some(group)) => Self::Offsets(group),
+            (_, None) => Self::Unknown,
+        }
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Atomic => "atomic",
+            Self::Offsets(_) => "offsets",
+            Self::Ready => "ready",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    fn check_method(self, method: &Method) -> Result<(), Failure> {
+        let allowed = match self {
+            Self::Atomic => "POST",
+            Self::Offsets(_) | Self::Ready => "GET, HEAD",
+            Self::Unknown => {
+                let message = "the routes are POST /v1/atomic, GET /v1/groups/{group}/offsets and GET /status/ready";
+                return Err(Failure::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
+            }
+        };
+        if allowed.split(", ").any(|name| name == method) {
+            return Ok(());
+        }
+        let failure = Failure::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", format!("use {allowed}"));
+        Err(failure.with_header(ALLOW, allowed))
+    }
+}
+
+/// Answers one request, and counts it.
+pub(super) async fn respond(client: &Client, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    let (began, (head, content), mut share) = (Instant::now(), request.into_parts(), None);
+    let route = Route::of(head.uri.path());
+    let reply = serve(client, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from);
+    let status = reply.status().as_str().to_owned();
+    counter!("katomic_http_requests_total", "route" => route.label(), "status" => status).increment(1);
+    histogram!("katomic_http_request_latency_seconds", "route" => route.label()).record(began.elapsed());
+    reply.map(|bytes| Full::new(body::holding(bytes, share)))
+}
+
+async fn serve(
+    client: &Client,
+    route: Route<'_>,
+    (head, content): (&Parts, Incoming),
+    share: &mut Share,
+) -> Result<Reply, Failure> {
+    route.check_method(&head.method)?;
+    if route == Route::Ready {
+        let is_ready = client.api.get().is_some_and(|api| api.log.is_caught_up() && api.log.is_led());
+        let ready = is_ready.then(|| reply::json(StatusCode::OK, &json!({ "status": "ready" })));
+        return ready.ok_or_else(|| Failure::unavailable("this node is starting, catches up or has no leader"));
+    }
+    let mut session = client.session.lock().await;
+    if let Some(until) = session.as_ref().and_then(Session::muted_until) {
+        tokio::time::sleep_until(until.into()).await;
+    }
+    let api = client.current_api().await?;
+    let proof = (&*client.host, client.certificate.as_deref());
+    let principal = client.listener.logins.principal(api, &head.headers, proof).await?;
+    session.take_if(|session| *session.principal() != *principal);
+    let session = session.get_or_insert_with(|| Session::new(api, principal, client.host.clone()));
+    match route {
+        Route::Offsets(group) => offsets::list(session, group).await,
+        _ => atomic::write(session, &head.headers, &body::read(&head.headers, content, share).await?).await,
+    }
+}

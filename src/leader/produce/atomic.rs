@@ -1,0 +1,171 @@
+//! Decides atomic writes. Each is one entry, whatever its size, and apply checks its conditions.
+//!
+//! The receipt of a request comes before every other check. While an entry with the same key is in flight, the request
+//! waits for it. Otherwise a retry could be refused while its first try is being written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::check_size;
+use crate::config::limits;
+use crate::leader::proposals::Purpose;
+use crate::leader::request::{AtomicWrite, Response, Token};
+use crate::leader::transactions::writes::check_offset;
+use crate::leader::{EventContext, Leader, Ticket};
+use crate::state::command::atomic::{Atomic, AtomicResult, OffsetChange, RequestId, Writes};
+use crate::state::command::{Command, FeatureLevel, Outcome};
+use crate::types::Refusal;
+
+/// The requests that may wait for one entry with their key.
+const WAITING_PER_KEY_MAX: usize = 64;
+
+/// An entry in flight.
+#[derive(Debug)]
+struct Proposed {
+    /// `None` once the proposal has timed out.
+    token: Option<Token>,
+    key: Option<[u8; 16]>,
+    groups: BTreeSet<Arc<str>>,
+    /// Later requests with the same key.
+    waiting: Vec<(Token, AtomicWrite)>,
+}
+
+/// The atomic writes in flight. Bounded by the proposals in flight.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Atomics {
+    by_ticket: BTreeMap<Ticket, Proposed>,
+    by_key: BTreeMap<[u8; 16], Ticket>,
+}
+
+impl Proposed {
+    fn take_tokens(&mut self) -> impl Iterator<Item = Token> + use<> {
+        self.token.take().into_iter().chain(std::mem::take(&mut self.waiting).into_iter().map(|(token, _)| token))
+    }
+}
+
+impl Atomics {
+    /// Refuses the waiting requests, and forgets what is in flight.
+    pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
+        let proposed = std::mem::take(self).by_ticket.into_values();
+        proposed.flat_map(|mut it| it.take_tokens()).for_each(|token| refuse(token, Refusal::FateUnknown));
+    }
+}
+
+impl Leader {
+    /// Handles an atomic write.
+    pub(in crate::leader) fn atomic(&mut self, cx: &mut EventContext<'_>, token: Token, request: AtomicWrite) {
+        if cx.machine.feature_level() < FeatureLevel::ATOMIC {
+            return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
+        }
+        let atomics = &mut self.produces.atomics;
+        let first = request.id.and_then(|id| atomics.by_ticket.get_mut(atomics.by_key.get(&id.key)?));
+        if let Some(first) = first {
+            return match first.token {
+                Some(_) if first.waiting.len() < WAITING_PER_KEY_MAX => first.waiting.push((token, request)),
+                Some(_) => cx.reply(token, Response::Refused(Refusal::Overloaded)),
+                None => cx.reply(token, Response::Refused(Refusal::FateUnknown)),
+            };
+        }
+        let present_ms = self.deletion_time.at(cx.now);
+        if let Some(earlier) = request.id.and_then(|id| cx.machine.receipts().find(&id, present_ms)) {
+            return cx.reply(token, Response::Atomic(earlier));
+        }
+        let Some(writes) = request.writes else { return cx.reply(token, Response::Atomic(AtomicResult::NoReceipt)) };
+        match self.check_atomic(cx, &writes) {
+            Err(response) => cx.reply(token, response),
+            Ok(()) if request.id.is_some() && cx.machine.receipts().is_full(present_ms) => {
+                cx.reply(token, Response::Refused(Refusal::Overloaded));
+            }
+            Ok(()) => self.propose_atomic(cx, token, (request.id, writes), present_ms),
+        }
+    }
+
+    /// Returns the response for a write that needs no entry to be refused.
+    fn check_atomic(&self, cx: &EventContext<'_>, writes: &Writes) -> Result<(), Response> {
+        for batch in &writes.batches {
+            check_size(cx.machine, batch.to, &batch.view(), self.settings.message_max_bytes)
+                .map_err(Response::Refused)?;
+        }
+        let of_batches = writes.batches.iter().map(|batch| batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES);
+        let of_offsets = writes.offsets.iter().map(|it| it.group.len() + it.write.metadata.len());
+        if of_batches.chain(of_offsets).sum::<usize>() > limits::ENTRY_BYTES_MAX {
+            return Err(Response::Refused(Refusal::MessageTooLarge));
+        }
+        for (at, change) in writes.offsets.iter().enumerate() {
+            self.check_change(cx, change).map_err(|why| Response::Atomic(AtomicResult::OffsetRefused(at, why)))?;
+        }
+        // A partition never shrinks. Every other condition may still hold when the entries in flight are applied.
+        let unmet = cx.machine.unmet(writes);
+        if unmet.conditions.iter().any(|(at, actual)| *actual > writes.conditions[*at].1) {
+            return Err(Response::Atomic(AtomicResult::Unmet(unmet)));
+        }
+        Ok(())
+    }
+
+    fn check_change(&self, cx: &EventContext<'_>, change: &OffsetChange) -> Result<(), Refusal> {
+        let OffsetChange { group, write, expected } = change;
+        check_offset(cx.machine, self.settings.offset_metadata_max_bytes, group, write)?;
+        if expected.is_none() && self.groups.has_members(group) {
+            return Err(Refusal::NonEmptyGroup);
+        }
+        // That transaction may still commit, and then both would have written the records for this input.
+        if self.transactions.stages_offset(group, write.of) || self.abort_in_flight(group).0 {
+            return Err(Refusal::UnstableOffsetCommit);
+        }
+        Ok(())
+    }
+
+    fn propose_atomic(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        token: Token,
+        (id, mut writes): (Option<RequestId>, Writes),
+        present_ms: i64,
+    ) {
+        let keys = self.deduplicate_staged(cx, &mut writes.batches);
+        let groups: BTreeSet<Arc<str>> = writes.offsets.iter().map(|change| change.group.as_str().into()).collect();
+        let lasts_ms = cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.staging.receipt_ms);
+        let receipt = id.map(|id| (id, present_ms.saturating_add(lasts_ms)));
+        let command = Command::Atomic(Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt });
+        let ticket = self.proposals.propose(cx, command, Purpose::Atomic);
+        self.keys_proposed(ticket, keys);
+        groups.iter().for_each(|group| self.offsets.commits.proposed(group, ticket));
+        let (atomics, key) = (&mut self.produces.atomics, id.map(|id| id.key));
+        atomics.by_key.extend(key.map(|key| (key, ticket)));
+        atomics.by_ticket.insert(ticket, Proposed { token: Some(token), key, groups, waiting: Vec::new() });
+    }
+
+    /// Handles an entry that was applied, or discarded if there is no outcome. Then decides the requests behind it.
+    pub(in crate::leader) fn atomic_ended(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        ticket: Ticket,
+        outcome: Option<Outcome>,
+    ) {
+        let Some(Proposed { token, key, groups, waiting }) = self.produces.atomics.by_ticket.remove(&ticket) else {
+            return;
+        };
+        key.iter().for_each(|key| _ = self.produces.atomics.by_key.remove(key));
+        match (token, outcome) {
+            (Some(token), Some(Outcome::Atomic(result))) => cx.reply_applied(token, Response::Atomic(result)),
+            (Some(token), None) => cx.reply(token, Response::Refused(Refusal::NotLeader)),
+            (Some(_), Some(other)) => unreachable!("an atomic write has no such outcome: {other:?}"),
+            (None, _) => {}
+        }
+        groups.iter().for_each(|group| self.offsets.commits.settled(group, ticket));
+        if !groups.is_empty() {
+            self.answer_fetches(cx);
+        }
+        waiting.into_iter().for_each(|(token, request)| self.atomic(cx, token, request));
+    }
+
+    /// Handles an entry that timed out. Its key stays blocked until the result is known or the term ends.
+    pub(in crate::leader) fn atomic_timed_out(&mut self, cx: &mut EventContext<'_>, ticket: Ticket) {
+        let Some(proposed) = self.produces.atomics.by_ticket.get_mut(&ticket) else { return };
+        proposed.take_tokens().for_each(|token| cx.reply(token, Response::Refused(Refusal::FateUnknown)));
+        if !proposed.groups.is_empty() {
+            self.offsets.commits.timed_out(ticket);
+            self.answer_fetches(cx);
+        }
+    }
+}

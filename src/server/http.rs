@@ -1,0 +1,69 @@
+//! Opens the HTTP listeners, and runs them on threads of their own. Without a listener there are none.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use super::{ServerError, listen, security};
+use crate::api::Api;
+use crate::config::Config;
+
+/// The name of the threads.
+pub(super) const HTTP_THREAD: &str = "http";
+
+/// The running listeners. They answer 503 until `api` is set.
+#[derive(Default)]
+pub(super) struct Http {
+    pub api: Arc<OnceLock<Api>>,
+    running: Option<(Runtime, JoinHandle<()>)>,
+}
+
+impl Http {
+    /// Binds the listeners. A port in use stops `serve`, and is only a warning for `start`, which has always accepted
+    /// these addresses.
+    pub async fn start(
+        config: &Config,
+        security: &security::Opened,
+        stop: watch::Receiver<bool>,
+    ) -> Result<Self, ServerError> {
+        let (mut sockets, mut http) = (Vec::new(), Self::default());
+        for (address, listener) in &security.http {
+            match listen("http-proxy", address).await {
+                Ok(socket) => {
+                    tracing::info!(listener = listener.name, address = %socket.local_addr()?, "serving /v1/atomic");
+                    sockets.push((socket.into_std()?, listener.clone()));
+                }
+                Err(error) if config.is_redpanda_start => tracing::warn!(%error, "an HTTP listener stays closed"),
+                Err(error) => return Err(error),
+            }
+        }
+        if sockets.is_empty() {
+            return Ok(http);
+        }
+        if config.is_redpanda_start {
+            tracing::warn!("the HTTP proxy serves /v1/atomic, but not Redpanda's routes for topics and consumers");
+        }
+        let runtime = Builder::new_multi_thread().worker_threads(2).thread_name(HTTP_THREAD).enable_all().build()?;
+        let task = runtime.spawn(crate::http::serve(sockets, http.api.clone(), stop));
+        http.running = Some((runtime, task));
+        Ok(http)
+    }
+
+    /// Waits until the listeners have finished their responses after a stop.
+    pub async fn stopped(&mut self) {
+        if let Some((_, task)) = &mut self.running
+            && task.await.is_err()
+        {
+            tracing::warn!("the HTTP listeners ended in a panic");
+        }
+    }
+}
+
+impl Drop for Http {
+    fn drop(&mut self) {
+        // A runtime must not block the task that drops it.
+        self.running.take().into_iter().for_each(|(runtime, _)| runtime.shutdown_background());
+    }
+}
