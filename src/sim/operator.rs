@@ -11,6 +11,7 @@ use katomic::state::command::{ConfigChange, ConfigResource, FeatureLevel, NewPar
 use katomic::store::faulty::FaultyStore;
 use katomic::types::{Offset, TopicId};
 
+use super::clients::atomic::AtomicWriter;
 use super::clients::core::{Protocol, Style};
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
@@ -24,7 +25,7 @@ use super::run::{Summary, style};
 use super::trace;
 use super::walk::steps::Plan;
 use super::walk::{self, Batch, Cluster, Contents, Health, MACHINES, NodeSettings, Partition, pairs};
-use super::world::{PROBE, Setup, Staging, World, address, settings};
+use super::world::{PROBE, RESTARTABLE, Setup, Staging, World, address, settings};
 
 /// What the keys of the security settings that change at run time begin with.
 const RULES: &str = "katomic.leader.default.security.";
@@ -106,6 +107,9 @@ impl Cluster for Simulated {
             let style = style(world, if world.setup.seed.is_multiple_of(2) { Protocol::Tv1 } else { Protocol::Tv2 });
             world.add(Box::new(Producer::new("t".into(), style)));
             world.add(Box::new(Producer::new("steady".into(), Style { idles_per_mille: 0, ..style })));
+            let tv1 = Style { protocol: Protocol::Tv1, idles_per_mille: 0, ..style };
+            world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), tv1)));
+            world.add(Box::new(AtomicWriter::new(None)));
             world.add(Box::new(Plain::new()));
         }
         world.are_clients_paused = !is_on;

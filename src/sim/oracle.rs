@@ -8,6 +8,7 @@ use std::sync::Arc;
 use katomic::log::entry;
 use katomic::log::simulation::Applied;
 use katomic::state::Machine;
+use katomic::state::command::atomic::AtomicResult;
 use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outcome};
 use katomic::types::{ProducerIdAndEpoch, TopicPartition};
 
@@ -97,6 +98,9 @@ pub struct Counts {
     pub archive_changes: u64,
     pub cold_reads: u64,
     pub restores: u64,
+    pub atomic_writes: u64,
+    pub unmet: u64,
+    pub restarted: u64,
 }
 
 /// See the module.
@@ -117,6 +121,8 @@ pub struct Oracle {
     /// Who served a term, and from when on.
     pub terms: BTreeMap<u64, (NodeId, u64)>,
     pub last_init: BTreeMap<String, ProducerIdAndEpoch>,
+    /// The term of each id's last InitProducerId.
+    pub init_terms: BTreeMap<String, u64>,
     pub pairs: BTreeSet<(i64, i16)>,
     /// Inputs for which an output was written, by group.
     pub outputs: BTreeMap<Reading, BTreeSet<i64>>,
@@ -192,10 +198,12 @@ impl Oracle {
         invariants::stale_offset::fetched(self, group, at, offset, asked);
     }
 
-    /// A producer got a fatal error. `born` is the result of its InitProducerId.
-    pub fn fatal(&mut self, id: &str, born: Option<ProducerIdAndEpoch>, told: &str) {
-        self.counts.fenced += 1;
-        invariants::needless_fatal::fatal(self, id, born, told);
+    /// A producer got a fatal error. `born` is the result of its InitProducerId. Returns whether a change of leader has
+    /// fenced it, so that the application must make a new producer.
+    pub fn fatal(&mut self, id: &str, born: Option<ProducerIdAndEpoch>, told: &str) -> bool {
+        let must_restart = invariants::needless_fatal::fatal(self, id, born, told);
+        *if must_restart { &mut self.counts.restarted } else { &mut self.counts.fenced } += 1;
+        must_restart
     }
 
     // === What nodes do ===
@@ -272,7 +280,14 @@ impl Oracle {
                 self.counts.fused_commits += 1;
                 commit.offsets.iter().for_each(|write| self.offset_committed(&commit.group, write));
             }
-            (Some(Command::InitProducerId(init)), Outcome::ProducerId(Ok(pair))) => self.born(init, *pair),
+            (Some(Command::Atomic(atomic)), Outcome::Atomic(AtomicResult::Written(_))) => {
+                self.counts.atomic_writes += 1;
+                invariants::conditions_hold::written(self, &atomic.writes, records);
+                atomic.writes.offsets.iter().for_each(|change| self.offset_committed(&change.group, &change.write));
+            }
+            (Some(Command::InitProducerId(init)), Outcome::ProducerId(Ok(pair))) => {
+                self.born(init, *pair, applied.term.0);
+            }
             _ => {}
         }
         match applied.entry.as_ref().map(|entry| &entry.command) {
@@ -289,10 +304,11 @@ impl Oracle {
         self.committed.insert((Arc::from(group), write.of), write.offset.0);
     }
 
-    fn born(&mut self, init: &InitProducerId, pair: ProducerIdAndEpoch) {
+    fn born(&mut self, init: &InitProducerId, pair: ProducerIdAndEpoch, term: u64) {
         invariants::one_holder::born(self, init, pair);
         if let Some(id) = &init.transactional_id {
             self.last_init.insert(id.clone(), pair);
+            self.init_terms.insert(id.clone(), term);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::clients::admin::Admin;
+use super::clients::atomic::AtomicWriter;
 use super::clients::core::{AfterAbort, Protocol, Style};
 use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
@@ -16,7 +17,7 @@ use super::mutants::Mutant;
 use super::oracle::Counts;
 use super::rng::Rng;
 use super::trace;
-use super::world::{Event, Setup, Staging, World, settings};
+use super::world::{Event, RESTARTABLE, Setup, Staging, World, settings};
 
 /// How long short faults go on.
 const TROUBLE_MS: u64 = 12_000;
@@ -101,6 +102,12 @@ fn populate(world: &mut World) {
         let style = style(world, protocol);
         let hasty = world.rng.chance(500);
         world.add(Box::new(Pipeline::new("eos", name.into(), style, hasty)));
+    }
+    let steady = Style { idles_per_mille: 20, ..style(world, Protocol::Tv1) };
+    world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), steady)));
+    world.add(Box::new(Pipeline::new("restarts", format!("{RESTARTABLE}p").into(), steady, false)));
+    for group in [None, Some("atomic"), Some("atomic")] {
+        world.add(Box::new(AtomicWriter::new(group)));
     }
     for name in ["w1", "w2"] {
         world.add(Box::new(Worker::new("alo", Arc::from(name))));

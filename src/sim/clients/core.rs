@@ -122,8 +122,10 @@ pub struct Core {
     tv2: bool,
     sequences: BTreeMap<TopicPartition, i32>,
     txn: Option<Txn>,
-    /// Whether it got a fatal error, which is legitimate only if another producer fenced it.
+    /// Whether it got a fatal error.
     pub dead: bool,
+    /// Whether a change of leader caused that error, so that the application makes a new producer.
+    pub must_restart: bool,
     /// Whether TxnOffsetCommit was refused, so that the member must rejoin its group.
     pub member_refused: bool,
 }
@@ -141,6 +143,7 @@ impl Core {
             sequences: BTreeMap::new(),
             txn: None,
             dead: false,
+            must_restart: false,
             member_refused: false,
         }
     }
@@ -443,9 +446,9 @@ impl Core {
         Some(if commit { Finished::Committed } else { Finished::Aborted })
     }
 
-    /// Handles a fatal error. The oracle accepts it only if another producer has taken over the transactional id.
+    /// Handles a fatal error. The oracle checks that it has a cause.
     fn fatal(&mut self, world: &mut World, request: &Request, refusal: Refusal) {
-        world.oracle.fatal(&self.id, self.born, &format!("{refusal:?} to {request:?}"));
+        self.must_restart |= world.oracle.fatal(&self.id, self.born, &format!("{refusal:?} to {request:?}"));
         self.dead = true;
         self.txn = None;
     }

@@ -4,6 +4,7 @@
 //! final response. The other modules implement the individual clients.
 
 pub mod admin;
+pub mod atomic;
 pub mod core;
 pub mod membership;
 pub mod pipeline;

@@ -88,6 +88,9 @@ impl Pipeline {
 
 impl Client for Pipeline {
     fn turn(&mut self, world: &mut World, session: &mut Session) {
+        if self.core.must_restart {
+            self.restart(world, session);
+        }
         if self.core.dead {
             return;
         }

@@ -24,6 +24,10 @@ impl Producer {
 
 impl Client for Producer {
     fn turn(&mut self, world: &mut World, session: &mut Session) {
+        if self.core.must_restart {
+            session.die(world);
+            self.core.restart();
+        }
         if self.core.is_ready() && !self.stopped && world.rng.chance(500) {
             let count = 1 + world.rng.index(5);
             let mut batches = Vec::new();

@@ -28,6 +28,8 @@ pub use nodes::{Place, address};
 
 /// The client number of connections that a scenario opens.
 pub const PROBE: usize = usize::MAX;
+/// What restartable transactional ids begin with.
+pub const RESTARTABLE: &str = "restartable-";
 /// After how long a held or cut connection tries again.
 const RETRANSMIT_US: (u64, u64) = (20_000, 250_000);
 

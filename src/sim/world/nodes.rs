@@ -87,6 +87,7 @@ impl World {
         options.listener = Some(StdTcpListener);
         options.seeds = self.nodes().map(address).collect();
         options.staging.auto = staging == Staging::Auto;
+        options.staging.restartable_id_prefixes = vec![super::RESTARTABLE.to_owned()];
         options.proposal_timeout = Duration::from_millis(self.setup.proposal_timeout_ms);
         options.transfer_drain = Duration::from_millis(300);
         if self.now_us < self.setup.upgraded_ms * 1_000 {
