@@ -5,6 +5,7 @@ import pathlib
 import random
 import signal
 import subprocess
+import sys
 import threading
 import time
 
@@ -12,6 +13,8 @@ from checker import Batch
 
 MODES = ("ordered", "transactions", "fused", "deduplicated")
 LANGUAGES = ("rust", "java", "go")
+# The modes that have a worker in one language only.
+SINGLE = {"restartable": "rust", "http": "python"}
 SHARDS = 4
 SHARD_PARTITIONS = 2
 SOURCE_PARTITIONS = 6
@@ -29,7 +32,8 @@ class Worker:
         self.changed = threading.Condition()
         arguments = {
             "bootstrap": cell.run.relayed,
-            "mode": cell.mode,
+            "mode": "transactions" if cell.mode == "restartable" else cell.mode,
+            "http": cell.run.http,
             "id": self.name,
             "client": self.client,
             "group": cell.group,
@@ -204,6 +208,7 @@ def commands(cache):
     """How the workers of each language are started; run.sh has built them."""
     cache = pathlib.Path(cache)
     found = {"rust": [str(cache / "rust-outbox/release/outbox-worker")], "go": [str(cache / "go-outbox")]}
+    found["python"] = [sys.executable, "-B", str(pathlib.Path(__file__).with_name("http_worker.py"))]
     java = cache / "java-outbox"
     if (java / "classpath").exists():
         path = f"{java}/classes:{(java / 'classpath').read_text().strip()}"

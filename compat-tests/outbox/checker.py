@@ -6,6 +6,8 @@ and no more often. Which of the explained copies a mode allows is the mode's pro
 
     ordered         all of them: at least once, at most the batch at hand again after each crash or failure
     transactions    none
+    restartable     none
+    http            none
     deduplicated    none
     fused           batches that the cluster counted as written without their commit (flushed, or served as any client's): account.py
 """
@@ -85,7 +87,7 @@ class Verdict:
             for kind in ("lost", "corrupt", "reordered", "ahead", "back", "alien")
             if (count := getattr(self, kind))
         ]
-        allowed = 0 if mode in ("transactions", "deduplicated") else self.explained
+        allowed = 0 if mode in ("transactions", "restartable", "http", "deduplicated") else self.explained
         if self.duplicates > allowed:
             told.append(f"duplicates {self.duplicates} of {allowed} allowed")
         return told

@@ -18,7 +18,7 @@ import time
 from confluent_kafka import KafkaException
 
 from account import settle, written
-from cells import LANGUAGES, MODES, SOURCE_PARTITIONS, Cell, commands
+from cells import LANGUAGES, MODES, SINGLE, SOURCE_PARTITIONS, Cell, commands
 from checker import check
 from counts import CountedCluster
 from feed import Feeder, Reader, Watcher, create_topics
@@ -40,7 +40,10 @@ class Run:
         self.log, self.lock = open(self.state / "events.tsv", "w"), threading.Lock()
         self.bootstrap, self.relayed = self.cluster.call("bootstrap"), self.cluster.call("advertised")
         self.commands = commands(options.cache)
-        self.cells = [Cell(self, language, mode) for mode in options.modes for language in options.languages]
+        self.cells = [Cell(self, language, mode) for mode in options.modes if mode in MODES for language in options.languages]
+        self.cells += [Cell(self, SINGLE[mode], mode) for mode in options.modes if mode in SINGLE]
+        ports = [dict(line.split("=") for line in path.read_text().split()) for path in self.state.glob("node-*/ports")]
+        self.http = ",".join(f"{at['HOST']}:{at['HTTP']}" for at in ports)
         wanted = list(filter(None, options.faults.split(",")))
         self.nemesis = Nemesis(self.cluster, options.seed, wanted, lambda *words: self.note("cluster", "\t".join(words)))
         self.faults, self.troubles, self.problems, self.ending = collections.Counter(), [], [], threading.Event()
@@ -221,6 +224,10 @@ def judge(run, verdicts, broken):
                 print(f"  {cell.name}: {example}")
         if any(cell.mode == "fused" for cell in run.cells):
             problems += fused_allowance(run, verdicts)
+        if "restartable" in run.options.modes:
+            fences = sum(log.read_text(errors="replace").count("restartable_id_fenced") for log in run.state.glob("node-*/out.log"))
+            print(f"restartable: leaders fenced {fences} producers")
+            problems += ["restartable: no producer was ever fenced"] * (not fences and complete(run.options))
         if not troubles or not sum(run.faults.values()):
             problems.append("nothing was disturbed")
         if complete(run.options):
@@ -253,7 +260,7 @@ def parse():
     parser.add_argument("--calm", type=float, default=8)
     parser.add_argument("--patience", type=float, default=120)
     options = parser.parse_args()
-    for given, known in ((options.modes, MODES), (options.languages, LANGUAGES)):
+    for given, known in ((options.modes, (*MODES, *SINGLE)), (options.languages, LANGUAGES)):
         if unknown := set(given) - set(known):
             parser.error(f"no such thing: {', '.join(sorted(unknown))}; there are: {', '.join(known)}")
     return options

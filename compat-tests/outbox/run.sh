@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# The user's fan-out worker as a real application in three languages and four modes, disturbed, then held against its source.
+# The user's fan-out worker as a real application in three languages and six modes, disturbed, then held against its source.
 #
 #   compat-tests/outbox/run.sh [--seconds N] [--seed S] [--modes LIST] [--languages LIST] [--faults LIST] [--rate N]
 #                              [--pace MS] [--patience N] [--flush MS] [--binary PATH] [--dir DIR] [--keep] [-- ARGUMENTS OF cluster.sh up]
 #
 #   --seconds    how long troubles and faults go on (default 120)
 #   --seed       of both (default 1)
-#   --modes      of ordered,transactions,fused,deduplicated (default all)
-#   --languages  of rust,java,go (default all)
+#   --modes      of ordered,transactions,fused,deduplicated,restartable,http (default all)
+#   --languages  of rust,java,go (default all), for the first four modes
 #   --faults     of the cluster, see ../python/faults/nemesis.py
 #   --calm       at most so many seconds between two of them (default 8)
 #   --rate       records a second into each source topic (default 40)
@@ -22,7 +22,7 @@ set -euo pipefail
 . "$(dirname "$0")/../lib.sh"
 HERE=$COMPAT/outbox
 
-seconds=120 seed=1 binary=${KATOMIC_BIN:-} dir= keep= modes=ordered,transactions,fused,deduplicated languages=rust,java,go
+seconds=120 seed=1 binary=${KATOMIC_BIN:-} dir= keep= modes=ordered,transactions,fused,deduplicated,restartable,http languages=rust,java,go
 flush=30000 more=() options=()
 while [ $# -gt 0 ]; do
   case $1 in
@@ -65,6 +65,7 @@ build_go() {
   need go "apt-get install golang (1.26 or later)"
   (cd "$HERE/go" && go build -mod=readonly -o "$COMPAT_CACHE/go-outbox" .) || die "the Go worker does not build"
 }
+[[ $modes != *restartable* ]] || build_rust
 for language in ${languages//,/ }; do
   case $language in
     rust | java | go) "build_$language" ;;
@@ -77,8 +78,9 @@ own_cluster outbox "seed $seed"
 echo "outbox: $seconds s, seed $seed, modes $modes, languages $languages, in $dir"
 STATE_DIR=$dir
 advertise=$(free_port 3) control=$(free_port)
-# The fused mode changes nothing for the other modes' clients, so all run on one cluster.
+# No mode's settings change anything for the other modes' clients, so all run on one cluster.
 "$cluster" --dir "$dir" up --nodes 3 ${binary:+--binary "$binary"} --advertise "$advertise" --no-clock \
+  --set katomic.txn.restartable.id.prefixes=rust-restartable --set 'katomic.http.proxy.addr={http}' \
   --set outbox.fused.enabled=true --set "outbox.fused.flush.ms=$flush" ${more[@]+"${more[@]}"} >/dev/null
 # -B keeps byte code out of the tree. Not exec: the trap above takes the cluster down.
 "$python" -B "$HERE/drive.py" --cluster "$dir" --script "$cluster" --relay "$COMPAT/relay.py" --cache "$COMPAT_CACHE" \

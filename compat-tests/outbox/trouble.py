@@ -29,6 +29,7 @@ REQUIRED = {
     "lost-commit-answer": "a lost answer to a commit",
     "zombie": "a zombie worker",
 }
+RELAYED = {"lost-commit", "lost-commit-answer", "lost-acknowledgement", "swallowed-answer", "produce-timeout"}
 
 
 class Relay:
@@ -63,10 +64,12 @@ class Trouble(threading.Thread):
         super().__init__(daemon=True)
         self.cell, self.relay, self.stop, self.dice = cell, relay, stop, cell.dice
         self.done = {}
-        self.commit = END_TXN if cell.mode == "transactions" else OFFSET_COMMIT
+        self.commit = END_TXN if cell.mode in ("transactions", "restartable") else OFFSET_COMMIT
 
     def run(self):
         kinds = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("trouble_")]
+        # The relay does not see HTTP. That worker abandons requests by itself.
+        kinds = [kind for kind in kinds if self.cell.mode != "http" or kind.__name__[8:].replace("_", "-") not in RELAYED]
         # Each kind once in a random order before any comes again: a short run meets as many as it can.
         order = []
         while not self.stop.wait(self.dice.uniform(0.5, 3.0)):
@@ -144,7 +147,7 @@ class Trouble(threading.Thread):
     def trouble_lost_commit(self, victim):
         """The commit is lost with the connection; or, of a transaction, its offsets or the answer to them."""
         ways = [("request", self.commit)]
-        if self.cell.mode == "transactions":
+        if self.commit == END_TXN:
             ways += [("request", TXN_OFFSET_COMMIT), ("response", TXN_OFFSET_COMMIT)]
         return self.relay.disturb("cut", *self.dice.choice(ways), victim.client)
 
@@ -190,14 +193,17 @@ def made(troubles):
 
 def complete(options):
     """Whether the run is long, and nothing was left out."""
-    given = {*options.modes}, {*options.languages}, {*options.faults.split(",")}
+    given = {*options.modes} & {*MODES}, {*options.languages}, {*options.faults.split(",")}
     return options.seconds >= LONG and given == ({*MODES}, {*LANGUAGES}, {*FAULTS.split(",")})
 
 
 def never_made(troubles, faults):
     """Which of the required troubles and faults there never were, in words."""
     told = [
-        f"{mode}: there never was {words}" for mode, done in made(troubles).items() for name, words in REQUIRED.items() if not done[name]
+        f"{mode}: there never was {words}"
+        for mode, done in made(troubles).items()
+        for name, words in REQUIRED.items()
+        if not done[name] and not (mode == "http" and name in RELAYED)
     ]
     return told + ["the broker that leads was never killed"] * (not faults["kill-leader"])
 

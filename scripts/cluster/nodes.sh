@@ -62,8 +62,8 @@ launch_katomic() {
     for m in $(seq "$NODES"); do seeds+=${seeds:+,}$(field "$m" HOST):$(field "$m" RPC); done
     settings=(--seeds "$seeds")
   fi
-  while read -r m; do [ -z "$m" ] || settings+=(--set "$m"); done <"$dir/settings"
   . "$at/ports"
+  while read -r m; do [ -z "$m" ] || settings+=(--set "${m//\{http\}/$HOST:$HTTP}"); done <"$dir/settings"
   # shellcheck disable=SC2046
   exec $(inside "$n") env $(clock_environment "$n") RUST_BACKTRACE=1 setsid "$PROGRAM" serve --data-dir "$at/data/katomic" \
     --node-id "$n" --rack "rack-$n" --mode dev --kafka-addr "$HOST:$PORT" \

@@ -45,6 +45,7 @@ stage simulation        900 scripts/sim.sh
 stage release-build     900 cargo build --locked --release
 stage binary             60 on_release scripts/release/binary.sh "$target/release/katomic"
 stage instructions      180 on_release scripts/instructions.sh
+stage openapi            90 on_release scripts/openapi.sh
 stage crashes           150 on_release scripts/crash.sh --seconds 60 --seed "$seed"
 stage faults            240 on_release scripts/faults.sh --seconds 90 --seed "$seed" --patience 120
 stage backup            300 on_release scripts/backup.sh quick
