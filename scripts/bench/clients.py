@@ -81,7 +81,7 @@ class Java:
 
 
 def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds: float) -> Run:
-    """Runs the fan-out worker in a mode: ordered, deduplicated, fused, memory or logged."""
+    """Runs the fan-out worker in a mode: ordered, deduplicated, fused, restartable, memory or logged."""
     name = f"{time.monotonic_ns():x}"
     source, shards = f"source-{name}", [f"shard-{name}-{number}" for number in range(3)]
     dedupe = ["--config", "katomic.dedupe.header=dispatch_id"] if mode == "deduplicated" else []
@@ -91,7 +91,7 @@ def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds:
         server.cli("topic", "create", shard, "--partitions", 1, *dedupe)
     settings = {
         "bootstrap": server.address,
-        "mode": "transactions" if mode in ("memory", "logged") else mode,
+        "mode": "transactions" if mode in ("restartable", "memory", "logged") else mode,
         "client": f"{'outbox' if mode == 'fused' else mode}.{name}",
         "group": name,
         "source": source,

@@ -16,8 +16,12 @@ from servers import Katomic, Server, Setup
 
 PRODUCERS = (1, 10, 100)
 RATES = {3: (1000, 2500, 5000), 1: (2000, 5000)}
-MODES = ("ordered", "deduplicated", "fused", "memory", "logged")
-ALL_MODES = ("outbox.fused.enabled=true", "katomic.txn.logged.id.prefixes=logged.")
+MODES = ("ordered", "deduplicated", "fused", "restartable", "memory", "logged")
+ALL_MODES = (
+    "outbox.fused.enabled=true",
+    "katomic.txn.logged.id.prefixes=logged.",
+    "katomic.txn.restartable.id.prefixes=restartable.",
+)
 LOGGED = "--client-prop transactional.id=logged.java"
 # Syncs this slow outweigh everything else, so a commit's latency counts its sequential rounds.
 COUNTING_SYNC_MS = 20
@@ -158,7 +162,8 @@ def librdkafka(stage: Stage) -> None:
     for records in (3, 128):
         stage.results.measure(f"3-librdkafka-{records}", workers(server, records), form.rounds, 0.3, form.duration / 2)
     # A producer's first transactions are logged, so the count of entries needs a longer run.
-    stage.results.measure("3-entries", {"memory": workers(server, 3)["memory"]}, 1, 0, 5 * form.duration)
+    busy = {mode: workers(server, 3)[mode] for mode in ("memory", "restartable")}
+    stage.results.measure("3-entries", busy, 1, 0, 5 * form.duration)
 
 
 def realistic(stage: Stage) -> None:

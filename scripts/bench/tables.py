@@ -20,6 +20,7 @@ CLIENTS = {
     "ordered": "librdkafka, ordered",
     "deduplicated": "librdkafka, deduplicated",
     "fused": "librdkafka, fused",
+    "restartable": "librdkafka, transaction with a restartable id",
     "memory": "librdkafka, transaction in memory",
     "logged": "librdkafka, logged transaction",
 }
@@ -160,6 +161,7 @@ def realistic(results: Results) -> str:
 def readings(results: Results) -> str:
     recovery, sizes = results.get("1-recovery"), results.get("1-flat-sizes")
     entries = [("3-floor-txn-1", "katomic", "Java (TV2)"), ("3-entries", "memory", "librdkafka (TV1)")]
+    entries.append(("3-entries", "restartable", "librdkafka with a restartable id"))
     found = [
         (f"log entries per transaction of a busy producer, {client}", results.get(row).median(side, "entries_per_txn"))
         for row, side, client in entries
