@@ -111,7 +111,7 @@ def main() -> int:
     problems = [f"{name}: {problem}" for name, row in results.all().items() for problem in row.problems]
     if not problems and set(stages) >= set(DEFAULT) and form.rounds >= Form.rounds and not options.quick:
         page = ROOT / "docs" / "benchmarks.md"
-        text = re.sub(r"(?<=The tables are from )\d{4}-\d\d-\d\d", time.strftime("%Y-%m-%d"), page.read_text())
+        text = re.sub(r"(?<=The tables are from )[^,]+", time.strftime("%Y-%m-%d"), page.read_text())
         page.write_text(tables.fill_in(text, found))
         plots.draw(results, ROOT / "docs" / "benchmarks")
         print("bench: rewrote the tables and plots of docs/benchmarks.md")
