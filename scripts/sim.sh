@@ -64,12 +64,12 @@ case ${1:-} in
   '') "${sim[@]}" ;;
   --short) SIM_COUNT=${2:-50} cargo test --locked --features simulation --test sim \
     --config profile.dev.package.katomic.opt-level=1 --config profile.dev.package.katomic.codegen-units=16 ;;
-  --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
+  --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --ignored --nocapture ;;
   --walk) SIM_WALKS=${2:-2000} SIM_FROM=${3:-0} "${sim[@]}" seeds::operators_walks ;;
-  --walk-seed) SIM_SEED=${2:?which seed} SIM_WALK=${3:-0} "${sim[@]}" seeds::one_seed --exact --ignored --nocapture ;;
+  --walk-seed) SIM_SEED=${2:?which seed} SIM_WALK=${3:-0} "${sim[@]}" seeds::one_seed --ignored --nocapture ;;
   --walk-real) SIM_WALKS=${2:-100} SIM_FROM=${3:-0} cargo test --locked --test wire operator::seeded_walks ;;
   --mutants) shift; mutants "$@" ;;
   --real) SIM_COUNT=${2:-100} SIM_FROM=${3:-0} SIM_JOBS=${SIM_JOBS:-6} cargo test --locked --lib lossy::many_seeds -- --ignored ;;
-  [0-9]*) SIM_COUNT=$1 SIM_FROM=${2:-0} "${sim[@]}" seeds::many_seeds --exact --ignored ;;
+  [0-9]*) SIM_COUNT=$1 SIM_FROM=${2:-0} "${sim[@]}" seeds::many_seeds --ignored ;;
   *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
 esac

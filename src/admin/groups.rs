@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_is_reported_with_its_inputs() {
+    fn a_retention_window_row_includes_the_offsets_and_limits_it_is_computed_from() {
         let json = serde_json::to_value(row(2, Window { lag_records: 6, ..by_age(2_500, 0) })).unwrap();
         let expected = json!({
             "group": "g", "topic": "t", "partition": 2, "committed_offset": 3, "log_start_offset": 1, "high_watermark": 9,
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_urgent_rows_stay_and_the_others_are_counted() {
+    fn a_truncated_retention_report_keeps_the_most_urgent_rows_and_counts_the_rest() {
         let mut rows = Rows::default();
         let windows =
             [NOTHING, by_age(9_000, 0), by_age(0, 2), by_age(4_000, 0), NOTHING, by_age(0, 7), by_age(0, 0), NOTHING];
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_without_a_commit_sort_between_expiring_and_safe_offsets() {
+    fn the_retention_report_sorts_uncommitted_partitions_between_expiring_and_safe_offsets() {
         let unstarted = |row: Row| Row { committed_offset: None, ..row };
         let mut rows = [
             row(0, NOTHING),
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_names_the_leader() {
+    fn a_follower_refuses_the_retention_report_and_names_the_leader() {
         let (code, Json(said)) = not_leader(Some(2));
         assert_eq!((code, &said["leader_id"]), (StatusCode::SERVICE_UNAVAILABLE, &json!(2)));
         assert_eq!(not_leader(None).1.0["leader_id"], Value::Null);

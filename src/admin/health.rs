@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_listed_with_the_address_for_other_nodes_not_that_for_clients() {
+    fn the_admin_broker_list_reports_the_peer_address_as_internal_rpc_address() {
         let rpc = "for-nodes:33145".to_owned();
         let me = Member { node_id: 4, host: "for-clients".into(), port: 9092, rpc, ..Member::default() };
         let status = LogStatus { node_id: 4, members: vec![me], ..LogStatus::default() };
@@ -193,7 +193,7 @@ mod tests {
         );
     }
     #[test]
-    fn health_names_what_is_wrong() {
+    fn cluster_health_reports_down_nodes_and_leaderless_or_under_replicated_partitions() {
         let member = |node_id, in_sync| Member { node_id, voter: true, in_sync, ..Member::default() };
         let health = |status: &LogStatus| {
             health(status, Partitions { count: 200, named: vec!["kafka/t/0".into()] }, &Reached::new())

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_browser_is_distinguished_from_a_program() {
+    fn the_admin_api_detects_browser_requests_by_their_headers() {
         let from_browser = |named: &[(&'static str, &'static str)]| {
             let named =
                 named.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn no_refusal_of_a_transactional_produce_makes_a_client_commit_the_rest() {
+    fn a_refused_transactional_produce_never_gets_an_error_that_resets_client_sequences() {
         // UNKNOWN_PRODUCER_ID (59) and OUT_OF_ORDER_SEQUENCE_NUMBER (45) make some clients restart their sequence and
         // commit the rest. Only the leader returns 45, and only outside transactions.
         for refusal in [

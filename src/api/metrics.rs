@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_of_a_topic_that_is_gone_are_forgotten() {
+    fn metrics_of_a_deleted_topic_are_removed() {
         let (kept, gone) = (TopicId([0xa1; 16]), TopicId([0xa2; 16]));
         of(kept, "kept").produced_bytes.increment(7);
         of(gone, "gone").fetched_records.increment(8);

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_answered_in_the_order_in_which_they_were_sent() {
+    async fn forwarded_requests_get_their_responses_in_order() {
         let (listener, node) = listen().await;
         let echoing = tokio::spawn(echo(listener, 3));
         let upstream = Upstream::open(&node, &caller());
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_to_another_request_ends_the_connection() {
+    async fn a_wrong_correlation_id_closes_the_forwarding_connection() {
         let (listener, node) = listen().await;
         let _echoing = tokio::spawn(echo(listener, 2));
         let upstream = Upstream::open(&node, &caller());
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_is_not_there_answers_nothing() {
+    async fn forwarding_to_an_unreachable_node_fails() {
         let (listener, node) = listen().await;
         drop(listener);
         assert!(forward(&node, &caller(), request(1, 0), 1).await.is_err());

@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_the_voters_and_isr_those_in_step() {
+    fn metadata_lists_voters_as_replicas_and_in_sync_voters_as_the_isr() {
         let mut status = sample::status(5, Some(2));
         status.members[1].in_sync = false;
         status.members[2].in_sync = false;
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_never_goes_back_and_a_term_without_a_leader_is_none() {
+    fn the_advertised_leader_epoch_never_decreases_and_skips_leaderless_terms() {
         let known = KnownTerm::default();
         let reported = |term, leader, applied| {
             let status = LogStatus { term: Term(term), ..sample::status(3, leader) };
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_never_named_with_the_epoch_of_the_next() {
+    fn a_former_leader_is_never_advertised_with_its_successors_epoch() {
         let known = KnownTerm::default();
         let reported = |term, leader| {
             let status = LogStatus { term: Term(term), ..sample::status(3, Some(leader)) };
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_no_member_is_unknown() {
+    fn a_leader_outside_the_membership_is_not_advertised() {
         let mut status = sample::status(3, Some(2));
         status.members.remove(1);
         assert_eq!((view(&status).leader, view(&status).leader()), (BrokerId(-1), None));
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_names_itself_alone() {
+    fn a_proxy_advertises_itself_as_the_only_broker_and_replica() {
         let reported = |leader| View::new(&sample::status(3, leader), Term(4), &KnownTerm::default(), true);
         let view = reported(Some(2));
         assert_eq!(view.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>(), [1]);

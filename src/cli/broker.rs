@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn every_argument_has_help_and_every_command_has_json() {
+    fn every_cli_argument_has_help_and_every_command_has_a_json_flag() {
         let (mut line, mut faults) = (crate::cli::command_line(), Vec::new());
         // This copies the global flags to the subcommands, and checks that no two flags have one name.
         line.build();

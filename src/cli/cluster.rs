@@ -279,7 +279,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_shows_roles_and_how_far_each_node_is() {
+    fn cluster_status_shows_the_role_and_replication_progress_of_each_node() {
         let member = |id: u64, voter: bool, pulling: Value, lag: u64| {
             json!({ "node_id": id, "voter": voter, "in_sync": voter, "matched": 90, "lag": lag, "pulling": pulling,
                     "rpc": "a:1", "kafka": "b:2", "rack": null })

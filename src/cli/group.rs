@@ -278,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_assignment_is_decoded_and_a_malformed_one_is_empty() {
+    fn the_cli_decodes_a_member_assignment_and_treats_a_malformed_one_as_empty() {
         assert!(assignment(Bytes::new()).is_empty());
         assert!(assignment(Bytes::from_static(&[0, 1, 255, 255, 255, 255])).is_empty());
         // Version 0, one topic "t" with partitions 3 and 4, no user data.

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_its_status_and_its_text() {
+    fn the_cli_http_client_returns_status_and_body_and_fails_on_garbage_or_timeout() {
         let sized = "HTTP/1.1 409 Conflict\r\ncontent-length: 13\r\n\r\n{\"code\": 409}";
         assert_eq!(get(sized, RESPONSE_WITHIN).unwrap(), (409, "{\"code\": 409}".to_owned()));
         let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n";

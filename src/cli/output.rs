@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_a_table_for_people_and_json_for_programs() {
+    fn cli_rows_render_as_a_table_or_as_json() {
         let rows = vec![
             json!({ "topic": "a", "log_end": 7, "isr": [1, 2] }),
             json!({ "topic": "longer", "log_end": null, "isr": [] }),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_cell_is_cut_and_pads_no_other_row() {
+    fn a_long_cli_table_cell_is_truncated_and_does_not_widen_other_rows() {
         let row = |name: &str| vec![name.to_owned(), "x".to_owned()];
         let (topic, long) = ("t".repeat(249), "é".repeat(70_000));
         let expected = format!("a\\n  x\n{topic}  x\n{}… (70000 characters)  x\nb    x\n", "é".repeat(256));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn no_kind_of_output_has_control_characters() {
+    fn all_cli_output_escapes_control_characters() {
         let name = "a\x1b[2J\u{9b}\r";
         let rows = Output::Rows(&["id", "ids"], vec![json!({ "id": name, "ids": [name] })]);
         for shown in [rows, Output::Done(name.to_owned()), Output::Text(name.to_owned())] {

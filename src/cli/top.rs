@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_the_difference_between_two_scrapes() {
+    fn the_top_command_computes_rates_from_two_metric_scrapes() {
         let page = |records: u32, committed: u32| {
             format!(
                 "# HELP x y\nredpanda_kafka_records_produced_total{{redpanda_topic=\"a\"}} {records}\n\

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scalars_keep_their_spelling_and_a_repeated_key_must_agree() {
+    fn yaml_scalars_keep_their_spelling_and_conflicting_duplicate_keys_are_refused() {
         let text = "a: &x [010, 1.10, 1e3, 0x1F, no, True, 7, true, ~]\nb: {c: *x}\nd: 1\nd: 1";
         let list = json!(["010", "1.10", "1e3", "0x1F", "no", "True", 7, true, null]);
         assert_eq!(parse(text), Ok(json!({ "a": list, "b": { "c": list }, "d": 1 })));

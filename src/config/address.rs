@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_in_front_and_ipv6_brackets_are_understood() {
+    fn an_address_may_have_a_listener_name_prefix_or_ipv6_brackets() {
         for (text, host, port) in [
             ("127.0.0.1:9092", "127.0.0.1", 9092),
             ("internal://broker:19092", "broker", 19092),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_left_out_is_the_usual_one() {
+    fn an_address_without_a_port_gets_the_default_port() {
         for (text, host, port) in
             [("a", "a", 7), ("x://a", "a", 7), ("a:1", "a", 1), ("[::1]", "::1", 7), ("[::1]:1", "::1", 1)]
         {

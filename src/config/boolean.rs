@@ -7,7 +7,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn booleans_are_trimmed_and_unclear_text_is_neither() {
+    fn boolean_settings_accept_common_spellings_and_reject_other_text() {
         for text in ["true", "True", " 1", "yes\n", "ON"] {
             assert_eq!(parse(text), Some(true), "{text:?}");
         }

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn escaped_json_has_the_same_value() {
+    fn escaping_control_characters_preserves_a_json_value() {
         let value = serde_json::json!({ "id": "\\\u{9b}2J\x1b\n\x7f\u{2028}" });
         let escaped = lines(&format!("{value:#}"));
         assert!(escaped.is_ascii() && !escaped.contains('\x7f'), "{escaped:?}");

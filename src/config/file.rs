@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn toml_takes_lists_fractions_and_any_spelling_of_a_mode() {
+    fn a_toml_config_accepts_lists_fractions_and_mode_aliases() {
         let text = "seeds = ['a', 'b:1']\nmode = 'Prod'\n[set]\nlog.cleaner.min.cleanable.ratio = 0.25\n\
                     log.cleanup.policy = ['compact', 'delete']";
         let config = Config::resolve(&[from_toml(text).unwrap()]).unwrap();
@@ -142,13 +142,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_not_toml_is_named_and_not_quoted() {
+    fn a_toml_syntax_error_gives_the_line_number_but_not_its_content() {
         let error = from_toml("[set]\nkatomic.store.secret.key = hunter2\n").unwrap_err();
         assert!(error.contains("at line 2: ") && !error.contains("hunter2"), "{error}");
     }
 
     #[test]
-    fn a_file_is_read_in_the_encodings_of_editors() {
+    fn a_config_file_may_be_utf8_utf16_or_latin1() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let utf16: Vec<u8> = "\u{feff}rack = 'é'\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in ["\u{feff}rack = 'é'\r\n".as_bytes(), b"rack = '\xe9'", &utf16] {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_is_valid_with_every_line_in_effect() {
+    fn the_sample_config_is_valid_with_every_setting_uncommented() {
         let sample = include_str!("../../docs/katomic.toml");
         assert_eq!(Config::resolve(&[from_toml(sample).unwrap()]), Config::resolve(&[]));
         let is_key = |line: &&str| line.starts_with(|first: char| first.is_ascii_lowercase() || first == '"');

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_syntax_is_javas() {
+    fn server_properties_are_parsed_with_java_properties_syntax() {
         let all = parse("# a\r\n ! b\r\na = 1\r\nb:x\\=y\\u00e9\r\nc 1,\\\r\n   2\r\nd\r\ne=back\\\\\r\n");
         let expected = [("a", "1"), ("b", "x=yé"), ("c", "1,2"), ("d", ""), ("e", "back\\")];
         assert_eq!(all, expected.map(|(name, value)| (name.to_owned(), SettingValue::Text(value.to_owned()))).into());

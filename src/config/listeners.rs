@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_and_what_they_advertise_belong_together_by_name() {
+    fn listeners_are_matched_to_advertised_addresses_by_name() {
         let both = all("in://0.0.0.0:9092,out://0.0.0.0:19092", "out://localhost:19092, in://broker:9092");
         assert_eq!(both.expect("two"), ["in 0.0.0.0:9092 broker:9092", "out 0.0.0.0:19092 localhost:19092"]);
         assert_eq!(all("a:1", "").expect("itself"), [" a:1 a:1"]);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_listens_everywhere_is_reached_on_this_machine() {
+    fn a_wildcard_listener_advertises_loopback_in_dev_container_mode() {
         let listeners = Listener::all("0.0.0.0:9092", "", Mode::DevContainer).expect("127.0.0.1");
         assert_eq!(listeners[0].advertised.to_string(), "127.0.0.1:9092");
         let named = Listener::all("0.0.0.0:9092", "broker", Mode::DevContainer).expect("as it says");

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_message_per_interval_is_allowed_and_the_rest_are_counted() {
+    fn the_log_throttle_allows_one_message_per_interval_and_counts_the_rest() {
         let throttle = LogThrottle::new();
         let at: Vec<_> = [0, 1, 999, 1_000, 1_001, 5_000, 5_001, 6_000].map(|now_ms| throttle.allow_at(now_ms)).into();
         assert_eq!(at, [Some(0), None, None, Some(2), None, Some(1), None, Some(1)]);

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bad_filter_is_an_error_and_none_is_the_default() {
+    fn an_invalid_log_filter_is_refused_and_an_empty_one_means_the_default() {
         assert_eq!(checked(None), Ok(None));
         assert_eq!(checked(Some(" ".to_owned())), Ok(None));
         let given = Some("info,katomic::log=debug".to_owned());
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_of_levels_are_translated_and_a_mistyped_level_is_refused() {
+    fn log_level_aliases_are_accepted_and_a_mistyped_level_is_refused() {
         let checked = |given: &str| checked(Some(given.to_owned()));
         for (given, filter) in [
             ("warning", "warn"),
@@ -222,8 +222,8 @@ mod tests {
 
     /// Runs itself again, because a process has only one logger.
     #[test]
-    fn a_field_cannot_control_the_terminal_or_start_a_log_line() {
-        const NAME: &str = "config::logging::tests::a_field_cannot_control_the_terminal_or_start_a_log_line";
+    fn a_logged_field_cannot_inject_escapes_or_log_lines() {
+        const NAME: &str = "config::logging::tests::a_logged_field_cannot_inject_escapes_or_log_lines";
         if std::env::var("KATOMIC_TEST_LOGS").is_ok() {
             install(None, false);
             return tracing::info!(group = %"a\x1b[2J\nERROR b", client_id = "c\n", count = 2, "joined");
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_holds_for_its_time_and_for_its_module() {
+    fn a_log_level_override_applies_to_one_module_until_it_expires() {
         let (mut filter, now) = (Filter { given: "info".into(), changed: BTreeMap::new() }, Instant::now());
         filter.change("katomic::log", "debug", now, Duration::from_secs(60)).expect("fine");
         filter.change("openraft", "WARN", now, Duration::from_secs(600)).expect("fine");

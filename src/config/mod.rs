@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn later_sources_override_earlier_ones_key_by_key() {
+    fn later_config_sources_override_earlier_ones_key_by_key() {
         let file = toml("node_id = 3\nmode = \"production\"\n[set]\n\"num.partitions\" = 4\n");
         let flags = toml("node_id = 7\n[set]\n\"transaction.max.timeout.ms\" = 60000\n");
         let config = Config::resolve(&[file, flags]).expect("valid");
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_overridden_by_a_later_source_is_reported() {
+    fn a_config_key_overridden_by_a_later_source_is_reported() {
         let file = toml("mode = \"production\"\nnode_id = 3\nrack = \"a\"\n");
         let environment = toml("mode = \"dev-container\"\nnode_id = 3\n");
         assert_eq!(Config::resolve(&[file.clone(), environment]).expect("valid").overridden, ["mode"]);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_do_not_fit_together_are_refused() {
+    fn contradictory_group_timeout_settings_are_refused() {
         let of = |text: &str| {
             Config::resolve(&[toml(&format!("[set]\n{text}"))]).map(|_| ()).map_err(|error| error.to_string())
         };
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_dots_may_stand_without_quotes() {
+    fn dotted_setting_names_need_no_quotes_in_toml() {
         let file = toml("[set]\ngroup.max.size = 7\ngroup.max.session.timeout.ms = 90000\nlog.retention.ms = -1\n");
         let settings = Config::resolve(&[file]).expect("valid").settings;
         let found = (settings.group_max_size, settings.group_max_session_timeout_ms, settings.log_retention_ms);
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unspecified_address_is_not_advertised() {
+    fn a_wildcard_listener_needs_an_explicit_advertised_address() {
         let all = toml("kafka_addr = \"0.0.0.0:9092\"");
         assert!(Config::resolve(std::slice::from_ref(&all)).is_err());
         let named = toml("advertise_kafka_addr = \"broker.example:9092\"");
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_id_that_clients_cannot_see_is_refused() {
+    fn a_node_id_beyond_int32_is_refused() {
         let id = |id: u64| Config::resolve(&[toml(&format!("node_id = {id}"))]);
         assert_eq!(id(2_147_483_647).expect("the largest").node_id, 2_147_483_647);
         let error = id(2_147_483_648).expect_err("too large for the protocol");
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_are_a_list_and_open_the_way_for_peers() {
+    fn a_seed_list_is_parsed_and_enables_the_peer_listener() {
         let alone = Config::resolve(&[toml("seeds = \"\"")]).expect("no seeds");
         assert!(alone.seeds.is_empty() && !alone.listens_for_peers);
         let config = Config::resolve(&[toml("seeds = \"a, b:33146\"")]).expect("two seeds");
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_on_its_own_leaves_a_core_to_the_log_unless_threads_are_chosen() {
+    fn a_single_node_defaults_to_one_network_thread_fewer_than_its_cores() {
         let mut config = Config::resolve(&[]).unwrap();
         assert_eq!([1, 2, 8].map(|cores| config.network_threads(cores)), [1, 1, 7]);
         config.seeds.push(config.rpc_addr.clone());

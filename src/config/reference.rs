@@ -136,7 +136,7 @@ fn names_table(title: &str, table: &[Row]) -> String {
 }
 
 #[test]
-fn the_reference_is_up_to_date() {
+fn the_settings_reference_pages_match_the_source() {
     let names =
         [NAMES_INTRODUCTION, &names_table("Nodes and clusters", BROKER_NAMES), &names_table("Topics", TOPIC_NAMES)];
     for (page, reference) in [("settings.md", reference()), ("setting-names.md", names.concat())] {
@@ -151,7 +151,7 @@ fn the_reference_is_up_to_date() {
 }
 
 #[test]
-fn every_name_of_kafka_and_redpanda_has_a_meaning() {
+fn every_kafka_and_redpanda_broker_setting_name_is_classified() {
     let all: Vec<&str> = super::cluster::known_names().collect();
     let is_known = |name: &str| Settings::is_known(name) || names::meaning(BROKER_NAMES, name).is_some();
     let missing: Vec<_> = all.iter().filter(|name| !is_known(name)).collect();

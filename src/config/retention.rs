@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lower_limit_and_a_further_policy_keep_less() {
+    fn a_lower_limit_or_an_added_cleanup_policy_counts_as_reduced_retention() {
         for (old, new) in [("-1", "5"), ("6", "5"), ("compact", "delete"), ("delete", "compact,delete"), ("", "delete")]
         {
             assert!(keeps_less(old, new), "{old} to {new}");

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_blocks_go_past_the_page_cache_where_the_file_system_can() {
+    fn only_block_aligned_writes_use_direct_io_where_it_is_supported() {
         let dir = tempfile::tempdir().unwrap();
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(dir.path().join("f")).unwrap();
         assert_eq!(Direct::default().write(&file, &[&[1; 8_192]], 4096).unwrap(), reopen(&file).is_some());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_direct_write_refused_half_way_asks_for_a_buffered_write() {
+    fn a_partly_refused_direct_write_falls_back_to_a_buffered_write() {
         let bytes = pieces(&[3 << 20]).concat();
         let mut taken = Vec::new();
         let written = write_whole(&[&bytes], (2 << 20) + 4096, |piece, at| {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_without_direct_writes_takes_them_through_the_page_cache() {
+    fn writes_fall_back_to_the_page_cache_without_direct_io_support() {
         let file = RealDisk::default().open(Path::new("/dev/null"), false).unwrap();
         file.write_through_at(&[&[1; 102_400]], 0).unwrap();
     }

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreadable_parent_is_skipped_and_an_io_error_is_reported() {
+    fn syncing_parent_directories_skips_unreadable_ones_and_reports_io_errors() {
         let dir = tempfile::tempdir().unwrap();
         let path = create_synced(&dir.path().join("a/b/data")).unwrap();
         let mut synced = Vec::new();

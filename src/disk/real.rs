@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_listed_sorted_and_renames_replace() {
+    fn the_real_disk_lists_files_sorted_and_a_rename_replaces_its_target() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::default();
         for name in ["b", "a", "c"] {
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_range_is_fetched_ahead_however_long_it_is() {
+    fn read_ahead_loads_all_of_a_large_range_into_the_page_cache() {
         const LEN: usize = 24 << 20;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");

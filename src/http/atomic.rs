@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn after_an_unknown_outcome_only_the_log_can_say_that_nothing_was_written() {
+    fn an_atomic_write_with_an_unknown_outcome_is_reported_as_refused_only_by_an_applied_entry() {
         use WireResponse::{KeyReused, NoLeader, Unavailable, Unknown};
         let refused = |is_applied| WireResponse::Refused { code: 3, message: String::new(), is_applied };
         assert_eq!(after(&[NoLeader, refused(false), Unknown], true), (refused(false), 2));

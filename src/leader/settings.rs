@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn staging_is_auto_by_default_and_prefixes_may_have_spaces() {
+    fn transaction_staging_defaults_to_auto_and_logged_id_prefixes_are_trimmed() {
         let settings = Settings { txn_logged_id_prefixes: " etl- ,, flink ".into(), ..Settings::for_mode(Mode::Dev) };
         let staging = StagingSettings::from(&settings);
         assert!(staging.auto && !LeaderSettings::from(&settings).replicated_staging);

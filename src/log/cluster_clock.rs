@@ -91,7 +91,7 @@ mod tests {
     const DAY: i64 = 86_400_000;
 
     #[test]
-    fn a_majority_decides_and_the_own_clock_goes_first() {
+    fn the_cluster_clock_follows_the_majority_and_prefers_the_local_clock_within_it() {
         assert_eq!(choose(5, &[0, 8 * DAY], 3, 0), 5);
         assert_eq!(choose(8 * DAY, &[3, 0], 3, 0), 3);
         assert_eq!(choose(-8 * DAY, &[3, 0], 3, 0), 3);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_majority_the_earliest_clock_that_is_not_behind_the_log_decides() {
+    fn without_a_majority_the_cluster_clock_is_the_earliest_one_not_behind_the_log() {
         assert_eq!(choose(8 * DAY, &[0], 3, -100), 0);
         assert_eq!(choose(0, &[8 * DAY], 3, -100), 0);
         assert_eq!(choose(-8 * DAY, &[0], 3, -100), 0);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_is_ignored_before_the_next_comparison() {
+    fn the_cluster_clock_ignores_a_local_jump_until_the_next_comparison_with_peers() {
         let clock = ClusterClock::default();
         let before = clock.now();
         clock.update(&[offset(before)], 3, 0);

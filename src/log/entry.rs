@@ -342,13 +342,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entries_round_trip(now_ms in any::<i64>(), command in command()) {
+        fn log_entries_round_trip(now_ms in any::<i64>(), command in command()) {
             let entry = Entry { now_ms, command };
             prop_assert_eq!(decode(concat(&encode(&entry))).unwrap(), entry);
         }
 
         #[test]
-        fn damaged_bytes_are_an_error_or_another_entry_and_never_a_panic(
+        fn decoding_a_damaged_log_entry_never_panics(
             command in command(),
             at in any::<prop::sample::Index>(),
             flip in 1..=255u8,
@@ -365,7 +365,10 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0..4u8) {
+        fn decoding_random_bytes_as_a_log_entry_never_panics(
+            bytes in proptest::collection::vec(any::<u8>(), 0..200),
+            kind in 0..4u8,
+        ) {
             let _ = decode_stored(Bytes::from(bytes.clone()));
             let meta_len = u32::try_from(bytes.len()).unwrap().to_le_bytes();
             let framed = [&[VERSION, kind][..], &meta_len[..], &bytes[..]].concat();
@@ -374,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn record_bytes_are_shared_and_not_copied() {
+    fn encoding_and_decoding_a_log_entry_copies_no_record_bytes() {
         let to = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
         let records = sample::batch((-1, -1), -1, 1, false, b"x");
         let entry = Entry { now_ms: 0, command: Command::Produce(vec![Batch::new(to, &records)]) };
@@ -386,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn blank_and_membership_entries_are_told_apart() {
+    fn blank_and_membership_entries_round_trip_as_distinct_kinds() {
         assert_eq!(decode_stored(encode_blank()).unwrap(), Stored::Blank);
         let node = Node { rpc: "a:1".into(), host: "b".into(), port: 9092, rack: Some("r".into()), directory: [7; 16] };
         let members = Members { voters: vec![[1, 2].into()], nodes: [(1, node.clone()), (2, node)].into() };
@@ -395,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_an_earlier_build_wrote_are_read() {
+    fn membership_entries_of_an_earlier_build_are_decoded() {
         // One set of one voter; one node: "a:1", "b", 9092 as a varint, no rack.
         let meta = [1, 1, 1, 1, 1, 3, b'a', b':', b'1', 1, b'b', 0x84, 0x47, 0];
         let entry: Vec<u8> = [1, 2, meta.len() as u8, 0, 0, 0].into_iter().chain(meta).collect();
@@ -409,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn the_format_is_the_documented_one() {
+    fn log_entries_are_encoded_in_the_documented_format() {
         assert_eq!(&encode_blank()[..], &[1, 0, 0, 0, 0, 0]);
         let entry = Entry { now_ms: -1, command: Command::DropStages(vec![LogIndex(300)]) };
         // zigzag(−1) = 1, variant 11, one element, 300 as a varint.

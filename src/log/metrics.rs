@@ -149,7 +149,7 @@ mod tests {
     use crate::types::{LogIndex, Term};
 
     #[test]
-    fn a_scrape_shows_the_fsyncs_since_the_last_with_their_sum_and_count() {
+    fn a_metrics_scrape_adds_recent_fsyncs_to_the_latency_sum_and_count() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let text = metrics::with_local_recorder(&recorder, || {
             let meters = LogMetrics::default();

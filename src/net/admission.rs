@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_gets_its_slots_back() {
+    fn closing_a_connection_frees_a_slot_of_the_per_address_limit() {
         let (mut admission, [one, other]) = (Admission::new(Some(2), None), [[1; 4], [2; 4]].map(IpAddr::from));
         let mut slots = vec![admission.admit(one).unwrap(), admission.admit(one).unwrap()];
         assert!(admission.admit(one).is_none() && admission.admit(other).is_some());
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connections_beyond_a_burst_come_at_the_rate() {
+    async fn connections_beyond_a_burst_are_accepted_at_the_configured_rate() {
         let (mut admission, start) = (Admission::new(None, Some(10)), Instant::now());
         for _ in 0..41 {
             admission.ready().await;

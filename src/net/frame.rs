@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_found_however_the_bytes_are_cut() {
+    fn request_frames_are_reassembled_from_reads_of_any_size() {
         let sent = b"\0\0\0\x03abc\0\0\0\0\0\0\0\x01d";
         for step in 1..=sent.len() {
             let mut reader = reader(1_000_000);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_lengths_and_other_protocols_are_named() {
+    fn the_request_reader_identifies_invalid_lengths_tls_and_http() {
         let max = REQUEST_BYTES_MAX as i32;
         let cases = [
             ((-1i32).to_be_bytes(), Some(FrameFault::Length(-1))),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lying_length_takes_no_more_memory_than_a_few_times_what_arrived() {
+    fn a_request_buffer_grows_with_the_bytes_received_and_not_the_claimed_length() {
         let mut reader = reader(usize::MAX >> 3);
         reader.ahead.extend_from_slice(&(REQUEST_BYTES_MAX as i32).to_be_bytes());
         let mut arrived = 0;
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_frame_ends_in_a_buffer_of_its_size() {
+    fn a_large_request_frame_is_charged_exactly_its_size_in_memory() {
         let mut reader = reader(usize::MAX >> 3);
         let length = 3 * FRAME_EAGER_BYTES + 5;
         reader.ahead.extend_from_slice(&(length as i32).to_be_bytes());
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_used_up_budget_holds_the_frame_until_some_is_given_back() {
+    fn a_request_frame_waits_while_the_request_memory_budget_is_exhausted() {
         let mut reader = reader(10);
         let held = Arc::clone(&reader.budget).try_acquire_many_owned(8).unwrap();
         reader.ahead.extend_from_slice(b"\0\0\0\x03abc");

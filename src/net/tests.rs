@@ -86,7 +86,7 @@ async fn node(settings: NetSettings) -> Node {
 }
 
 #[tokio::test]
-async fn clients_of_each_listener_have_its_own_service() {
+async fn each_listener_dispatches_requests_to_its_own_service() {
     let (mut listeners, mut addresses, mut seen) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..2 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -136,7 +136,7 @@ async fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn answers_keep_the_order_of_the_requests_whatever_the_order_they_finish_in() {
+async fn responses_keep_request_order_whichever_finishes_first() {
     let node = node(NetSettings::default()).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
     for id in [101, 7, 200, 102] {
@@ -222,7 +222,7 @@ async fn an_idle_connection_is_closed_and_one_that_waits_for_an_answer_is_not() 
 }
 
 #[tokio::test]
-async fn an_answer_that_must_not_be_given_closes_the_connection() {
+async fn a_handler_that_withholds_its_response_closes_the_connection() {
     let node = node(NetSettings::default()).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
     for id in [4, 300, 5] {
@@ -246,7 +246,7 @@ async fn a_panic_in_a_handler_closes_its_connection_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_write_that_is_not_admitted_holds_back_what_follows_it_on_its_connection_only() {
+async fn a_write_waiting_for_admission_blocks_later_requests_only_on_its_connection() {
     let node = node(NetSettings::default()).await;
     node.service.closed.send_replace(true);
     let mut writer = TcpStream::connect(node.addr).await.unwrap();
@@ -264,7 +264,7 @@ async fn a_write_that_is_not_admitted_holds_back_what_follows_it_on_its_connecti
 }
 
 #[tokio::test]
-async fn the_pipeline_of_one_connection_is_bounded() {
+async fn pipelined_requests_per_connection_are_bounded() {
     use crate::config::limits::PIPELINE_REQUESTS_MAX;
     let node = node(NetSettings::default()).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
@@ -285,7 +285,7 @@ async fn the_pipeline_of_one_connection_is_bounded() {
 }
 
 #[tokio::test]
-async fn at_shutdown_answers_are_finished_and_nothing_new_is_read() {
+async fn shutdown_finishes_pending_responses_and_accepts_nothing_new() {
     let node = node(NetSettings::default()).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
     client.write_all(&request(READ, 120)).await.unwrap();
@@ -299,7 +299,7 @@ async fn at_shutdown_answers_are_finished_and_nothing_new_is_read() {
 }
 
 #[tokio::test]
-async fn one_connection_too_many_is_closed_at_once() {
+async fn a_connection_over_the_connection_limit_is_closed_at_once() {
     let node = node(NetSettings { connections_max: 1, ..NetSettings::default() }).await;
     let mut first = TcpStream::connect(node.addr).await.unwrap();
     first.write_all(&request(READ, 1)).await.unwrap();
@@ -325,7 +325,7 @@ async fn open_connections_are_counted() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_none_of_its_answers_is_closed_whatever_is_queued() {
+async fn a_client_that_reads_no_responses_is_disconnected_even_with_requests_pending() {
     let settings = NetSettings { write_stall_timeout: Duration::from_millis(50), ..NetSettings::default() };
     let node = node(settings).await;
     let mut client = TcpStream::connect(node.addr).await.unwrap();
@@ -338,7 +338,7 @@ async fn a_client_that_takes_none_of_its_answers_is_closed_whatever_is_queued() 
 }
 
 #[tokio::test]
-async fn a_client_that_reads_later_is_waited_for_while_there_is_memory() {
+async fn a_client_that_stops_reading_is_disconnected_only_when_response_memory_runs_out() {
     let settings = NetSettings { write_stall_timeout: Duration::from_millis(50), ..NetSettings::default() };
     let node = node(settings).await;
     // Each connection has the service, too.

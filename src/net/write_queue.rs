@@ -204,7 +204,7 @@ mod tests {
     use crate::disk::{Disk, FaultyDisk, File, RealDisk};
 
     #[tokio::test]
-    async fn a_part_of_a_file_is_sent_between_what_is_in_memory() {
+    async fn a_response_sends_file_ranges_and_memory_buffers_in_order() {
         use tokio::io::AsyncReadExt;
         let dir = tempfile::tempdir().unwrap();
         let content: Vec<u8> = (0..9_000_000_u32).map(|at| (at / 3) as u8).collect();

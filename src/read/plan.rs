@@ -129,19 +129,19 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_partitions_and_of_the_answer_hold_in_request_order() {
+    fn a_fetch_applies_partition_and_response_byte_limits_in_request_order() {
         let (gave, gathered) = gather_from(&[100, 100, 100], &fetch(&[50, 30, 50], 1, 100));
         assert_eq!((gave, gathered.bytes), (vec![50, 30, 20], 100));
     }
 
     #[test]
-    fn only_the_first_partition_with_data_may_exceed_the_limits() {
+    fn only_the_first_partition_with_data_may_exceed_the_fetch_byte_limits() {
         let (gave, _) = gather_from(&[0, 100, 100], &fetch(&[5, 5, 5], 1, 5));
         assert_eq!(gave, [0, 10, 0]);
     }
 
     #[test]
-    fn a_fetch_is_satisfied_by_bytes_min_or_by_an_error_or_by_asking_nothing() {
+    fn a_fetch_completes_on_min_bytes_an_error_or_an_empty_partition_list() {
         let (_, gathered) = gather_from(&[20], &fetch(&[100], 1, 100));
         assert!(gathered.satisfies(&fetch(&[100], 20, 100)));
         assert!(!gathered.satisfies(&fetch(&[100], 21, 100)));

@@ -101,7 +101,7 @@ fn bytes(fetched: &[Fetched]) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn data_that_is_there_is_answered_at_once_in_request_order() {
+async fn a_fetch_returns_available_records_at_once_in_request_order() {
     let mut world = World::new();
     world.append(&[0, 2], 100);
     world.append(&[2], 100);
@@ -114,7 +114,7 @@ async fn data_that_is_there_is_answered_at_once_in_request_order() {
 }
 
 #[tokio::test]
-async fn an_empty_fetch_waits_its_time_and_no_longer() {
+async fn a_fetch_without_records_returns_empty_at_its_max_wait() {
     let world = World::new();
     let before = Instant::now();
     let fetched = world.reader.fetch(Fetch { wait_max: SHORT, ..fetch(&[(0, 0), (1, 0)]) }).await;
@@ -141,7 +141,7 @@ async fn new_data_wakes_the_fetches_of_its_partition_only() {
 }
 
 #[tokio::test]
-async fn bytes_min_counts_over_all_partitions() {
+async fn fetch_min_bytes_counts_across_all_partitions() {
     let mut world = World::new();
     let fetching = world.start(Fetch { bytes_min: 250, ..fetch(&[(0, 0), (1, 0)]) });
     world.until_waiting(2).await;
@@ -160,7 +160,7 @@ async fn bytes_min_counts_over_all_partitions() {
 }
 
 #[tokio::test]
-async fn errors_are_answered_at_once() {
+async fn a_fetch_with_partition_errors_returns_without_waiting() {
     let mut world = World::new();
     world.append(&[0], 100);
     let before = Instant::now();
@@ -192,7 +192,7 @@ async fn a_fetch_past_the_log_end_waits_if_the_client_may_be_ahead() {
 }
 
 #[tokio::test]
-async fn an_offset_is_looked_up_without_reading() {
+async fn fetch_offsets_can_be_validated_without_reading_records() {
     let mut world = World::new();
     world.append(&[0], 100);
     let looked = world.reader.look_up(&fetch(&[(0, 1), (0, 2), (1, 0), (7, 0)]).partitions);
@@ -203,7 +203,7 @@ async fn an_offset_is_looked_up_without_reading() {
 }
 
 #[tokio::test]
-async fn a_dropped_fetch_waits_no_more() {
+async fn a_cancelled_fetch_is_removed_from_the_waiters() {
     let world = World::new();
     let fetching = world.start(fetch(&[(0, 0), (1, 0), (1, 0)]));
     // One that is named twice waits once.
@@ -214,7 +214,7 @@ async fn a_dropped_fetch_waits_no_more() {
 }
 
 #[tokio::test]
-async fn too_many_waiting_fetches_are_answered_when_their_time_is_over() {
+async fn a_fetch_beyond_the_waiter_limit_is_answered_only_at_its_max_wait() {
     let mut world = World::new();
     let filler = vec![partition(2); crate::config::limits::FETCH_WAITS_MAX];
     let filler = world.reader.waiters.register(filler).expect("just fits");
@@ -229,7 +229,7 @@ async fn too_many_waiting_fetches_are_answered_when_their_time_is_over() {
 }
 
 #[tokio::test]
-async fn files_and_tails_are_answered_together_at_one_index() {
+async fn one_fetch_combines_batches_from_segment_files_and_from_memory() {
     let mut world = World::new();
     for _ in 0..30 {
         world.append(&[0, 1], 100);
@@ -245,7 +245,7 @@ async fn files_and_tails_are_answered_together_at_one_index() {
 }
 
 #[tokio::test]
-async fn answers_together_hold_a_bounded_memory_and_one_beyond_gets_one_batch() {
+async fn a_fetch_beyond_the_shared_response_memory_limit_gets_only_one_batch() {
     let mut world = World::new();
     world.reader.memory = Memory::new(1_000);
     for _ in 0..10 {

@@ -52,7 +52,7 @@ fn scram_accepts_the_right_password_with_exactly_two_forms_of_nonce() {
 }
 
 #[test]
-fn a_client_cannot_act_as_another_user() {
+fn sasl_refuses_an_authorization_id_of_another_user() {
     assert_eq!(parse_plain(b"ann\0ann\0pw").unwrap().0, "ann");
     assert_eq!(parse_plain(b"admin\0ann\0pw").unwrap_err(), OTHER_IDENTITY);
     assert!(ClientFirst::parse(b"n,a=ann,n=ann,r=x").is_ok());
@@ -103,7 +103,7 @@ fn validator(keys: KeySource, issuer: Option<&str>) -> Arc<Validator> {
 }
 
 #[tokio::test]
-async fn a_token_needs_signature_expiry_issuer_and_audience() {
+async fn an_oauth_token_needs_a_valid_signature_expiry_issuer_and_audience() {
     let (signer, file) = (Signer::new("one"), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&file, signer.key_set().to_string()).unwrap();
     let validator = validator(KeySource::File(file.path().into()), Some("issuer"));
@@ -135,7 +135,7 @@ async fn a_token_needs_signature_expiry_issuer_and_audience() {
 }
 
 #[tokio::test]
-async fn keys_are_fetched_when_needed_and_outlive_their_issuer() {
+async fn jwks_keys_are_fetched_on_demand_and_stay_cached_while_the_issuer_is_down() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (url, old, new) = (format!("http://{}", listener.local_addr().unwrap()), Signer::new("a"), Signer::new("b"));
     let discovery = json!({ "issuer": "issuer", "jwks_uri": format!("{url}/keys") });

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_file_is_synced_before_it_is_closed() {
+    fn a_written_segment_file_is_synced_before_the_file_cache_closes_it() {
         let disk = FaultyDisk::new(1);
         let (files, partitions) = small_cache(&disk);
         for partition in &partitions {
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_before_closing_fails_the_write() {
+    fn a_failed_sync_while_evicting_an_open_segment_file_fails_the_write() {
         let disk = FaultyDisk::new(1);
         let (files, partitions) = small_cache(&disk);
         disk.fail_sync_in(1);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_neither_sync_nor_close_a_written_file_until_it_is_synced() {
+    fn reads_neither_sync_nor_close_a_segment_file_with_unsynced_writes() {
         let disk = FaultyDisk::new(1);
         let (files, partitions) = small_cache(&disk);
         let get = |partition| files.get(partition, SegmentName::appended(0), Kind::Log, false).unwrap();

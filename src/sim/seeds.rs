@@ -41,7 +41,7 @@ fn run_child(seed: u64, kind: Kind, is_verbose: bool) -> Result<Summary, String>
         Kind::Walk(skipped) => ("SIM_WALK", skipped.to_string()),
     };
     let output = Command::new(std::env::current_exe().expect("the test program has a path"))
-        .args(["seeds::one_seed", "--exact", "--ignored", "--nocapture"])
+        .args(["seeds::one_seed_of_the_simulation_keeps_all_invariants", "--exact", "--ignored", "--nocapture"])
         .env("SIM_SEED", seed.to_string())
         .env(name, value)
         .env("SIM_VERBOSE", u8::from(is_verbose).to_string())
@@ -85,7 +85,7 @@ fn must_hold(kind: Kind, seeds: Range<u64>) -> Vec<Summary> {
 }
 
 #[test]
-fn seeds_hold_and_enough_happens_in_them() {
+fn simulated_fault_runs_keep_all_invariants_and_reach_minimum_coverage() {
     let summaries = must_hold(FAULTS, 0..number("SIM_COUNT", SEEDS));
     let mean = |count: fn(&Summary) -> u64| summaries.iter().map(count).sum::<u64>() as f64 / summaries.len() as f64;
     for (what, mean, least) in [
@@ -112,7 +112,7 @@ fn seeds_hold_and_enough_happens_in_them() {
 }
 
 #[test]
-fn operators_walks_match_the_model() {
+fn operators_walks_on_a_simulated_cluster_match_the_model() {
     let (from, count) = (number("SIM_FROM", 0), number("SIM_WALKS", number("SIM_COUNT", SEEDS) / 2));
     let summaries = must_hold(Kind::Walk(0), from..from + count);
     assert!(summaries.iter().all(|walk| walk.counts.committed > 10 && walk.counts.acked > 10), "a walk had no load");
@@ -127,7 +127,7 @@ fn a_node_with_the_id_of_a_former_sole_voter_does_not_elect_itself_while_it_catc
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "the system's random numbers are replaced on Linux only")]
-fn a_seed_replays_exactly() {
+fn a_simulation_is_deterministic_for_its_seed() {
     for seed in (0..3).chain((0..SEEDS).find(|seed| has_store(*seed))) {
         let first = run_child(seed, FAULTS, false).unwrap();
         assert_eq!(first, run_child(seed, FAULTS, true).unwrap());
@@ -136,7 +136,7 @@ fn a_seed_replays_exactly() {
 }
 
 #[test]
-fn every_mutant_is_caught() {
+fn the_simulation_catches_every_injected_bug() {
     for mutant in ALL {
         assert!(
             (0..SEEDS).any(|seed| run_child(seed, Kind::Faults(mutant), false).is_err()),
@@ -147,7 +147,7 @@ fn every_mutant_is_caught() {
 
 #[test]
 #[ignore = "scripts/sim.sh --seed N, and the child process of the other tests"]
-fn one_seed() {
+fn one_seed_of_the_simulation_keeps_all_invariants() {
     let mutant = std::env::var("SIM_MUTANT").map_or(Mutant::None, |name| serde_json::from_str(&name).unwrap());
     let (seed, is_verbose) = (number("SIM_SEED", 0), number("SIM_VERBOSE", 1) > 0);
     let (sender, result) = std::sync::mpsc::channel();
@@ -167,7 +167,7 @@ fn one_seed() {
 
 #[test]
 #[ignore = "scripts/sim.sh COUNT"]
-fn many_seeds() {
+fn many_seeds_of_the_simulation_keep_all_invariants() {
     let from = number("SIM_FROM", 0);
     must_hold(FAULTS, from..from + number("SIM_COUNT", 5_000));
 }

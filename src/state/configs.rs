@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_node_in_maintenance_is_no_setting_that_clients_see() {
+    fn the_maintenance_marker_is_hidden_from_cluster_configs() {
         let mut machine = Machine::default();
         let mut apply =
             |node| machine.apply_alter_configs(&[Configs::maintenance_change(node)], &mut Effects::default());
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_takes_its_own_setting_then_the_clusters_then_the_leaders() {
+    fn a_topic_config_overrides_the_cluster_default_which_overrides_the_leaders_default() {
         use crate::state::command::NewTopic;
         use crate::types::TopicId;
         let (mut machine, id) = (Machine::default(), TopicId([1; 16]));

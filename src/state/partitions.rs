@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_ends_where_the_next_one_that_wrote_begins() {
+    fn a_leader_epoch_ends_at_the_first_offset_of_the_next_epoch_with_records() {
         let partition = written_in(&[(2, 10), (2, 5), (5, 3), (7, 1)]);
         let ends = |epoch, current| partition.end_offset_for(epoch, current).map(|(e, o)| (e, o.0));
         assert_eq!(ends(2, 7), Some((2, 15)));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_that_has_not_written_yet_counts_as_begun_at_the_log_end() {
+    fn a_leader_epoch_without_records_starts_at_the_log_end_offset() {
         let partition = written_in(&[(2, 10)]);
         assert_eq!(partition.end_offset_for(2, 4), Some((2, Offset(10))));
         assert_eq!(partition.end_offset_for(3, 4), Some((2, Offset(10))));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trimmed_log_begins_with_the_term_that_wrote_its_first_record() {
+    fn trimming_a_partition_drops_leader_epochs_below_its_log_start_offset() {
         let trimmed = |to| {
             let mut partition = written_in(&[(2, 10), (5, 3), (7, 1)]);
             partition.trim(Offset(to));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_terms_are_forgotten_at_the_bound() {
+    fn a_partition_drops_its_oldest_leader_epochs_at_the_limit() {
         let terms: Vec<_> = (0..LEADER_EPOCHS_MAX as u64 + 5).map(|term| (term, 1)).collect();
         let partition = written_in(&terms);
         assert_eq!(partition.leader_epochs.len(), LEADER_EPOCHS_MAX);

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sequence_that_was_never_written_is_a_gap_and_not_an_old_duplicate() {
+    fn a_never_written_earlier_sequence_gets_out_of_order_sequence_number() {
         // The first batch was lost with its connection, so the second arrived first. The client would take
         // DUPLICATE_SEQUENCE_NUMBER for success.
         let started_at_10 = state(0, &[(10, 5)]);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_written_and_forgotten_is_an_old_duplicate() {
+    fn only_a_batch_older_than_the_last_five_gets_duplicate_sequence_number() {
         let seven = state(0, &[(0, 5), (5, 5), (10, 5), (15, 5), (20, 5), (25, 5), (30, 5)]);
         let refused = |first, count| judge(Some(&seven), &sent(0, first, count, b"x"));
         assert_eq!(refused(5, 5), Verdict::Refused(Refusal::DuplicateSequenceNumber));
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicates_and_successors_are_known_across_the_wrap() {
+    fn duplicate_and_next_batches_are_recognised_across_sequence_wraparound() {
         let at_edge = state(0, &[(i32::MAX - 4, 3), (i32::MAX - 1, 4)]);
         assert_eq!(at_edge.last_sequence(), Some(1));
         assert_eq!(judge(Some(&at_edge), &sent(0, 2, 1, b"x")), Verdict::New);
@@ -357,21 +357,21 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_with_new_timestamps_is_a_duplicate() {
+    fn an_idempotent_batch_retried_with_new_timestamps_is_a_duplicate() {
         let written = state(0, &[(0, 5), (5, 5)]);
         let again = sample::stamped_later(&sent(0, 0, 5, b"x"), 350);
         assert_eq!(judge(Some(&written), &again), Verdict::Duplicate(Offset(0)));
     }
 
     #[test]
-    fn other_data_under_the_same_sequences_is_never_acknowledged() {
+    fn different_records_under_stored_sequences_get_out_of_order_sequence_number() {
         let written = state(0, &[(0, 5)]);
         let verdict = judge(Some(&written), &sent(0, 0, 5, b"y"));
         assert_eq!(verdict, Verdict::Refused(Refusal::OutOfOrderSequenceNumber));
     }
 
     #[test]
-    fn a_transaction_may_rewind_to_or_go_on_behind_what_was_aborted() {
+    fn a_transaction_may_reuse_or_skip_the_sequences_of_an_aborted_one() {
         let mut written = state(3, &[(0, 10)]);
         written.skip(3, 10, 14);
         let starts: Vec<i32> = (0..30).filter(|first| may_start(Some(&written), 3, *first)).collect();

@@ -42,7 +42,7 @@ mod tests {
     use crate::types::{LogIndex, Term};
 
     #[test]
-    fn transactional_ids_groups_and_maintenance_are_forgotten_and_producer_ids_rise() {
+    fn a_restore_clears_transactional_ids_groups_and_maintenance_and_skips_producer_ids_ahead() {
         let init = InitProducerId { transactional_id: Some("t".into()), timeout_ms: 1, given: None };
         let action = GroupAction::Update(GroupHeader::Consumer { epoch: 3, assignment_epoch: 3 });
         let mut machine = Machine::default();

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_setting_overrides_the_default_and_kafkas_name_overrides_redpandas() {
+    fn topic_tiering_settings_override_defaults_and_kafkas_name_overrides_redpandas() {
         for (own, cluster, is_on) in [
             ("", "", false),
             ("remote.storage.enable=TRUE", "", true),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_topics_own_setting_deletes_its_archived_records() {
+    fn archived_records_are_deleted_only_when_the_topic_itself_disables_tiering() {
         let deletes =
             |own, cluster| tiering(&format!("remote.log.delete.on.disable=true {own}"), cluster).deletes_on_disable;
         assert!(deletes("remote.storage.enable=false", "") && deletes("redpanda.storage.mode=local", ""));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn local_retention_is_a_day_by_redpandas_names_and_unlimited_by_kafkas() {
+    fn local_retention_defaults_to_a_day_with_redpanda_settings_and_unlimited_with_kafkas() {
         let of_cluster = "log.local.retention.ms=7 log.local.retention.bytes=8";
         for (own, cluster, limits) in [
             ("remote.storage.enable=true", "", (-1, -1)),

@@ -163,7 +163,7 @@ pub fn held_by<T>(run: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn held_by_measures_peak_memory() {
+fn the_fuzz_allocator_measures_peak_memory() {
     let (length, held) = held_by(|| {
         let first = vec![0u8; 1 << 20];
         drop(first);

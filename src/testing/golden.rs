@@ -119,13 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn a_true_script_is_unchanged() {
+    fn replaying_a_correct_golden_script_leaves_it_unchanged() {
         let script = "# prose\na\n# why b\nb\n---\n1: a\n2: b\n\n# then\nc\n---\n3: c\n";
         assert_eq!(replay(script, &mut echo(), Path::new("x")), script);
     }
 
     #[test]
-    fn a_false_or_empty_output_is_replaced_and_pointed_at() {
+    fn replaying_a_golden_script_replaces_wrong_output_and_reports_its_line() {
         let script = "a\n---\nwrong\nwrong too\n\nb\n---\n";
         let actual = replay(script, &mut echo(), Path::new("x"));
         assert_eq!(actual, "a\n---\n1: a\n\nb\n---\n2: b\n");
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "commands without `---`")]
-    fn commands_without_an_output_block_are_an_error() {
+    fn golden_script_commands_without_an_output_block_are_an_error() {
         replay("a\n---\n1: a\n\nb\n", &mut echo(), Path::new("x"));
     }
 }

@@ -189,7 +189,7 @@ fn no_layer_of_api_imports_a_higher_one() {
 }
 
 #[test]
-fn no_subject_of_api_imports_another() {
+fn api_handler_modules_do_not_import_each_other() {
     let (graph, layers) = (graph(), std::fs::read_to_string("src/api/layers.txt").unwrap());
     let subjects: Vec<&str> = layers.lines().find(|line| line.contains(" produce ")).unwrap().split(' ').collect();
     let is_handler =
@@ -203,7 +203,7 @@ fn no_subject_of_api_imports_another() {
 }
 
 #[test]
-fn an_import_is_followed_through_braces_and_re_exports() {
+fn the_layer_check_follows_imports_through_braces_and_re_exports() {
     let texts =
         [("a", "use crate::b::{self, X as Y};\n#[cfg(test)]\nuse crate::d;"), ("b", "pub use super::c::X;"), ("c", "")];
     let files = BTreeMap::from(texts.map(|(name, text)| (vec![name.to_owned()], parse(text))));

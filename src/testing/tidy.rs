@@ -148,7 +148,7 @@ fn modules_import_only_what_the_architecture_allows() {
 }
 
 #[test]
-fn crates_are_named_only_in_their_modules() {
+fn restricted_crates_are_used_only_in_their_allowed_modules() {
     let mut problems = Vec::new();
     for source in sources() {
         for (number, line) in source.lines.iter().enumerate() {
@@ -165,7 +165,7 @@ fn crates_are_named_only_in_their_modules() {
 }
 
 #[test]
-fn files_stay_readable() {
+fn source_files_stay_within_the_line_limit() {
     let problems: Vec<String> = sources()
         .iter()
         .filter(|source| source.lines.len() > FILE_LINES_MAX)
@@ -185,7 +185,7 @@ fn large_modules_are_grouped_by_subject() {
 }
 
 #[test]
-fn every_file_says_what_it_owns() {
+fn every_source_file_starts_with_a_module_comment() {
     let problems: Vec<String> = sources()
         .iter()
         .filter(|source| !source.lines.first().is_some_and(|line| line.starts_with("//!")))
@@ -195,7 +195,7 @@ fn every_file_says_what_it_owns() {
 }
 
 #[test]
-fn names_say_something() {
+fn no_file_or_folder_has_a_generic_name_like_utils() {
     let problems: Vec<String> = sources()
         .iter()
         .filter(|source| source.path.trim_end_matches(".rs").split('/').any(|name| EMPTY_NAMES.contains(&name)))
@@ -231,7 +231,7 @@ fn functions(source: &Source) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn functions_stay_readable() {
+fn functions_stay_within_the_line_limit() {
     let mut problems = Vec::new();
     let mut count = 0;
     for source in sources() {
@@ -266,7 +266,7 @@ fn lines_where(texts: &[(String, String)], is_wrong: impl Fn(&str, &str) -> bool
 }
 
 #[test]
-fn comments_fit_the_line() {
+fn comments_stay_within_the_column_limit() {
     let is_long =
         |_: &str, line: &str| line.trim_start().starts_with("//") && line.chars().count() > COMMENT_COLUMNS_MAX;
     assert_none(&lines_where(&[texts("src", "rs"), texts("compat-tests/rust/wire", "rs")].concat(), is_long));

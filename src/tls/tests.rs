@@ -104,7 +104,7 @@ async fn reaches(caller: &PeerTransport, callee: &PeerTransport) -> bool {
 }
 
 #[tokio::test]
-async fn neighbouring_steps_work_together() {
+async fn peers_at_adjacent_tls_rollout_steps_can_connect() {
     let authority = Authority::new();
     let secured = [PeerTls::Accept, PeerTls::Use, PeerTls::Require].map(|step| authority.node(step));
     let steps: Vec<_> = std::iter::once(PeerTransport::default()).chain(secured).collect();
@@ -117,7 +117,7 @@ async fn neighbouring_steps_work_together() {
 }
 
 #[tokio::test]
-async fn without_a_list_only_the_nodes_own_subject_is_a_peer() {
+async fn peer_tls_without_listed_principals_accepts_only_the_nodes_own_subject() {
     let authority = Authority::new();
     let settings = |name| authority.settings(&authority.issue(name), "require");
     let node = transport(&PeerSettings { principals: Default::default(), admits_self: true, ..settings("node") });
@@ -126,7 +126,7 @@ async fn without_a_list_only_the_nodes_own_subject_is_a_peer() {
 }
 
 #[tokio::test]
-async fn only_a_listed_subject_of_the_trusted_authority_is_a_peer() {
+async fn peer_tls_accepts_only_listed_subjects_signed_by_the_trusted_ca() {
     let (authority, other) = (Authority::new(), Authority::new());
     let node = authority.node(PeerTls::Require);
     for certificate in [authority.issue("client"), other.issue("node")] {
@@ -141,7 +141,7 @@ async fn only_a_listed_subject_of_the_trusted_authority_is_a_peer() {
 }
 
 #[test]
-fn changed_files_are_used_unless_they_are_invalid() {
+fn changed_certificate_files_are_reloaded_unless_they_are_invalid() {
     let authority = Authority::new();
     let path = authority.issue("node");
     let tls = Tls::open(authority.settings(&path, "use").tls).unwrap();
@@ -160,7 +160,7 @@ fn changed_files_are_used_unless_they_are_invalid() {
 }
 
 #[test]
-fn subjects_are_written_as_java_and_openssl_recorded() {
+fn certificate_subjects_are_formatted_as_by_java_and_openssl() {
     use base64::Engine;
     for line in include_str!("samples/subjects.txt").lines() {
         let [java, openssl, certificate] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn retry_after_is_seconds_or_a_date_and_is_bounded() {
+    fn a_retry_after_header_parses_as_seconds_or_a_date_and_is_capped() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(10);
         let seconds = |text| retry_after(&HeaderValue::from_static(text), now).map(|wait| wait.as_secs());
         assert_eq!([seconds("7"), seconds("86400")], [Some(7), Some(60)]);

@@ -33,7 +33,7 @@ fn shown(request: &Answered) -> Vec<(&'static str, &'static str, u64, u64)> {
 }
 
 #[test]
-fn stages_follow_each_other_below_the_request() {
+fn a_request_span_has_consecutive_child_spans_for_its_phases() {
     use Moment::{Admitted, Appended, Applied, Committed, Durable, Proposed};
     let moments = [(Admitted, 2), (Proposed, 3), (Appended, 4), (Durable, 7), (Committed, 8), (Applied, 9)];
     let expected = [
@@ -50,7 +50,7 @@ fn stages_follow_each_other_below_the_request() {
 }
 
 #[test]
-fn a_request_that_was_given_up_shows_where_it_hung() {
+fn the_trace_of_an_abandoned_request_ends_in_the_phase_where_it_hung() {
     let request = answered(&[(Moment::Proposed, 1), (Moment::Appended, 2)], 50);
     let expected = [("EndTxn", "", 0, 50), ("decide", "EndTxn", 0, 1), ("commit", "EndTxn", 1, 50)];
     assert_eq!(shown(&request), expected);
@@ -61,7 +61,7 @@ fn a_request_that_was_given_up_shows_where_it_hung() {
 }
 
 #[test]
-fn of_several_entries_the_first_is_proposed_and_the_last_applied() {
+fn a_trace_over_several_entries_spans_the_first_proposal_to_the_last_apply() {
     let moments = [(Moment::Proposed, 5), (Moment::Proposed, 6), (Moment::Applied, 9), (Moment::Applied, 8)];
     let request = answered(&moments, 10);
     let ms = |moment| request.trail.at(moment).map(|nanos| nanos / 1_000_000);
@@ -69,7 +69,7 @@ fn of_several_entries_the_first_is_proposed_and_the_last_applied() {
 }
 
 #[test]
-fn opentelemetry_reads_what_is_written() {
+fn exported_spans_decode_as_opentelemetry_protobuf() {
     let mut request = answered(&[(Moment::Proposed, 1)], 300);
     request.error = Some("NotCoordinator".to_owned());
     let cause = Cause::parse(b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");

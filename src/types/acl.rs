@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_match_by_value_and_by_network() {
+    fn acl_hosts_match_by_ip_address_and_by_cidr_range() {
         for (rule, host, expected) in [
             ("*", "10.0.0.1", true),
             ("10.0.0.1", "10.0.0.2", false),

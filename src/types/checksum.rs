@@ -23,7 +23,7 @@ mod tests {
 
     /// Length and alignment select the instructions. Earlier builds wrote their files with the other crate.
     #[test]
-    fn every_length_and_alignment_has_the_sum_of_another_implementation() {
+    fn crc32c_matches_another_implementation_at_every_length_and_alignment() {
         assert_eq!(crc32c(&[0; 32]), 0x8a91_36aa, "RFC 3720, B.4");
         let all: Vec<u8> = (0..70_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
         for len in (0..2_100).chain([16_384, 69_000]) {

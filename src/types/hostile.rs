@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn records_that_unpack_to_much_more_are_too_large_and_cost_no_more_than_the_bound() {
+fn a_decompression_bomb_is_refused_in_bounded_memory() {
     let much = record(0, &vec![0; 64 * MAX], &[]);
     for codec in 1..CODECS {
         let small = batch_of(NOBODY, -1, false, codec, std::slice::from_ref(&much));

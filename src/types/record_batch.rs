@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checked_batch_tells_what_its_header_says() {
+    fn record_batch_accessors_return_the_header_fields() {
         let batch = sample::batch((7, 3), 10, 5, true, b"records");
         assert_eq!((batch.producer_id(), batch.producer_epoch()), (7, 3));
         assert_eq!((batch.base_sequence(), batch.last_sequence(), batch.record_count()), (10, 14, 5));
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_behind_the_patched_prefix_is_noticed() {
+    fn a_flipped_bit_after_a_batchs_leader_epoch_fails_validation() {
         let good = sample::batch((7, 3), 10, 5, false, b"records").bytes().clone();
         for at in PATCHED_BYTES..good.len() {
             let mut bad = good.to_vec();
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_doubled_and_old_batches_are_told_apart() {
+    fn truncated_concatenated_and_old_magic_batches_are_refused() {
         let good = sample::batch((-1, -1), -1, 1, false, b"x").bytes().clone();
         for cut in 0..good.len() {
             assert!(RecordBatch::check(good.slice(..cut)).is_err());

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn both_readers_return_the_written_value_at_each_length_boundary() {
+    fn varints_round_trip_at_each_length_boundary() {
         for value in (0..64).flat_map(|shift| [i64::MAX >> shift, i64::MIN >> shift, 1 << shift]) {
             let mut out = Vec::new();
             put_signed(&mut out, value);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_and_overlong_values_are_refused() {
+    fn truncated_and_overlong_varints_are_refused() {
         let padded = |count| [vec![0x80; count], vec![0]].concat();
         assert_eq!(read_from(&padded(4), INT_BYTES_MAX), Ok(0));
         assert_eq!(read_from(&padded(5), INT_BYTES_MAX), Err("too long"));

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_unlink_is_finished_before_a_newer_file_goes() {
+    fn a_failed_wal_file_removal_is_finished_before_a_newer_file_is_removed() {
         let disk = FaultyDisk::new(1);
         let [one, two, three, _four] = [1, 2, 3, 4].map(|n| log(&disk, n));
         let two_path = two.path.clone();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_purge_goes_file_by_file_and_a_closing_log_does_not_wait_for_that() {
+    fn a_large_wal_purge_pauses_between_files_except_at_shutdown() {
         let disk = FaultyDisk::new(2);
         let mut files: Vec<_> = (1..=9).map(|n| log(&disk, n)).collect();
         let _active = files.pop();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_purged_files_become_spares_unless_in_use_or_space_is_scarce() {
+    fn a_few_purged_wal_files_are_kept_for_reuse_unless_in_use_or_space_is_scarce() {
         let disk = FaultyDisk::new(3);
         let (root, len) = (Path::new("/"), FILE_HEADER_BYTES);
         let spares = Spares::new(len);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_files_give_their_space_back_when_others_fill_the_disk() {
+    fn spare_wal_files_are_deleted_when_the_disk_fills_up() {
         let disk = FaultyDisk::new(4);
         let len = FILE_HEADER_BYTES;
         let [one, two, _active] = [1, 2, 3].map(|n| log(&disk, n));

@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_header_reads_back_and_any_flipped_bit_is_noticed() {
+    fn a_wal_file_header_round_trips_and_any_flipped_bit_is_detected() {
         let (bytes, crc) = header().encode();
         assert_eq!(FileHeader::decode(&bytes), Ok((header(), crc)));
         for at in 0..bytes.len() {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_header_passes_only_in_its_place() {
+    fn a_wal_frame_header_is_valid_only_in_its_own_file_and_position() {
         let frame = FrameHeader {
             kind: FrameKind::Entry,
             len: 9,
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_we_write_are_log_files() {
+    fn only_exact_wal_file_names_are_recognised() {
         assert_eq!(file_sequence(&file_name(12)), Some(12));
         for name in ["12.wal", "0000000000000012.wal.tmp", "LOCK", "+000000000000012.wal"] {
             assert_eq!(file_sequence(name), None, "{name}");

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_run_still_finds_a_place_at_or_before_every_entry() {
+    fn the_sparse_index_of_a_sealed_wal_file_points_at_or_before_every_entry() {
         let mut index = Index::default();
         let file = file(1);
         for i in 0..200 {
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_written_again_after_a_truncation_are_found_at_their_new_place() {
+    fn the_wal_index_finds_entries_rewritten_after_a_truncation() {
         let mut index = Index::default();
         let file = file(1);
         (0..10).for_each(|i| index.push(&file, LogIndex(i), Term(1), i * 10));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_beyond_the_last_entry_empties_the_log_and_sets_what_may_follow() {
+    fn a_wal_purge_beyond_the_last_entry_empties_it_and_sets_the_next_index() {
         let mut index = Index::default();
         let file = file(1);
         (0..10).for_each(|i| index.push(&file, LogIndex(i), Term(1), i * 10));

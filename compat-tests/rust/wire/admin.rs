@@ -17,7 +17,7 @@ fn topic(name: &str) -> CreatableTopic {
 }
 
 #[test]
-fn a_topic_with_an_invalid_name_or_config_is_not_made() {
+fn create_topics_refuses_an_invalid_name_or_config() {
     let broker = Broker::start();
     for name in ["", ".", "..", "a b", "a/b", "na\u{ef}ve", &"x".repeat(250)] {
         assert_eq!(create(&broker, topic(name)), 17, "{name:?}");
@@ -125,7 +125,7 @@ fn list_config_resources_filters_by_type() {
 }
 
 #[test]
-fn the_longest_name_gets_no_partition_whose_folder_name_would_be_too_long() {
+fn create_partitions_is_refused_if_a_partition_folder_name_would_be_too_long() {
     let broker = Broker::start();
     if broker.is_kafka() {
         // The check is Katomic's own, and Kafka would create 100,000 folders.

@@ -135,7 +135,7 @@ fn shown(rig: &Rig) -> [String; 4] {
 }
 
 #[test]
-fn a_lost_disk_is_restored_and_a_deleted_topic_comes_back_from_the_moment_before() {
+fn a_backup_restores_a_lost_disk_to_the_moment_before_a_topic_was_deleted() {
     let settings = ["authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS"];
     let Some(mut rig) = Rig::start(&settings) else { return };
     rig.done(&["topic", "create", "orders", "--config", "katomic.dedupe.header=id", "--config", "retention.ms=2d"], "");
@@ -186,7 +186,7 @@ fn a_lost_disk_is_restored_and_a_deleted_topic_comes_back_from_the_moment_before
 }
 
 #[test]
-fn an_old_producer_cannot_commit_and_retention_waits_for_resume() {
+fn after_a_restore_old_producers_cannot_commit_and_retention_waits_for_backup_resume() {
     let settings = ["log.retention.check.interval.ms=50", "katomic.txn.staging=replicated"];
     let Some(mut rig) = Rig::start(&settings) else { return };
     let topic = rig.broker.topic(1);

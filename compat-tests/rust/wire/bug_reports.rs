@@ -71,7 +71,7 @@ fn open_and_aborted_transactions_are_invisible_to_read_committed() {
 
 /// TX14: deleting a topic must not block a transaction that writes to it.
 #[test]
-fn a_transaction_whose_topic_is_deleted_ends_whole_or_not_at_all_and_its_id_goes_on() {
+fn a_transaction_whose_topic_is_deleted_ends_atomically_and_its_producer_can_continue() {
     let broker = Broker::start();
     let (gone, kept, mut client) = (broker.topic(1), broker.topic(1), broker.connect());
     let mut producer = Producer::new(&broker, "wire", &transactional_id());
@@ -145,7 +145,7 @@ fn noise(length: usize) -> String {
 
 /// RE06: the Java producer splits a batch only on MESSAGE_TOO_LARGE.
 #[test]
-fn a_batch_over_its_topics_limit_harms_neither_neighbour_nor_transaction() {
+fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_later_transaction() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic_with(2, &[("max.message.bytes", "2000")]), broker.connect());
     let (large, small) = (batch(NOBODY, -1, &[&noise(3_000)]), batch(NOBODY, -1, &["small"]));
@@ -171,7 +171,7 @@ fn a_batch_over_its_topics_limit_harms_neither_neighbour_nor_transaction() {
 
 /// RE02: the broker recompresses a batch only if the topic requires it, and the result is readable.
 #[test]
-fn a_topic_stores_the_codec_that_it_asks_for() {
+fn batches_are_stored_in_the_topics_compression_type() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let all = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
@@ -235,7 +235,7 @@ fn a_restarting_node_never_reports_a_lower_end_offset() {
 
 /// FE04: clients may request more data than fits in memory, and read it arbitrarily slowly.
 #[test]
-fn readers_that_take_nothing_cost_a_bounded_amount_of_memory() {
+fn consumers_that_do_not_read_their_fetch_responses_take_bounded_memory() {
     const PARTITIONS: i32 = 64;
     const READERS: usize = 60;
     let broker = Broker::start();
@@ -267,7 +267,7 @@ fn readers_that_take_nothing_cost_a_bounded_amount_of_memory() {
 
 /// DU08: deleting a topic releases its files and file descriptors.
 #[test]
-fn topics_that_come_and_go_leave_no_files_and_no_descriptors() {
+fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
     const PARTITIONS: i32 = 20;
     let mut broker = Broker::start_with(&["katomic.checkpoint.interval.ms=500"]);
     let Some(dir) = broker.data_dir() else { return };

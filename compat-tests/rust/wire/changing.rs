@@ -71,7 +71,7 @@ fn a_topic_can_be_created_from_the_described_configs_of_another() {
 }
 
 #[test]
-fn settings_are_set_deleted_appended_to_and_subtracted_from() {
+fn incremental_alter_configs_sets_deletes_appends_and_subtracts_values() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic_with(1, &[("retention.ms", "5000000")]), broker.connect());
     let mut is = |version, operations: &[Operation<'_>], setting: &str, value: &str, source: i8| {
@@ -108,7 +108,7 @@ fn settings_are_set_deleted_appended_to_and_subtracted_from() {
 }
 
 #[test]
-fn one_wrong_setting_and_nothing_of_its_resource_changes() {
+fn incremental_alter_configs_with_one_invalid_setting_leaves_the_resource_unchanged() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let good = ("segment.ms", SET, Some("9"));
@@ -223,7 +223,7 @@ fn grow(client: &mut Client, topic: &m::TopicName, count: i32, assigned: Option<
 }
 
 #[test]
-fn a_topic_gets_more_partitions_and_never_fewer() {
+fn create_partitions_only_increases_the_partition_count() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);

@@ -58,7 +58,7 @@ fn done(broker: &Broker, args: &[&str], input: &str) -> String {
 }
 
 #[test]
-fn topics_are_made_written_read_and_deleted() {
+fn the_cli_creates_produces_to_consumes_and_deletes_a_topic() {
     let broker = Broker::start();
     let name = fresh("cli").to_string();
     done(&broker, &["topic", "create", &name, "--partitions", "3", "--config", "retention.ms=3600000"], "");
@@ -92,7 +92,7 @@ fn topics_are_made_written_read_and_deleted() {
 }
 
 #[test]
-fn a_key_chooses_the_partition_that_the_java_client_would() {
+fn cli_produce_partitions_keys_like_the_java_client() {
     let broker = Broker::start();
     let topic = broker.topic(6);
     let produce = ["topic", "produce", topic.as_str(), "-k", ":"];
@@ -105,7 +105,7 @@ fn a_key_chooses_the_partition_that_the_java_client_would() {
 }
 
 #[test]
-fn a_refusal_by_one_partition_says_what_the_others_stored() {
+fn cli_produce_reports_what_other_partitions_stored_when_one_refuses_a_batch() {
     let broker = Broker::start();
     let topic = broker.topic_with(6, &[("max.message.bytes", "1000")]);
     let input = format!("bob:{}\nalice:small\n", "x".repeat(2_000));
@@ -116,7 +116,7 @@ fn a_refusal_by_one_partition_says_what_the_others_stored() {
 }
 
 #[test]
-fn ids_from_clients_are_escaped_and_cut() {
+fn cli_tables_escape_and_truncate_group_ids_and_transactional_ids() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let ids = [format!("{}\x1b[2J\nforged\u{9b}", fresh("cli")), format!("{}{}", fresh("cli"), "x".repeat(30_000))];
@@ -149,7 +149,7 @@ fn failed_start(variable: &str, value: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn an_unclear_fsync_switch_is_refused() {
+fn a_non_boolean_bypass_fsync_value_fails_startup() {
     for value in ["\"false\"", "disabled", "fasle"] {
         let (code, err) = failed_start("KATOMIC_UNSAFE_BYPASS_FSYNC", value);
         assert!(code == Some(2) && err.contains("KATOMIC_UNSAFE_BYPASS_FSYNC take true or false"), "{value}: {err}");
@@ -167,7 +167,7 @@ fn a_fatal_error_is_printed_under_every_log_filter() {
 }
 
 #[test]
-fn a_group_is_shown_and_moved() {
+fn the_cli_describes_resets_and_deletes_a_group() {
     let broker = Broker::start();
     let name = fresh("cli").to_string();
     done(&broker, &["topic", "create", &name, "--partitions", "1"], "");
@@ -214,7 +214,7 @@ pub fn open_transaction(broker: &Broker, topic: &m::TopicName, id: &StrBytes) {
 }
 
 #[test]
-fn an_open_transaction_is_found_and_ended() {
+fn the_cli_lists_describes_and_aborts_an_open_transaction() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let id = fresh("cli");
@@ -297,7 +297,7 @@ fn bench_measures_writes_and_deletes_only_its_own_topic() {
 }
 
 #[test]
-fn top_completions_and_man_print_their_output() {
+fn the_top_completions_and_man_commands_print_their_output() {
     let broker = Broker::start();
     if let Some(admin) = broker.admin() {
         let shown = done(&broker, &["top", "--admin-addr", admin, "--count", "2", "--every", "1"], "");
@@ -308,7 +308,7 @@ fn top_completions_and_man_print_their_output() {
 }
 
 #[test]
-fn the_version_names_the_highest_feature_level() {
+fn the_version_flag_prints_the_highest_supported_feature_level() {
     let broker = Broker::start();
     let Some(level) = broker.metric("katomic_feature_level_supported") else { return };
     let expected = format!("katomic {} (feature level {level})\n", env!("CARGO_PKG_VERSION"));

@@ -379,7 +379,7 @@ fn served_beside(cluster: &Cluster, leader: usize) {
 
 /// During a leader change, every response is either correct or a retriable error (GR13 in `compat-tests/cases-log.md`).
 #[test]
-fn offsets_are_true_or_refused_while_the_leader_dies() {
+fn during_failover_offset_requests_get_correct_offsets_or_retriable_errors() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     for value in ["a", "b", "c"] {
@@ -507,7 +507,7 @@ fn elect_first(cluster: &Cluster) {
 }
 
 #[test]
-fn an_election_moves_everything_to_the_first_replica() {
+fn elect_leaders_moves_leadership_to_the_preferred_replica() {
     let Some(cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     cluster.while_led(|_| first_leads(&cluster, &topic));

@@ -81,7 +81,7 @@ fn compacted(broker: &Broker, configs: &[(&str, &str)]) -> m::TopicName {
 /// Connect, Streams and Debezium all write to compacted topics with idempotent producers (ID06 in
 /// `compat-tests/cases-log.md`).
 #[test]
-fn an_idempotent_producer_is_known_when_its_batches_were_compacted() {
+fn an_idempotent_retry_gets_its_original_offset_after_its_batch_was_compacted_away() {
     let broker = Broker::start_with(&["log.cleaner.backoff.ms=50"]);
     let mut client = broker.connect();
     for policy in ["compact", "compact,delete"] {
@@ -111,7 +111,7 @@ fn an_idempotent_producer_is_known_when_its_batches_were_compacted() {
 }
 
 #[test]
-fn of_each_key_the_last_record_is_left_at_its_offset() {
+fn compaction_keeps_the_last_record_of_each_key_at_its_offset() {
     let mut broker = Broker::start_with(&["log.cleaner.backoff.ms=50"]);
     let start = now() - 10_000;
     let mut topics = Vec::new();

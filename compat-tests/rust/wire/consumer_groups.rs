@@ -209,7 +209,7 @@ fn a_returning_static_member_gets_its_previous_assignment() {
 }
 
 #[test]
-fn an_invalid_heartbeat_is_refused_with_a_message() {
+fn an_invalid_consumer_group_heartbeat_is_refused_with_a_message() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let member = Member::new(&group, broker.topic_id(&topic));
@@ -243,12 +243,12 @@ fn an_invalid_heartbeat_is_refused_with_a_message() {
 }
 
 #[test]
-fn a_pattern_finds_topics_that_are_made_later() {
+fn a_regex_subscription_picks_up_topics_created_later() {
     follows_the_topics_a_and_b(|prefix| format!("{prefix}-[ab]"));
 }
 
 #[test]
-fn a_pattern_has_the_syntax_of_re2j() {
+fn a_regex_subscription_accepts_re2j_syntax() {
     follows_the_topics_a_and_b(|prefix| format!(r"\Q{prefix}\E\55[a&&b]\p{{Greek}}{{0,1000}}"));
 }
 
@@ -295,7 +295,7 @@ fn follows_the_topics_a_and_b(pattern_of: fn(&str) -> String) {
 }
 
 #[test]
-fn each_protocol_has_its_own_description() {
+fn classic_and_consumer_groups_are_each_described_only_by_their_own_api() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let (newer, classic) = (group(), group());
@@ -334,7 +334,7 @@ fn each_protocol_has_its_own_description() {
 }
 
 #[test]
-fn a_group_takes_members_of_both_protocols() {
+fn a_group_accepts_classic_and_consumer_protocol_members_together() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(2), group(), broker.connect());
     let named = (&topic, broker.topic_id(&topic));

@@ -18,7 +18,7 @@ fn start_on(dir: &Path) -> Output {
 }
 
 #[test]
-fn a_directory_that_another_process_has_is_refused_by_name() {
+fn a_node_refuses_a_data_directory_locked_by_another_process_and_names_it() {
     let broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
     let output = start_on(&dir);
@@ -31,9 +31,9 @@ fn a_directory_that_another_process_has_is_refused_by_name() {
     );
 }
 
-/// Else a node that is started again and again, and takes no checkpoint, would look well.
+/// Otherwise a node that keeps restarting without taking a checkpoint would look healthy.
 #[test]
-fn the_last_checkpoint_is_no_newer_after_a_restart() {
+fn a_restart_does_not_advance_the_last_checkpoint_timestamp_metric() {
     const DAY: Duration = Duration::from_secs(86_400);
     let mut broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
@@ -108,7 +108,7 @@ fn listing(dir: &Path) -> Vec<(std::path::PathBuf, u64, SystemTime)> {
 }
 
 #[test]
-fn an_incomplete_copy_is_reported_by_name_and_nothing_is_written_into_it() {
+fn an_incomplete_data_directory_copy_is_reported_by_file_and_left_unchanged() {
     let mut broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
     let topic = broker.topic(1);

@@ -85,7 +85,7 @@ fn expected(of: &[(i64, &str)]) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn a_replay_is_dropped_in_every_codec_and_what_is_new_is_stored() {
+fn a_deduplicated_topic_drops_repeated_ids_and_stores_new_ones_in_every_codec() {
     let mut broker = Broker::start();
     if broker.is_kafka() {
         return;
@@ -152,7 +152,7 @@ fn an_idempotent_producers_sequence_continues_after_dropped_duplicates() {
 }
 
 #[test]
-fn pipelined_replays_on_several_connections_are_stored_once() {
+fn duplicate_ids_pipelined_on_several_connections_are_stored_once() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return;
@@ -184,7 +184,7 @@ fn pipelined_replays_on_several_connections_are_stored_once() {
 }
 
 #[test]
-fn the_window_is_a_setting_of_the_topic() {
+fn a_repeated_id_is_stored_again_after_the_topics_dedupe_window() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return;
@@ -203,7 +203,7 @@ fn the_window_is_a_setting_of_the_topic() {
 }
 
 #[test]
-fn records_that_cannot_be_read_are_refused() {
+fn a_deduplicated_topic_refuses_malformed_batches_and_those_with_too_many_records() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return;

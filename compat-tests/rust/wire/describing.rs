@@ -29,7 +29,7 @@ fn page(client: &mut Client, names: &[&m::TopicName], limit: i32, from: Option<(
 }
 
 #[test]
-fn pages_follow_each_other_by_the_cursor() {
+fn describe_topic_partitions_continues_each_page_at_the_returned_cursor() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let (a, b) = (broker.topic(2), broker.topic(3));
@@ -49,7 +49,7 @@ fn pages_follow_each_other_by_the_cursor() {
 }
 
 #[test]
-fn a_cursor_outside_what_is_asked_for_is_refused() {
+fn describe_topic_partitions_refuses_a_cursor_outside_the_requested_topics() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let (a, b) = (broker.topic(1), broker.topic(1));
@@ -61,7 +61,7 @@ fn a_cursor_outside_what_is_asked_for_is_refused() {
 }
 
 #[test]
-fn all_topics_are_described_from_the_cursor_on() {
+fn describe_topic_partitions_without_names_pages_through_all_topics() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let (a, b) = (broker.topic(1), broker.topic(2));
@@ -79,7 +79,7 @@ fn all_topics_are_described_from_the_cursor_on() {
 }
 
 #[test]
-fn a_description_has_the_topic_id_and_partition_replicas() {
+fn describe_topic_partitions_returns_the_topic_id_and_replicas() {
     let broker = Broker::start();
     let name = broker.topic(1);
     let topics = vec![TopicRequest::default().with_name(name.clone())];

@@ -205,7 +205,7 @@ fn has_status(admin: &str, page: &str) -> bool {
 }
 
 #[test]
-fn commands_of_the_pages_work() {
+fn the_shell_commands_in_the_manual_succeed_against_a_running_node() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -328,7 +328,7 @@ fn mentioned() -> Vec<Line> {
 }
 
 #[test]
-fn programs_and_flags_that_the_pages_name_exist() {
+fn programs_and_flags_named_in_the_manual_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut seen = 0;
     for Line { page, text } in mentioned() {
@@ -396,7 +396,7 @@ fn follow_procedure(section: &str, from: &Path, name: &str) -> Terminal {
 }
 
 #[test]
-fn a_copy_is_forked_and_a_lost_majority_is_recovered_as_the_page_says() {
+fn the_manuals_procedures_fork_a_copy_and_recover_from_a_lost_majority() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     produce_somewhere(&cluster, &topic, "acknowledged");

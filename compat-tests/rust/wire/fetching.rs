@@ -61,7 +61,7 @@ pub fn read_all(client: &mut Client, topic: &m::TopicName, partition: i32) -> Ve
 }
 
 #[test]
-fn every_version_reads_the_same_bytes_at_both_isolation_levels() {
+fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
@@ -89,7 +89,7 @@ fn every_version_reads_the_same_bytes_at_both_isolation_levels() {
 }
 
 #[test]
-fn offsets_out_of_range_and_unknown_partitions_are_told_apart() {
+fn fetch_distinguishes_offset_out_of_range_from_unknown_topic_or_partition() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9);
@@ -136,7 +136,7 @@ fn a_stale_or_future_leader_epoch_is_refused() {
 }
 
 #[test]
-fn the_first_batch_comes_whatever_the_limits_and_the_limits_hold_after_it() {
+fn a_fetch_exceeds_its_byte_limits_only_for_the_first_batch() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
     let large = "x".repeat(100_000);
@@ -156,7 +156,7 @@ fn the_first_batch_comes_whatever_the_limits_and_the_limits_hold_after_it() {
 }
 
 #[test]
-fn a_long_poll_waits_for_data_and_no_longer() {
+fn a_long_poll_fetch_returns_as_soon_as_records_arrive() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let (mut reader, mut writer) = (broker.connect(), broker.connect());
@@ -197,7 +197,7 @@ fn a_quiet_partition_does_not_hold_up_a_consumer_with_a_backlog() {
 }
 
 #[test]
-fn an_error_in_one_partition_ends_the_wait() {
+fn an_error_in_one_partition_completes_a_waiting_fetch_at_once() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
     let began = Instant::now();
@@ -208,7 +208,7 @@ fn an_error_in_one_partition_ends_the_wait() {
 }
 
 #[test]
-fn an_unknown_partition_beside_a_quiet_one_does_not_end_the_wait() {
+fn a_fetch_of_an_unknown_and_an_idle_partition_still_waits_its_max_wait() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let began = Instant::now();
@@ -221,7 +221,7 @@ fn an_unknown_partition_beside_a_quiet_one_does_not_end_the_wait() {
 }
 
 #[test]
-fn a_zstd_topic_needs_version_10() {
+fn fetching_a_zstd_topic_before_v10_gets_unsupported_compression_type() {
     let broker = Broker::start();
     let mut client = broker.connect();
     for (codec, expected) in [("zstd", [76, 76, 0]), ("lz4", [0, 0, 0])] {

@@ -46,7 +46,7 @@ fn a_malformed_frame_closes_its_connection_and_harms_no_other() {
 }
 
 #[test]
-fn a_torn_frame_and_a_close_leave_nothing_behind() {
+fn a_client_that_disconnects_mid_request_does_not_affect_other_connections() {
     let broker = Broker::start();
     let mut before = broker.connect();
     let whole = framed(3, 1, 1, &(-1i32).to_be_bytes());
@@ -58,7 +58,7 @@ fn a_torn_frame_and_a_close_leave_nothing_behind() {
 }
 
 #[test]
-fn a_frame_in_pieces_is_one_request() {
+fn a_request_sent_byte_by_byte_is_answered() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let whole = framed(18, 0, 7, &[]);
@@ -69,7 +69,7 @@ fn a_frame_in_pieces_is_one_request() {
 }
 
 #[test]
-fn a_lying_length_costs_only_what_arrives() {
+fn a_large_request_length_prefix_allocates_memory_only_for_bytes_received() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return; // Kafka allocates what the length claims, and runs out of memory

@@ -141,7 +141,7 @@ fn a_group_is_listed_and_described_in_each_of_its_states() {
 const OPERATIONS: i32 = 3400;
 
 #[test]
-fn filters_of_a_list_ignore_case_and_unknown_words_match_nothing() {
+fn list_groups_filters_ignore_case_and_unknown_values_match_nothing() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     assert_eq!(commit(&mut client, &group, &topic, 0), 0);
@@ -190,7 +190,7 @@ fn a_group_is_deleted_with_its_offsets_once_it_is_empty() {
 }
 
 #[test]
-fn offsets_that_a_group_reads_are_not_deleted() {
+fn offset_delete_refuses_topics_that_the_group_subscribes_to() {
     let broker = Broker::start();
     let (read, other, mut client) = (broker.topic(2), broker.topic(1), broker.connect());
     let (group, connect, nowhere) = (group(), group(), m::TopicName(fresh("nowhere")));

@@ -75,7 +75,7 @@ fn offset_commit_reports_errors_per_partition_in_every_version() {
 }
 
 #[test]
-fn offsets_that_are_not_there_are_no_error_in_every_version() {
+fn offset_fetch_returns_no_error_for_uncommitted_partitions_in_any_version() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let nowhere = m::TopicName(fresh("nowhere"));
@@ -126,7 +126,7 @@ fn offset_metadata_is_never_null_in_any_version() {
 }
 
 #[test]
-fn offsets_of_a_transaction_are_judged_by_the_member_they_name() {
+fn txn_offset_commit_validates_the_member_id_and_generation() {
     use m::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());

@@ -121,7 +121,7 @@ fn joined(client: &mut Client, request: &m::JoinGroupRequest, version: i16) -> m
 }
 
 #[test]
-fn every_request_gets_its_code_in_each_state() {
+fn group_requests_get_kafkas_error_codes_in_each_group_state() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let metadata = subscription(&[&topic]);
@@ -230,7 +230,7 @@ fn invalid_join_group_requests_are_refused_in_every_version() {
 }
 
 #[test]
-fn a_static_member_comes_back_and_its_older_self_is_fenced() {
+fn a_returning_static_member_fences_its_old_member_id() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let (instance, metadata) = (fresh("instance"), subscription(&[&topic]));
@@ -280,7 +280,7 @@ fn a_static_member_comes_back_and_its_older_self_is_fenced() {
 }
 
 #[test]
-fn a_static_member_that_offers_something_else_makes_its_group_rebalance() {
+fn a_static_member_that_rejoins_with_another_protocol_triggers_a_rebalance() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let (instance, metadata) = (fresh("instance"), subscription(&[&topic]));

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::client::{Broker, fresh};
 
 #[test]
-fn a_member_joins_syncs_beats_and_leaves_and_is_unknown_afterwards() {
+fn a_group_member_joins_syncs_heartbeats_leaves_and_then_gets_unknown_member_id() {
     let broker = Broker::start();
     let group = m::GroupId(fresh("group"));
     let mut client = broker.connect();

@@ -38,7 +38,7 @@ fn states(response: &m::ListTransactionsResponse, made: &[&m::TransactionalId]) 
 }
 
 #[test]
-fn a_transaction_is_described_as_it_goes_on() {
+fn describe_transactions_follows_a_transaction_through_its_states() {
     let broker = Broker::start();
     let (first, second) = (broker.topic(3), broker.topic(1));
     let id = transactional_id();
@@ -73,7 +73,7 @@ fn a_transaction_is_described_as_it_goes_on() {
 }
 
 #[test]
-fn a_version_1_transaction_is_open_from_its_first_partition_on() {
+fn a_tv1_transaction_is_ongoing_after_add_partitions_to_txn() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let id = transactional_id();
@@ -86,7 +86,7 @@ fn a_version_1_transaction_is_open_from_its_first_partition_on() {
 }
 
 #[test]
-fn each_transactional_id_has_its_own_error() {
+fn describe_transactions_reports_errors_per_transactional_id() {
     let broker = Broker::start();
     let known = transactional_id();
     Producer::new(&broker, "wire", &known);
@@ -101,7 +101,7 @@ fn each_transactional_id_has_its_own_error() {
 }
 
 #[test]
-fn filters_say_which_transactions_are_listed() {
+fn list_transactions_filters_by_state_producer_id_and_duration() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let mut client = broker.connect();
@@ -135,7 +135,7 @@ fn filters_say_which_transactions_are_listed() {
 }
 
 #[test]
-fn a_pattern_matches_whole_ids() {
+fn a_list_transactions_pattern_must_match_the_whole_transactional_id() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let id = transactional_id();
@@ -158,7 +158,7 @@ fn a_pattern_matches_whole_ids() {
 }
 
 #[test]
-fn a_pattern_has_the_syntax_and_meaning_of_re2j() {
+fn a_list_transactions_pattern_has_re2j_syntax_and_semantics() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let prefix = transactional_id().to_string();
@@ -213,7 +213,7 @@ fn describe_producers_reports_the_last_sequence_and_timestamp() {
 }
 
 #[test]
-fn a_transaction_shows_among_producers_once_it_has_committed() {
+fn describe_producers_lists_a_transactional_producer_once_it_has_committed() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let mut client = broker.connect();

@@ -99,7 +99,7 @@ impl Worker {
 }
 
 #[test]
-fn a_held_fetch_returns_the_records_produced_before_the_commit() {
+fn a_lockstep_fetch_held_for_a_commit_returns_the_records_produced_meanwhile() {
     let broker = Broker::start();
     for (client_id, in_transactions) in [("plain", false), ("in-transactions", true)] {
         let mut worker = Worker::known(&broker, client_id, in_transactions);
@@ -126,7 +126,7 @@ fn a_held_fetch_returns_the_records_produced_before_the_commit() {
 }
 
 #[test]
-fn a_worker_that_leaves_out_a_commit_waits_two_rounds_and_only_once() {
+fn a_lockstep_consumer_that_skips_a_commit_has_only_one_fetch_delayed() {
     let broker = Broker::start();
     let mut worker = Worker::known(&broker, "forgetful", false);
     for is_held in [!broker.is_kafka(), false] {
@@ -136,7 +136,7 @@ fn a_worker_that_leaves_out_a_commit_waits_two_rounds_and_only_once() {
 }
 
 #[test]
-fn a_request_behind_a_held_fetch_does_not_wait_for_the_commit() {
+fn a_request_after_a_held_lockstep_fetch_does_not_wait_for_the_offset_commit() {
     let broker = Broker::start();
     let mut worker = Worker::known(&broker, "curious", false);
     worker.feed();
@@ -149,7 +149,7 @@ fn a_request_behind_a_held_fetch_does_not_wait_for_the_commit() {
 }
 
 #[test]
-fn an_operator_may_have_every_fetch_answered_at_once() {
+fn no_fetch_waits_for_a_commit_when_lockstep_is_disabled() {
     let broker = Broker::start_with(&["katomic.fetch.lockstep=false"]);
     assert!(Worker::known(&broker, "at-once", false).wait() < 2 * WORK);
 }

@@ -23,7 +23,7 @@ fn katomic(cluster: &Cluster, node: usize, args: &[&str]) -> (bool, String) {
 }
 
 #[test]
-fn a_leader_is_drained_and_shown_as_such_by_every_node() {
+fn maintenance_mode_drains_a_leader_and_every_node_reports_it() {
     let Some(cluster) = Cluster::start(&[]) else { return };
     let leader = cluster.await_leader();
     let other = leader % 3 + 1;
@@ -67,9 +67,9 @@ fn a_leader_is_drained_and_shown_as_such_by_every_node() {
     until("it may lead again", || katomic(&cluster, other, &["transfer", "--to", &leader.to_string()]).0);
 }
 
-/// It would name itself as the only broker, and no topic: librdkafka then lets the other brokers go.
+/// Its metadata would list only itself and no topic, and librdkafka would then forget the other brokers.
 #[test]
-fn a_node_that_does_not_know_its_cluster_yet_misleads_no_client() {
+fn an_empty_node_serves_no_metadata_until_it_has_joined_its_cluster() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     let other = cluster.await_leader();
@@ -104,9 +104,9 @@ fn change(what: &str, already: i16, mut ask: impl FnMut() -> Option<i16>) {
     });
 }
 
-/// What `kafka-metadata-quorum` asks for `remove-controller` and `add-controller`.
+/// Sends the requests that `kafka-metadata-quorum` sends for `remove-controller` and `add-controller`.
 #[test]
-fn a_voter_leaves_and_another_takes_its_place_by_kafkas_requests() {
+fn remove_raft_voter_and_add_raft_voter_replace_a_voter() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let other = cluster.await_leader();
     let node = other % 3 + 1;

@@ -79,7 +79,7 @@ fn render(metrics: &Metrics) -> String {
 }
 
 #[test]
-fn the_page_lists_every_metric() {
+fn the_metrics_documentation_lists_every_exported_metric() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

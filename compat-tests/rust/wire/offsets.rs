@@ -38,7 +38,7 @@ fn listed(
 }
 
 #[test]
-fn the_ends_of_an_empty_partition_are_of_its_leaders_epoch() {
+fn list_offsets_on_an_empty_partition_returns_the_current_leader_epoch() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for version in 4..=10 {
@@ -67,7 +67,7 @@ fn timestamps_are_found_inside_batches_of_every_codec() {
 }
 
 #[test]
-fn special_and_ordinary_timestamps_find_their_offsets() {
+fn list_offsets_resolves_special_and_ordinary_timestamps_in_every_version() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for version in 1..=10 {
@@ -94,7 +94,7 @@ fn special_and_ordinary_timestamps_find_their_offsets() {
 }
 
 #[test]
-fn an_epoch_ends_where_the_log_ends_and_a_future_one_is_refused() {
+fn offset_for_leader_epoch_returns_the_log_end_offset_and_refuses_a_future_epoch() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let records = batch_of(NOBODY, -1, &["a", "b"], Compression::None, 1_000);

@@ -97,7 +97,7 @@ fn sigterm_of_the_leader_of_three_aborts_none_of_100_open_transactions() {
 }
 
 #[test]
-fn a_busy_producer_goes_on_after_sigterm() {
+fn a_busy_transactional_producer_commits_again_after_a_graceful_broker_restart() {
     let mut broker = Broker::start();
     if broker.is_kafka() {
         return;
@@ -114,7 +114,7 @@ fn a_busy_producer_goes_on_after_sigterm() {
 }
 
 #[test]
-fn a_crash_aborts_the_transaction_of_a_busy_producer_alone_and_says_why() {
+fn a_crash_aborts_only_the_transaction_staged_in_memory_and_logs_the_cause() {
     let mut broker = Broker::start();
     if broker.is_kafka() {
         return;
@@ -160,7 +160,7 @@ fn a_transaction_over_the_memory_budget_commits_and_so_does_a_newer_small_one() 
 }
 
 #[test]
-fn the_produce_that_crosses_the_size_limit_is_refused() {
+fn a_produce_over_the_transaction_size_limit_gets_policy_violation() {
     let broker = Broker::start_with(&["katomic.txn.bytes.max=1048576"]);
     if broker.is_kafka() {
         return;
@@ -190,7 +190,7 @@ fn stage_offset(producer: &mut Producer, of: (&m::GroupId, &m::TopicName), membe
 }
 
 #[test]
-fn of_two_transactions_the_offset_that_was_staged_later_wins() {
+fn the_later_txn_offset_commit_wins_whichever_transaction_commits_last() {
     let broker = Broker::start();
     let (group, topic) = (members::group(), broker.topic(1));
     let [mut x, mut y] = [(); 2].map(|()| Producer::new(&broker, JAVA, &transactional_id()));
@@ -204,7 +204,7 @@ fn of_two_transactions_the_offset_that_was_staged_later_wins() {
 }
 
 #[test]
-fn offsets_commit_after_their_consumer_has_closed() {
+fn transactional_offsets_commit_after_their_consumer_left_the_group() {
     let broker = Broker::start();
     let (group, topic) = (members::group(), broker.topic(1));
     let mut consumer = broker.connect();

@@ -28,7 +28,7 @@ fn fails(seed: u64, skipped: u64) -> bool {
 }
 
 #[test]
-fn seeded_walks_match_the_model() {
+fn seeded_walks_of_operator_actions_on_real_nodes_match_the_model() {
     let next = AtomicU64::new(number("SIM_FROM", 0));
     let end = next.load(Ordering::Relaxed) + number("SIM_WALKS", 2);
     let has_failed = |seed: &u64| {

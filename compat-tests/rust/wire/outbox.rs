@@ -104,7 +104,7 @@ fn entries(broker: &Broker) -> f64 {
 }
 
 #[test]
-fn a_workers_records_and_offsets_are_one_entry_and_seen_together() {
+fn a_fused_workers_records_and_offsets_commit_in_one_entry_and_appear_together() {
     let broker = Broker::start_with(FUSED);
     if broker.data_dir().is_none() {
         return;
@@ -155,7 +155,7 @@ fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
 }
 
 #[test]
-fn a_stage_without_a_commit_is_written_after_the_flush_time() {
+fn a_fused_workers_uncommitted_records_are_written_after_the_flush_timeout() {
     let broker = Broker::start_with(&["outbox.fused.enabled=true", "outbox.fused.flush.ms=200"]);
     if broker.data_dir().is_none() {
         return;
@@ -167,7 +167,7 @@ fn a_stage_without_a_commit_is_written_after_the_flush_time() {
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     let mut reader = broker.connect();
     // Only the stage of a live worker is written. A dead one is covered by
-    // `src/leader/scripts/outbox/a_stage_without_a_commit_is_written_in_time.txt`.
+    // `src/leader/scripts/outbox/uncommitted_fused_records_are_flushed_on_timeout.txt`.
     until("it is written", || {
         consumer.beat();
         read_all(&mut reader, &target, 0) == [(0, "a".to_owned())]

@@ -62,7 +62,7 @@ fn the_overview_page_shows_topics_and_open_transactions() {
 }
 
 #[test]
-fn a_module_logs_more_for_a_while() {
+fn a_log_level_set_through_the_admin_api_reverts_when_it_expires() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -85,7 +85,7 @@ fn a_module_logs_more_for_a_while() {
 }
 
 #[test]
-fn a_slow_request_is_logged_with_its_client_and_its_number() {
+fn a_slow_request_is_logged_with_its_api_correlation_id_and_duration() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -102,7 +102,7 @@ fn a_slow_request_is_logged_with_its_client_and_its_number() {
 }
 
 #[test]
-fn a_node_whose_log_nobody_reads_any_more_goes_on() {
+fn a_node_keeps_running_when_its_stderr_pipe_is_closed() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

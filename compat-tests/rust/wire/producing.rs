@@ -29,7 +29,7 @@ pub fn produce(
 }
 
 #[test]
-fn every_version_stores_the_batch_and_returns_its_offset() {
+fn every_produce_version_stores_the_batch_and_returns_its_offset() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
@@ -48,7 +48,7 @@ fn every_version_stores_the_batch_and_returns_its_offset() {
 }
 
 #[test]
-fn a_fault_in_one_partition_leaves_its_neighbours_alone() {
+fn an_invalid_batch_fails_only_its_own_partition_of_a_produce() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(3), broker.connect());
     let good = batch(NOBODY, -1, &["good"]);
@@ -84,7 +84,7 @@ fn a_fault_in_one_partition_leaves_its_neighbours_alone() {
 }
 
 #[test]
-fn unknown_topic_names_and_ids_get_their_own_errors() {
+fn producing_to_a_missing_topic_gets_unknown_topic_or_partition_or_unknown_topic_id() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let unknown = m::TopicName(StrBytes::from_static_str("nobody-made-this"));
@@ -97,7 +97,7 @@ fn unknown_topic_names_and_ids_get_their_own_errors() {
 }
 
 #[test]
-fn acks_0_is_silent_and_its_error_closes_the_connection() {
+fn an_acks_0_produce_gets_no_response_and_an_error_closes_its_connection() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for _ in 0..5 {
@@ -110,7 +110,7 @@ fn acks_0_is_silent_and_its_error_closes_the_connection() {
 }
 
 #[test]
-fn other_acks_are_refused() {
+fn a_produce_with_an_unsupported_acks_value_gets_invalid_required_acks() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for acks in [2, -2] {
@@ -137,7 +137,7 @@ fn all_codecs_pass_through_byte_for_byte_and_zstd_needs_version_7() {
 }
 
 #[test]
-fn the_brokers_time_replaces_the_clients_where_the_topic_asks_for_it() {
+fn a_log_append_time_topic_replaces_client_timestamps_with_the_brokers() {
     let broker = Broker::start();
     let topic = broker.topic_with(1, &[("message.timestamp.type", "LogAppendTime")]);
     let mut client = broker.connect();
@@ -213,7 +213,7 @@ fn a_new_producers_later_batches_are_refused_until_its_first_is_stored() {
 }
 
 #[test]
-fn more_partitions_are_written_than_a_shell_lets_files_be_open() {
+fn a_node_writes_to_more_partitions_than_its_initial_open_file_limit() {
     const PARTITIONS: i32 = 300;
     let broker = Broker::start_with_few_files(200);
     let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
@@ -284,7 +284,7 @@ fn max_timestamp_is_set_from_the_records() {
 }
 
 #[test]
-fn every_records_timestamp_is_checked_and_the_record_is_named() {
+fn one_out_of_range_record_gets_invalid_timestamp_with_its_batch_index() {
     let broker = Broker::start();
     let (topic, now) = (broker.topic(1), now_ms());
     let sent = batch_at(NOBODY, -1, &[("a", now), ("b", now + 7_200_000), ("c", now)], Compression::Gzip);

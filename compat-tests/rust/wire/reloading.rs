@@ -21,7 +21,7 @@ fn reload(broker: &Broker) -> (u16, Value) {
 }
 
 #[test]
-fn a_changed_file_is_taken_over_and_a_mistake_in_it_changes_nothing() {
+fn a_config_reload_applies_a_valid_file_and_nothing_of_an_invalid_one() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -55,7 +55,7 @@ fn a_changed_file_is_taken_over_and_a_mistake_in_it_changes_nothing() {
 }
 
 #[test]
-fn a_node_without_a_file_says_so_and_goes_on() {
+fn a_reload_without_a_config_file_fails_and_the_node_keeps_serving() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

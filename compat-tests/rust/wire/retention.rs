@@ -40,7 +40,7 @@ fn fetch(client: &mut Client, topic: &m::TopicName, offset: i64) -> (i16, i64, i
 }
 
 #[test]
-fn deleted_records_are_gone_in_every_answer() {
+fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
     let mut broker = Broker::start();
     let (topic, mut client) = (broker.topic_with(1, &[("retention.ms", "-1")]), broker.connect());
     for time in [1_000, 2_000, 3_000] {
@@ -109,7 +109,7 @@ fn delete_records_reports_errors_per_partition() {
 }
 
 #[test]
-fn sequences_go_on_after_their_records_were_deleted() {
+fn producer_sequences_survive_delete_records() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let init = m::InitProducerIdRequest::default().with_transactional_id(None);
@@ -161,7 +161,7 @@ fn looked(broker: &Broker) {
 }
 
 #[test]
-fn whole_segments_leave_by_size_while_the_log_keeps_its_bytes() {
+fn size_retention_deletes_whole_segments_but_keeps_at_least_retention_bytes() {
     let Some(broker) = retaining() else { return };
     let times = vec![now_ms(); 10];
     // Segments of 3, 3, 3 and 1 records of some 300,072 bytes: what stays must not be less than retention.bytes.
@@ -183,7 +183,7 @@ fn whole_segments_leave_by_size_while_the_log_keeps_its_bytes() {
 }
 
 #[test]
-fn segments_leave_by_their_greatest_timestamp_the_last_one_too() {
+fn time_retention_deletes_segments_by_max_timestamp_including_the_active_one() {
     let Some(broker) = retaining() else { return };
     let (now, old) = (now_ms(), now_ms() - 2 * HOUR_MS);
     let hour = &[("retention.ms", "3600000")][..];

@@ -57,7 +57,7 @@ fn of_group(broker: &Broker, name: &str, group: &m::GroupId) -> f64 {
 }
 
 #[test]
-fn the_time_of_a_group_runs_out_and_what_expired_is_counted() {
+fn a_groups_retention_window_shrinks_with_time_and_expired_unread_records_are_counted() {
     let Some(broker) = started() else { return };
     let (group, now) = (m::GroupId(fresh("group")), now_ms());
     // Three records make a segment. The first goes in some seconds, the second in half an hour.
@@ -101,7 +101,7 @@ fn the_time_of_a_group_runs_out_and_what_expired_is_counted() {
 }
 
 #[test]
-fn the_bytes_of_a_group_run_out_as_its_topic_is_written() {
+fn a_groups_retention_window_in_bytes_shrinks_as_its_topic_grows() {
     let Some(broker) = started() else { return };
     let group = m::GroupId(fresh("group"));
     let topic = topic_of(&broker, &[now_ms(); 4], &[("retention.bytes", "1000000"), ("retention.ms", "-1")]);
@@ -131,7 +131,7 @@ fn the_bytes_of_a_group_run_out_as_its_topic_is_written() {
 }
 
 #[test]
-fn partitions_without_a_committed_offset_are_reported_but_have_no_series() {
+fn partitions_without_a_committed_offset_have_a_retention_window_but_no_metric_series() {
     let Some(broker) = started() else { return };
     let (group, time) = (m::GroupId(fresh("group")), now_ms() - HOUR_MS / 2);
     let (topic, mut client) = (broker.topic_with(3, &[("retention.ms", "3600000")]), broker.connect());
@@ -155,7 +155,7 @@ fn partitions_without_a_committed_offset_are_reported_but_have_no_series() {
 }
 
 #[test]
-fn an_unknown_query_parameter_is_refused_and_an_unknown_group_has_no_rows() {
+fn the_retention_report_refuses_unknown_parameters_and_is_empty_for_an_unknown_group() {
     let Some(broker) = started() else { return };
     let (code, body) = broker.page("/v1/groups/retention?gruop=g").expect("ours");
     assert_eq!((code, &parsed(&body)["code"]), (400, &400.into()), "{body}");
@@ -166,7 +166,7 @@ fn an_unknown_query_parameter_is_refused_and_an_unknown_group_has_no_rows() {
 }
 
 #[test]
-fn only_the_leader_reports_retention_and_followers_name_it() {
+fn only_the_leader_reports_retention_windows_and_followers_name_the_leader() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let (topic, group) = (cluster.topic_by(1), m::GroupId(fresh("group")));
     for value in ["a", "b"] {
@@ -218,7 +218,7 @@ fn only_the_leader_reports_retention_and_followers_name_it() {
 
 /// Deleted groups and topics leave no series, and no series is per client (OB01, OB03 in `compat-tests/cases-log.md`).
 #[test]
-fn deleted_groups_deleted_topics_and_client_ids_have_no_series() {
+fn deleted_groups_deleted_topics_and_client_ids_have_no_metric_series() {
     let Some(broker) = started() else { return };
     let mut client = broker.connect().named("one-of-thousands");
     let (topic, group) = (broker.topic(2), m::GroupId(fresh("a \"group\" of")));
@@ -253,9 +253,9 @@ fn named(expression: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| ["katomic_", "redpanda_", "process_"].iter().any(|prefix| word.starts_with(prefix)))
 }
 
-/// `grafana/test.sh` tests all rules, with Prometheus; this needs none.
+/// Runs without Prometheus. `grafana/test.sh` tests all rules with it.
 #[test]
-fn every_alert_rule_of_retention_is_whole_and_names_metrics_that_a_node_has() {
+fn retention_alert_rules_are_complete_and_use_only_exported_metrics() {
     let Some(broker) = started() else { return };
     let (topic, group) = (topic_of(&broker, &[now_ms()], &[("retention.ms", "3600000")]), m::GroupId(fresh("group")));
     commit(&broker, &group, &topic, 0);

@@ -101,7 +101,7 @@ fn an_incremental_fetch_returns_only_partitions_with_unread_records() {
 }
 
 #[test]
-fn partitions_join_and_leave_a_session_and_the_last_one_ends_it() {
+fn a_fetch_session_adds_and_forgets_partitions_and_closes_with_the_last_one() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(3), broker.connect());
     (0..3).for_each(|partition| write(&mut client, &topic, partition, "a"));
@@ -116,7 +116,7 @@ fn partitions_join_and_leave_a_session_and_the_last_one_ends_it() {
 }
 
 #[test]
-fn a_session_goes_on_from_its_last_fetch_only() {
+fn an_incremental_fetch_with_a_wrong_session_epoch_or_id_is_refused() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 11, &[0]);
@@ -156,7 +156,7 @@ fn a_full_fetch_ends_the_session_that_it_names() {
 }
 
 #[test]
-fn an_answer_that_was_lost_with_its_connection_comes_again() {
+fn a_fetch_session_returns_records_again_after_a_lost_response() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 17, &[0]);
@@ -174,7 +174,7 @@ fn an_answer_that_was_lost_with_its_connection_comes_again() {
 }
 
 #[test]
-fn in_small_answers_each_partition_has_its_turn() {
+fn a_fetch_session_rotates_through_partitions_when_max_bytes_is_small() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(3), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0, 1, 2]);
@@ -205,7 +205,7 @@ fn a_long_poll_is_woken_by_any_partition_of_its_session() {
 }
 
 #[test]
-fn a_session_repeats_a_partition_error_until_it_is_resolved() {
+fn a_fetch_session_repeats_a_partition_error_until_it_is_resolved() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0]);
@@ -216,7 +216,7 @@ fn a_session_repeats_a_partition_error_until_it_is_resolved() {
 }
 
 #[test]
-fn a_topic_that_is_gone_is_an_error_and_its_successor_is_read_by_name_only() {
+fn a_fetch_session_reports_a_deleted_topic_and_follows_its_recreation_only_by_name() {
     let broker = Broker::start();
     let mut client = broker.connect();
     // Kafka remembers the name of a topic that is deleted during a session. It returns UNKNOWN_TOPIC_OR_PARTITION, and
@@ -243,7 +243,7 @@ fn a_topic_that_is_gone_is_an_error_and_its_successor_is_read_by_name_only() {
 }
 
 #[test]
-fn a_restart_drops_all_sessions_and_a_full_cache_creates_none() {
+fn a_restart_drops_all_fetch_sessions_and_a_full_session_cache_creates_none() {
     let mut broker = Broker::start_with(&["max.incremental.fetch.session.cache.slots=2"]);
     if broker.data_dir().is_none() {
         // An external broker cannot be restarted, and all tests share its session cache.

@@ -128,7 +128,7 @@ fn with_traceparent(batch: Bytes, compression: Compression) -> Bytes {
 }
 
 #[test]
-fn a_produce_and_a_commit_are_traced_through_their_stages() {
+fn traces_of_produce_and_end_txn_have_a_span_for_each_processing_phase() {
     let collector = Collector::start();
     let Some(broker) = Broker::start_traced(&collector.addr, "1") else { return };
     let topic = broker.topic(1);
@@ -167,7 +167,7 @@ fn a_produce_and_a_commit_are_traced_through_their_stages() {
 }
 
 #[test]
-fn headers_and_attributes_are_sent_and_only_transient_refusals_are_retried() {
+fn trace_export_sends_headers_and_attributes_and_retries_only_transient_errors() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"));
     node.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", listener.local_addr().unwrap()))

@@ -108,7 +108,7 @@ pub fn transactional_id() -> m::TransactionalId {
 }
 
 #[test]
-fn a_version_1_transaction_is_seen_whole_when_it_is_committed_and_never_when_aborted() {
+fn a_tv1_transaction_is_fully_visible_after_commit_and_invisible_after_abort() {
     let broker = Broker::start();
     let (first, second) = (broker.topic(1), broker.topic(1));
     let mut reader = broker.connect();
@@ -129,7 +129,7 @@ fn a_version_1_transaction_is_seen_whole_when_it_is_committed_and_never_when_abo
 }
 
 #[test]
-fn a_version_2_transaction_adds_partitions_by_producing_and_gets_a_new_epoch_at_its_end() {
+fn a_tv2_transaction_adds_partitions_by_producing_and_bumps_its_epoch_at_end_txn() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let mut producer = Producer::new(&broker, "apache-kafka-java", &transactional_id());
@@ -170,7 +170,7 @@ fn streams_and_mirror_maker_get_real_offsets_before_the_commit() {
 }
 
 #[test]
-fn a_staged_batch_has_no_offset_yet() {
+fn a_transactional_produce_returns_a_negative_base_offset_before_the_commit() {
     let broker = Broker::start();
     if broker.is_kafka() {
         return; // Kafka writes it at once
@@ -223,7 +223,7 @@ fn a_fenced_producer_gets_the_error_of_its_request_version() {
 }
 
 #[test]
-fn an_unknown_topic_fails_the_whole_request_to_add_partitions() {
+fn an_unknown_topic_fails_the_whole_add_partitions_to_txn() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let unknown = m::TopicName(fresh("nobody-made-this"));
@@ -232,7 +232,7 @@ fn an_unknown_topic_fails_the_whole_request_to_add_partitions() {
 }
 
 #[test]
-fn bad_requests_for_a_producer_id_are_refused() {
+fn invalid_init_producer_id_requests_are_refused() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let mut code = |id: Option<&str>, timeout, pair: (i64, i16)| {
@@ -264,7 +264,7 @@ fn transactional_records_need_a_transactional_id() {
 }
 
 #[test]
-fn offsets_of_a_transaction_are_taken_for_known_topics_only() {
+fn txn_offset_commit_refuses_only_the_partitions_of_unknown_topics() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let unknown = m::TopicName(fresh("nobody-made-this"));

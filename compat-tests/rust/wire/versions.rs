@@ -7,7 +7,7 @@ use kafka_protocol::protocol::{Decodable, StrBytes};
 use super::client::Broker;
 
 #[test]
-fn a_version_from_the_future_is_answered_in_version_0_with_the_list() {
+fn a_too_new_api_versions_request_gets_unsupported_version_and_the_api_list_in_v0() {
     let broker = Broker::start();
     for version in [5, 6, 99, i16::MAX] {
         if broker.is_kafka() && version == 5 {
@@ -26,7 +26,7 @@ fn a_version_from_the_future_is_answered_in_version_0_with_the_list() {
 }
 
 #[test]
-fn every_version_of_api_versions_tells_the_same() {
+fn every_version_of_api_versions_lists_the_same_apis() {
     let broker = Broker::start();
     let mut client = broker.connect();
     let mut lists = Vec::new();
@@ -57,7 +57,7 @@ fn every_version_of_api_versions_tells_the_same() {
 /// Clients choose the transaction protocol by the feature `transaction.version`, not by the API versions (CO07 in
 /// `compat-tests/cases-log.md`).
 #[test]
-fn the_protocol_of_transactions_is_the_one_that_was_chosen() {
+fn api_versions_advertises_the_configured_transaction_version() {
     for (chosen, told) in [("transaction.version=1", Some(1)), ("transaction.version=0", None)] {
         let broker = Broker::start_with(&[chosen]);
         if broker.data_dir().is_none() {
@@ -73,7 +73,7 @@ fn the_protocol_of_transactions_is_the_one_that_was_chosen() {
 }
 
 #[test]
-fn a_bad_software_name_is_refused() {
+fn api_versions_with_an_invalid_client_software_name_gets_invalid_request() {
     let broker = Broker::start();
     for name in ["", "-x", "a b", "naïve"] {
         let request = ApiVersionsRequest::default()

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_over_the_nodes_are_the_clusters() {
+    fn cluster_metrics_summed_over_all_nodes_give_the_cluster_totals() {
         let (leader, follower) = (page_led_by(Some(1), false), page_led_by(Some(2), false));
         for line in [
             "redpanda_cluster_brokers 3",
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_knows_no_leader_says_that_all_partitions_are_unavailable() {
+    fn metrics_report_all_partitions_unavailable_without_a_leader() {
         for page in [page_led_by(None, false), page_led_by(Some(2), true)] {
             assert!(page.contains("\nredpanda_cluster_unavailable_partitions 2\n"), "{page}");
         }

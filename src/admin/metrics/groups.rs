@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn above_the_bound_of_series_only_sums_remain() {
+    fn group_lag_metrics_drop_partition_labels_above_the_series_limit() {
         let (all, few) = (scrape(2), scrape(1));
         let partition = "katomic_group_lag_records{group=\"g\",topic=\"t\",partition=\"1\"} 0";
         assert!(all.contains(partition), "{all}");

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn each_committed_offset_has_series_and_each_group_their_minimum() {
+    fn retention_metrics_have_a_series_per_committed_offset_and_a_minimum_per_group() {
         let page = scrape(true);
         let lines = [
             "katomic_group_retention_seconds{group=\"g\",topic=\"t\",partition=\"0\"} 90.5",
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn above_the_bound_of_series_only_groups_remain() {
+    fn retention_metrics_drop_partition_labels_above_the_series_limit() {
         let page = scrape(false);
         assert!(!page.contains("partition="), "{page}");
         assert!(page.contains("katomic_group_retention_min_seconds{group=\"lost\"} 0\n"), "{page}");

@@ -123,7 +123,7 @@ mod tests {
     use crate::types::{LogIndex, Offset, Term, TopicPartition};
 
     #[test]
-    fn the_largest_topics_and_the_groups_furthest_behind_come_first_and_all_are_counted() {
+    fn the_status_page_sorts_topics_by_size_and_groups_by_lag_and_counts_them_all() {
         let (mut machine, all) = (Machine::default(), Selection::default());
         let id = |number: u8| TopicId([number; 16]);
         let new = |number: u8| NewTopic { id: id(number), name: format!("t{number}"), partitions: 1, configs: vec![] };

@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_can_be_encoded_and_read_back() {
+    fn a_metadata_response_round_trips_in_every_version() {
         let mut request = by_name(&["a", "nobody", "not allowed"]);
         request.include_topic_authorized_operations = true;
         request.include_cluster_authorized_operations = true;
@@ -440,14 +440,14 @@ mod tests {
     }
 
     #[test]
-    fn all_topics_are_asked_for_by_null_and_in_version_0_by_an_empty_list() {
+    fn metadata_returns_all_topics_for_a_null_list_and_in_v0_for_an_empty_one() {
         let (null, empty) = (MetadataRequest::default().with_topics(None), by_name(&[]));
         let count = |request, version| respond(request, version, &sample::status(1, Some(1))).topics.len();
         assert_eq!((count(&empty, 0), count(&empty, 1), count(&null, 1)), (2, 0, 2));
     }
 
     #[test]
-    fn topics_are_found_by_id_from_version_12_on() {
+    fn metadata_finds_topics_by_id_from_v12() {
         let id = |byte| MetadataRequestTopic::default().with_name(None).with_topic_id(Uuid::from_bytes([byte; 16]));
         let request = MetadataRequest::default().with_topics(Some(vec![id(2), id(9), id(2)]));
         let response = respond(&request, 12, &sample::status(1, Some(1)));
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_partitions_have_none_and_clients_ask_again() {
+    fn metadata_without_a_leader_returns_leader_not_available() {
         let response = respond(&by_name(&["a"]), 9, &sample::status(3, None));
         assert_eq!(codes(&response), [("a".into(), 0)]);
         let partition = &response.topics[0].partitions[0];
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn only_missing_topics_with_good_names_are_created() {
+    fn metadata_auto_creates_only_missing_topics_with_valid_names() {
         let request = by_name(&["a", "new", "bad name", "__consumer_offsets", "new"]);
         let machine = sample::machine(&[("a", 2, &[])]);
         let new = answer(&request, 9).to_create(&machine, &sample::settings());

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_type_is_an_invalid_request_in_the_body_of_its_version() {
+    fn find_coordinator_with_an_unknown_key_type_gets_invalid_request() {
         let status = sample::status(1, Some(1));
         let request = FindCoordinatorRequest::default().with_key_type(9);
         assert_eq!(find(&request, &status, 3).error_code, 42);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_clients_ask_again() {
+    fn find_coordinator_without_a_leader_returns_coordinator_not_available() {
         let status = sample::status(3, None);
         let found = find(&FindCoordinatorRequest::default(), &status, 2);
         assert_eq!((found.error_code, found.node_id, found.port), (15, BrokerId(-1), -1));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_is_its_members_and_its_leader() {
+    fn describe_cluster_lists_members_as_brokers_and_the_leader_as_controller() {
         for version in 0..=2 {
             let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
             let response = ask(&request, version);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_brokers_are_described() {
+    fn describe_cluster_refuses_endpoint_types_other_than_brokers() {
         let code =
             |endpoint_type| ask(&DescribeClusterRequest::default().with_endpoint_type(endpoint_type), 1).error_code;
         assert_eq!((code(BROKERS), code(CONTROLLERS), code(7)), (0, 114, 115));

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quorum_is_the_voters_of_the_one_log() {
+    fn describe_quorum_reports_the_raft_voters_in_every_version() {
         for version in 0..=2 {
             let response = quorum(&asking(METADATA_LOG, &[0]), &status(), version, 1_000);
             let mut bytes = crate::api::whole(&encode(&response, version));
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn other_logs_have_no_quorum_of_their_own() {
+    fn describe_quorum_refuses_partitions_other_than_the_metadata_log() {
         let codes = |request| {
             let response = quorum(&request, &status(), 2, 0);
             response.topics[0].partitions.iter().map(|part| part.error_code).collect::<Vec<_>>()
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_is_asked_for_twice_is_described_once() {
+    fn describe_quorum_answers_a_duplicate_partition_once() {
         let mut request = asking(METADATA_LOG, &[0, 7, 0]);
         request.topics.extend(asking(METADATA_LOG, &[0, 8]).topics);
         let response = quorum(&request, &status(), 2, 0);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_partition_asked_for_has_a_result_in_every_version() {
+    fn elect_leaders_returns_a_result_per_requested_partition_in_every_version() {
         use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
         let machine = sample::machine(&[("a", 2, &[])]);
         let named = TopicPartitions::default().with_topic(TopicName(text("a"))).with_partitions(vec![1, 7, 1]);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_peers_address_is_the_only_one_or_the_controllers() {
+    fn add_raft_voter_uses_the_only_listener_or_the_controller_listener() {
         assert_eq!(address(&[listener("ANY", "h")]).unwrap(), "h:33145");
         assert_eq!(address(&[listener("ANY", "a"), listener(LISTENER, "b")]).unwrap(), "b:33145");
         assert_eq!(address(&[listener("X", "::1")]).unwrap(), "[::1]:33145");
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_readable() {
+    fn an_add_raft_voter_error_response_round_trips() {
         let (code, message) = answer(Err(fault(MembershipError::Busy)), ApiKey::AddRaftVoter);
         let response = AddRaftVoterResponse::default().with_error_code(code).with_error_message(message);
         let mut bytes = crate::api::whole(&encode(&response, 0));

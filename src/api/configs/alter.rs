@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_change_what_they_name_and_nothing_else() {
+    fn incremental_alter_configs_changes_only_the_named_settings() {
         let operations = |operations: &[_]| changed(params(TOPIC, "a", false, operations));
         let ok = |changes: &[&str]| Ok(changes.iter().map(|change| (*change).to_owned()).collect());
         assert_eq!(operations(&[("retention.ms", SET, Some("6"))]), ok(&["retention.ms=6"]));
@@ -315,13 +315,13 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_deletes_the_settings_that_it_omits() {
+    fn alter_configs_deletes_the_settings_that_it_omits() {
         let replaced = changed(params(TOPIC, "a", true, &[("retention.ms", SET, Some("6"))]));
         assert_eq!(replaced, Ok(vec!["cleanup.policy".into(), "redpanda.x".into(), "retention.ms=6".into()]));
     }
 
     #[test]
-    fn one_wrong_setting_and_nothing_of_the_resource_changes() {
+    fn one_invalid_config_operation_fails_all_changes_to_its_resource() {
         let refused = |operations: &[_]| changed(params(TOPIC, "a", false, operations)).expect_err("it is refused");
         let good = ("segment.ms", SET, Some("7"));
         assert_eq!(refused(&[good, ("retention.ms", SET, Some("soon"))]), 40);
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_that_cannot_be_changed_have_their_own_errors() {
+    fn alter_configs_reports_unknown_or_unchangeable_resources_individually() {
         let refused = |kind, name, setting| {
             changed(params(kind, name, false, &[(setting, SET, Some("1"))])).expect_err("it is refused")
         };

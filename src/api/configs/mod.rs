@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_requested_keys_are_described() {
+    fn describe_configs_returns_only_the_requested_keys() {
         let keys = |keys: &[&str]| Some(keys.iter().map(|key| text(key)).collect());
         let some = resource(TOPIC, "a").with_configuration_keys(keys(&["segment.bytes", "no.such.setting"]));
         let all = resource(TOPIC, "a").with_configuration_keys(keys(&[]));
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_resource_is_described_once_as_first_requested() {
+    fn describe_configs_answers_a_duplicate_resource_once_as_first_requested() {
         let one_key = resource(TOPIC, "a").with_configuration_keys(Some(vec![text("segment.bytes")]));
         let named = vec![resource(BROKER, "1"), one_key, resource(TOPIC, "a"), resource(8, "1"), resource(BROKER, "1")];
         let response = ask(named, 4);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_any_length_can_be_refused_in_every_version() {
+    fn describe_configs_refuses_a_maximum_length_resource_name_in_every_version() {
         let longest = "x".repeat(32_767);
         for version in 1..=4 {
             let response = ask(vec![resource(TOPIC, &longest), resource(BROKER, &longest)], version);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn each_invalid_or_unknown_resource_gets_its_own_error() {
+    fn describe_configs_gives_each_invalid_or_unknown_resource_its_own_error() {
         let wrong = vec![
             resource(TOPIC, "nobody"),
             resource(TOPIC, "not allowed"),

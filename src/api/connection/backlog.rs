@@ -40,7 +40,7 @@ mod tests {
     const REQUESTED: Duration = Duration::from_millis(500);
 
     #[test]
-    fn waits_double_after_a_backlog_until_they_are_whole() {
+    fn fetch_waits_after_a_backlog_double_up_to_the_requested_max_wait() {
         let (backlog, mut now) = (Backlog::default(), Instant::now());
         assert_eq!(backlog.wait_max(REQUESTED, 1, now), REQUESTED);
         backlog.seen(now);

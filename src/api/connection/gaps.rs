@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_without_a_producer_is_not_noted() {
+    fn sequence_gap_tracking_ignores_batches_without_a_producer_id() {
         let gaps = Gaps::default();
         let plain = sample::batch((-1, -1), -1, 1, false, b"x");
         assert_eq!(BatchId::of(&plain), None);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_notes_no_more_than_its_bound() {
+    fn a_connection_tracks_a_bounded_number_of_refused_batches() {
         let gaps = Gaps::default();
         for index in 0..2_000 {
             let at = Partition(gaps.clone(), index);

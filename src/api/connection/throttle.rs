@@ -101,7 +101,7 @@ mod tests {
     use crate::state::security::Name;
 
     #[test]
-    fn a_burst_is_free_and_the_rest_is_paid_at_the_rate() {
+    fn a_quota_allows_one_burst_and_throttles_the_excess_at_its_rate() {
         let (mut debts, start, ms) = (Debts::default(), Instant::now(), Duration::from_millis);
         let quota = (QuotaKind::Produce, Entity::default(), 1_000.0);
         assert_eq!(debts.charge(&quota, 1_000.0, start), ms(0));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn ever_new_client_ids_take_bounded_memory() {
+    fn quota_tracking_takes_bounded_memory_for_any_number_of_client_ids() {
         let (mut debts, now) = (Debts::default(), Instant::now());
         let of =
             |id: usize| (QuotaKind::Produce, Entity { user: None, client: Some(Name::Exact(id.to_string())) }, 1.0);

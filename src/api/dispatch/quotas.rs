@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_throttle_time_is_written_where_every_version_has_it() {
+    fn throttle_time_is_patched_into_the_right_field_of_every_response_version() {
         use kafka_protocol::messages as m;
         use kafka_protocol::protocol::{Encodable, Request};
 

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_is_encoded_as_by_the_generated_encoder() {
+    fn the_fetch_encoder_matches_the_generated_encoder_in_every_version() {
         let endpoint = NodeEndpoint::default().with_node_id(2.into()).with_host(StrBytes::from_static_str("host"));
         let endpoints = [endpoint.with_port(9092).with_rack(Some(StrBytes::from_static_str("a")))];
         for version in 4..=18 {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn large_pieces_pass_through_uncopied() {
+    fn the_fetch_encoder_does_not_copy_large_record_buffers() {
         let partitions = partitions(12);
         let encoded = encode(12, 0, 0, &partitions, &[]);
         for piece in partitions.iter().flat_map(|partition| &partition.batches.pieces) {

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_that_is_named_again_is_asked_for_once_as_it_was_named_last() {
+    fn a_duplicate_partition_in_a_fetch_is_read_once_from_its_last_given_offset() {
         let of = |partition, from| FetchPartition::default().with_partition(partition).with_fetch_offset(from);
         let topic =
             |partitions| FetchTopic::default().with_topic_id(Uuid::from_bytes([1; 16])).with_partitions(partitions);

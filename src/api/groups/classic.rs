@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_can_carry_a_completed_join() {
+    fn a_join_group_response_round_trips_in_every_version() {
         for version in 0..=9 {
             let response = join_response(Response::Joined(joined()), wire("a"), version, code).unwrap();
             let read = read(&response, version);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_join_names_the_member_and_no_generation() {
+    fn a_refused_join_group_returns_the_member_id_and_no_generation() {
         for version in 0..=9 {
             let refused = Response::Refused(Refusal::UnknownMemberId);
             let read_back = read(&join_response(refused, wire("mine"), version, code).unwrap(), version);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_id_starts_with_the_instance_id_or_the_client_id() {
+    fn a_new_member_id_starts_with_the_instance_id_or_the_client_id() {
         let protocol = JoinGroupRequestProtocol::default().with_name(wire("range"));
         let request = JoinGroupRequest::default().with_protocols(vec![protocol]);
         let long = Caller { client_id: "é".repeat(16_000).into(), ..caller() };
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_of_version_0_has_no_rebalance_timeout() {
+    fn join_group_v0_has_no_rebalance_timeout() {
         // A v0 body: group, session timeout, member id, protocol type, no protocols.
         let mut body = Bytes::from_static(b"\0\x01g\0\0\x27\x10\0\0\0\x08consumer\0\0\0\0");
         let request = JoinGroupRequest::decode(&mut body, 0).unwrap();
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn every_version_can_carry_an_assignment_and_a_refusal_of_it() {
+    fn sync_group_assignments_and_errors_round_trip_in_every_version() {
         for version in 0..=5 {
             let synced = Synced {
                 protocol_type: "consumer".into(),
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_another_kind_closes_the_connection() {
+    fn join_sync_and_leave_group_send_no_response_when_the_leader_closes_the_connection() {
         assert!(join_response(Response::Close, wire(""), 9, code).is_none());
         assert!(sync_response(Response::Close, 5, code).is_none());
         assert!(leave_response(Response::Close, Vec::new(), 5, code).is_none());

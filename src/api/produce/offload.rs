@@ -44,7 +44,7 @@ mod tests {
     use crate::types::settings::TopicSettings;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn a_small_request_that_decompresses_to_much_takes_a_turn_and_stalls_nobody() {
+    async fn a_small_produce_that_decompresses_to_a_large_size_does_not_block_other_tasks() {
         let long = tokio::spawn(async {
             let (tell, served) = std::sync::mpsc::channel();
             tokio::spawn(async move { tell.send(()) });
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn others_are_served_meanwhile_by_a_node_with_one_thread() {
+    async fn validating_a_large_produce_does_not_block_a_single_threaded_runtime() {
         let long = tokio::spawn(async {
             let (tell, served) = std::sync::mpsc::channel();
             tokio::spawn(async move { tell.send(()) });

@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_the_same_in_any_codec() {
+    fn recompression_between_any_two_codecs_preserves_the_records() {
         let sent = [(Some("a"), Some("1")), (None, Some("2")), (Some("b"), None)];
         for (codec, kind) in (0..).zip(["uncompressed", "gzip", "snappy", "lz4", "zstd"]) {
             for from in 0..=4 {

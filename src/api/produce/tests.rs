@@ -43,7 +43,7 @@ fn judged(version: i16, transactional_id: Option<&str>, records: Bytes) -> Resul
 }
 
 #[test]
-fn each_fault_of_a_batch_gets_kafkas_code() {
+fn each_kind_of_invalid_produce_batch_gets_kafkas_error_code() {
     let good = sample::batch((-1, -1), -1, 2, false, b"records");
     let idempotent = sample::batch((5, 0), 0, 2, false, b"records");
     let mut bad_crc = good.bytes().to_vec();
@@ -74,14 +74,14 @@ fn each_fault_of_a_batch_gets_kafkas_code() {
 }
 
 #[test]
-fn zstd_needs_version_7() {
+fn producing_zstd_before_v7_gets_unsupported_compression_type() {
     let zstd = patched(&sample::batch((-1, -1), -1, 1, false, b"x"), 21, &4i16.to_be_bytes());
     assert_eq!(judged(6, None, zstd.clone()).unwrap_err(), E::UnsupportedCompressionType);
     assert!(judged(7, None, zstd).is_ok());
 }
 
 #[test]
-fn a_transactional_request_takes_transactional_batches_only() {
+fn a_transactional_produce_refuses_non_transactional_batches() {
     let plain = sample::batch((5, 0), 0, 1, false, b"x");
     let transactional = sample::batch((5, 0), 0, 1, true, b"x");
     assert_eq!(judged(9, Some("t"), plain.bytes().clone()).unwrap_err(), E::InvalidRecord);
@@ -103,7 +103,7 @@ fn a_refused_transactional_batch_yields_its_producer_id_and_epoch() {
 }
 
 #[test]
-fn times_further_off_than_the_topic_allows_are_refused() {
+fn record_timestamps_beyond_the_topics_before_and_after_limits_are_refused() {
     let mut settings = topic(1_000, false).settings;
     (settings.timestamp_before_max_ms, settings.timestamp_after_max_ms) = (10, 20);
     // Two records, one millisecond apart.
@@ -174,13 +174,13 @@ fn timestamp_limits_survive_a_checkpoint() {
 }
 
 #[test]
-fn the_limit_of_feature_level_0_is_documented_with_the_greatest_batch() {
+fn the_max_message_bytes_description_states_the_limit_at_feature_level_0() {
     let told = topic_setting("max.message.bytes").expect("a known setting").documentation;
     assert!(told.contains(&format!("above {} MiB", ENTRY_BYTES_MAX >> 20)), "{told}");
 }
 
 #[test]
-fn a_staged_batch_is_acknowledged_as_its_client_understands_it() {
+fn the_placeholder_base_offset_of_a_staged_batch_depends_on_the_client_software() {
     for software in ["apache-kafka-java", "kgo", "kafka-python", "kafkajs"] {
         assert_eq!(staged_base_offset(software, 5), -1, "{software}");
     }
@@ -191,7 +191,7 @@ fn a_staged_batch_is_acknowledged_as_its_client_understands_it() {
 }
 
 #[test]
-fn a_bad_partition_does_not_shift_the_results_of_its_neighbours() {
+fn produce_results_stay_with_their_partitions_when_one_is_invalid() {
     use kafka_protocol::protocol::Decodable;
     let part = |index, verdict| Part { index, verdict, metrics: None, batch_id: None };
     for version in 3..=13 {
@@ -232,7 +232,7 @@ fn a_bad_partition_does_not_shift_the_results_of_its_neighbours() {
 }
 
 #[test]
-fn small_batches_of_a_large_frame_are_copied_out() {
+fn small_batches_are_copied_so_they_do_not_pin_a_large_request_buffer() {
     let frame = Bytes::from([&sample::batch((-1, -1), -1, 1, false, b"x").bytes()[..], &[0; 500]].concat());
     let records = frame.slice(..62);
     let to = TopicPartition { topic: TopicId([7; 16]), partition: 0 };

@@ -201,7 +201,7 @@ proptest! {
     #![proptest_config(cases(20_000))]
 
     #[test]
-    fn every_request_is_decoded_within_its_size(hostile in hostile()) {
+    fn decoding_a_damaged_request_takes_memory_bounded_by_its_size(hostile in hostile()) {
         let Hostile { row, version, frame, .. } = hostile;
         let mut body = Bytes::from(frame);
         let (_, held) = held_by(|| {
@@ -233,7 +233,7 @@ fn send(api: &Api, frame: Vec<u8>) -> Option<Reply> {
 }
 
 #[test]
-fn every_request_gets_a_response_or_closes_its_connection() {
+fn every_damaged_request_gets_a_response_or_closes_its_connection() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let api = runtime.block_on(node(sample::settings()));
     let _entered = runtime.enter();
@@ -310,7 +310,7 @@ async fn offset_fetch_answers_duplicate_groups_and_partitions_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_offset_is_asked_for_twice_is_an_invalid_request() {
+async fn a_duplicate_partition_in_list_offsets_gets_invalid_request() {
     use m::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     let api = node(sample::settings()).await;
     let part = |(index, at)| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(at);

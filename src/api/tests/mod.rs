@@ -136,7 +136,7 @@ fn shapes() -> Vec<(ApiKey, i16, i16, &'static Schema)> {
 }
 
 #[test]
-fn every_shape_is_the_one_the_generated_decoder_reads_in_every_version() {
+fn request_schemas_match_the_generated_decoder_in_every_version() {
     for (key, min, max, shape) in shapes() {
         for version in min..=max {
             let bytes = sample(shape, version).freeze();
@@ -147,7 +147,7 @@ fn every_shape_is_the_one_the_generated_decoder_reads_in_every_version() {
 }
 
 #[test]
-fn a_request_cut_anywhere_is_misshapen() {
+fn a_request_truncated_at_any_byte_fails_the_schema_check() {
     for (key, min, max, shape) in shapes() {
         for version in min..=max {
             let bytes = sample(shape, version);
@@ -169,7 +169,7 @@ fn stray_bytes_behind_a_request_are_ignored_as_kafka_does() {
 }
 
 #[test]
-fn an_array_that_claims_more_than_the_bytes_left_is_refused_before_anything_is_reserved() {
+fn an_array_length_beyond_the_request_size_is_refused_before_allocating() {
     let mut request = BytesMut::new();
     request.put_i32(i32::MAX); // Metadata v0: two thousand million topics
     assert_eq!(shapes::METADATA.check(0, &request), Err(SchemaError::Array(i32::MAX as u64, 0)));
@@ -202,7 +202,7 @@ fn elements_and_tagged_fields_of_a_request_are_bounded() {
 }
 
 #[test]
-fn a_string_is_no_longer_than_kafkas() {
+fn a_request_string_over_kafkas_length_limit_is_refused() {
     let mut request = BytesMut::new();
     request.put_slice(&[0x81, 0x80, 0x02]); // 32,768 bytes
     request.put_bytes(b'x', 32_768);
@@ -210,7 +210,7 @@ fn a_string_is_no_longer_than_kafkas() {
 }
 
 #[test]
-fn the_table_is_in_order_and_has_no_api_twice() {
+fn the_api_table_is_sorted_by_key_without_duplicates() {
     let keys: Vec<i16> = APIS.iter().map(|row| row.key as i16).collect();
     let sorted: Vec<i16> = keys.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
     assert_eq!(keys, sorted);
@@ -229,7 +229,7 @@ fn frame(key: i16, version: i16) -> Bytes {
 }
 
 #[test]
-fn frames_outside_the_table_are_faults_except_api_versions() {
+fn unknown_api_keys_and_versions_fail_frame_parsing_except_for_api_versions() {
     assert!(matches!(Frame::parse(Bytes::from_static(&[0; 7])), Err(Fault::Short(7))));
     assert!(matches!(Frame::parse(frame(4, 0)), Err(Fault::UnknownApi(4))));
     assert!(matches!(Frame::parse(frame(-1, 0)), Err(Fault::UnknownApi(-1))));
@@ -276,7 +276,7 @@ fn a_header_with_more_tagged_fields_than_a_request_may_have_is_refused_before_it
 }
 
 #[test]
-fn a_header_cut_anywhere_is_refused_in_every_version() {
+fn a_truncated_request_header_is_refused() {
     let whole = b"\0\x03\0\x0c\0\0\0\x07\0\x02me\x01\x05\x01x";
     assert_eq!(shape::check_header(2, whole), Ok(&b""[..]));
     assert_eq!(shape::check_header(1, whole), Ok(&b"\x01\x05\x01x"[..]));

@@ -505,7 +505,7 @@ async fn fetch(api: &Api, version: i16, offset: i64, rack: &'static str, epoch: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_in_step_serves_consumers_with_a_rack_and_no_others() {
+async fn an_in_sync_follower_serves_only_fetches_that_carry_a_rack_id() {
     let mut api = node(ApiSettings { rack_aware_reads: true, ..sample::settings() }).await;
     let mut status = standing(Some(2), false);
     status.members[0].in_sync = true;
@@ -587,7 +587,7 @@ async fn a_leader_with_unapplied_entries_does_not_return_offset_out_of_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn coordinators_and_metadata_name_the_leader_wherever_they_are_asked() {
+async fn find_coordinator_and_metadata_name_the_leader_on_every_node() {
     let mut api = node(sample::settings()).await;
     for leader in [Some(1), Some(3), None] {
         api.cluster.pretended = Some(standing(leader, leader == Some(1)));

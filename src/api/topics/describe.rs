@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_follow_each_other_without_a_gap_in_the_order_of_names() {
+    fn describe_topic_partitions_pages_by_topic_name_without_gaps() {
         assert_eq!(ask(&[], 4, None), (vec![told("a", 0..2), told("b", 0..2)], at("b", 2)));
         assert_eq!(ask(&[], 4, Some(("b", 2))), (vec![told("b", 2..3), told("c", 0..3)], at("c", 3)));
         assert_eq!(ask(&[], 100, Some(("c", 3))), (vec![told("c", 3..23)], at("c", 23)), "our own bound");
@@ -179,14 +179,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_may_point_behind_what_is_there() {
+    fn a_describe_topic_partitions_cursor_past_a_topics_end_continues_with_the_next_topic() {
         assert_eq!(ask(&[], 4, Some(("b", 9))), (vec![told("b", 0..0), told("c", 0..4)], at("c", 4)));
         assert_eq!(ask(&[], 2, Some(("aa", 5))), (vec![told("b", 0..2)], at("b", 2)), "its topic was deleted");
         assert_eq!(ask(&[], 2, Some(("d", 0))), (vec![], None));
     }
 
     #[test]
-    fn requested_topics_appear_once_and_unknown_ones_do_not_count_toward_the_limit() {
+    fn describe_topic_partitions_lists_topics_once_and_does_not_count_unknown_ones_toward_its_limit() {
         let unknown = |name: &str, code| (name.to_owned(), code, vec![]);
         let named = ask(&["b", "nobody", "b", "a", "not allowed"], 5, None);
         let topics = vec![told("a", 0..2), told("b", 0..3)];
@@ -196,14 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_that_leads_nowhere_is_refused() {
+    fn an_invalid_describe_topic_partitions_cursor_gets_invalid_request() {
         assert_eq!(ask(&["b"], 5, Some(("a", 0))), (vec![("b".into(), 42, vec![])], None));
         assert_eq!(ask(&["b"], 5, Some(("b", -1))), (vec![("b".into(), 42, vec![])], None));
         assert_eq!(ask(&[], 5, Some(("b", -1))), (vec![], None));
     }
 
     #[test]
-    fn a_partition_names_its_replicas_and_nobody_where_none_leads() {
+    fn describe_topic_partitions_lists_replicas_with_or_without_a_leader() {
         let machine = sample::machine(&[("a", 1, &[])]);
         let of = |leader| {
             let view = sample::view(&sample::status(3, leader));

@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_need_the_version_that_defines_them() {
+    fn list_offsets_accepts_a_special_timestamp_only_from_the_version_that_defines_it() {
         let served = |timestamp| (1..=10).filter(|version| check_timestamp(timestamp, *version).is_ok()).min();
         assert_eq!([served(0), served(LATEST), served(EARLIEST)], [Some(1); 3]);
         assert_eq!(
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_belongs_to_the_epoch_that_wrote_it() {
+    fn list_offsets_returns_the_leader_epoch_that_wrote_the_offset() {
         let leader_epochs = vec![(Term(2), Offset(0)), (Term(5), Offset(10))];
         let partition = Partition { leader_epochs, ..Partition::default() };
         assert_eq!([0, 9, 10, 11].map(|offset| epoch_of(&partition, Offset(offset))), [2, 2, 5, 5]);

@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_kafka() {
+    fn topic_names_are_validated_by_kafkas_rules() {
         let long = "x".repeat(TOPIC_NAME_BYTES_MAX);
         for good in ["a", "A-1_b.c", "...", "__consumer_offsets", &long] {
             assert_eq!(check_name(good), Ok(()));
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_have_defaults_and_limits() {
+    fn create_topics_defaults_and_bounds_the_partition_count_and_replication_factor() {
         assert_eq!(planned(vec![topic("x", -1, -1)]), [Ok(2)]);
         assert_eq!(planned(vec![topic("x", 7, 3)]), [Ok(7)]);
         assert_eq!(code(topic("x", 0, 1)), 37);
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partitions_of_one_request_are_bounded_together() {
+    fn create_topics_limits_the_total_partitions_of_one_request() {
         let half = i32::try_from(PARTITIONS_PER_REQUEST_MAX / 2 + 1).expect("it fits");
         let results = planned(vec![topic("x", half, 1), topic("y", half, 1), topic("z", 1, 1)]);
         let codes: Vec<_> = results.into_iter().map(|result| result.map_err(|(code, _)| code)).collect();
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn assignments_must_be_whole() {
+    fn create_topics_refuses_incomplete_or_invalid_replica_assignments() {
         assert_eq!(planned(vec![assigned(&[(1, &[1, 2]), (0, &[3])])]), [Ok(2)]);
         assert_eq!(code(assigned(&[(1, &[1])])), 39, "0 is missing");
         assert_eq!(code(assigned(&[(0, &[1]), (0, &[2])])), 39);
@@ -556,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_checked() {
+    fn create_topics_refuses_bad_settings_with_invalid_config() {
         assert_eq!(code(configured("retention.ms", Some("1000"))), 0);
         assert_eq!(code(configured("retention.ms", Some("soon"))), 40);
         assert_eq!(code(configured("no.such.setting", Some("1"))), 40);
@@ -578,13 +578,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_given_twice_is_refused_once_and_the_others_are_not() {
+    fn create_topics_refuses_a_duplicate_name_once_and_accepts_the_other_topics() {
         let results = planned(vec![topic("x", 1, 1), topic("y", 1, 1), topic("x", 1, 1)]);
         assert_eq!(results, [Err((42, "Duplicate topic name.".into())), Ok(1)]);
     }
 
     #[test]
-    fn every_version_of_both_answers_can_be_read() {
+    fn create_topics_and_delete_topics_responses_round_trip_in_every_version() {
         let machine = sample::machine(&[]);
         let request = CreateTopicsRequest::default().with_topics(vec![
             topic("good", 1, 1).with_configs(configured("retention.ms", Some("5")).configs),
@@ -620,7 +620,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_to_delete_are_named_once_by_name_or_by_id() {
+    fn delete_topics_requires_each_topic_once_by_either_name_or_id() {
         let machine = sample::machine(&[("a", 1, &[]), ("b", 1, &[])]);
         let named = |name: &str| DeleteTopicState::default().with_name(Some(TopicName(text(name))));
         let by_id = |id: u8| DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_bytes([id; 16]));
@@ -638,7 +638,7 @@ mod tests {
     }
 
     #[test]
-    fn fresh_ids_never_look_like_an_option() {
+    fn a_new_topic_id_never_starts_with_a_dash_in_base64() {
         for _ in 0..1_000 {
             assert_ne!(fresh_topic_id().0[0] >> 2, 62);
         }

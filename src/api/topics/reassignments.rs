@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_not_repeated_for_each_of_its_partitions() {
+    fn a_reassignment_response_does_not_copy_a_long_topic_name_per_partition() {
         let machine = sample::machine(&[]);
         let longest = TopicName(StrBytes::from_string("x".repeat(32_767)));
         let parts = vec![ReassignablePartition::default(); 1_000];

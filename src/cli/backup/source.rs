@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_type_them() {
+    fn a_restore_time_parses_as_a_date_epoch_milliseconds_or_a_relative_duration() {
         for typed in ["2023-11-14T22:13:20Z", "2023-11-14 22:13:20", " 2023-11-14T23:13:20+01:00", "@1700000000000"] {
             assert_eq!(parse_time(typed), Ok(1_700_000_000_000), "{typed}");
         }

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_decoder_reads_lengths_on_both_sides_of_each_varint_boundary() {
+    fn cli_built_batches_decode_with_value_lengths_at_each_varint_boundary() {
         let values = [0, 1, 56, 57, 58, 63, 64, 8_191, 8_192].map(|length| vec![7; length]);
         let values: Vec<&Vec<u8>> = values.iter().cycle().take(70).collect();
         let mut builder = Builder::default();
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_yields_whole_batches_only() {
+    fn the_cli_decodes_only_complete_and_intact_batches_of_a_fetch() {
         let mut builder = Builder::default();
         builder.push(Content::of_value(b"a"));
         let one = builder.finish(Origin::anonymous(0)).unwrap();

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_characters_and_delimiters_may_be_cut_anywhere() {
+    fn cli_input_splits_into_the_same_lines_when_it_arrives_in_fragments() {
         let text = "\u{feff}é||😀|x||||z";
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let utf32: Vec<u8> = text.chars().flat_map(|character| u32::from(character).to_le_bytes()).collect();

@@ -186,7 +186,7 @@ mod tests {
     const NOW: i64 = 1_800_000_000_000;
 
     #[test]
-    fn positions_and_ranges_have_the_forms_of_rpk_and_kcat() {
+    fn cli_offsets_and_ranges_accept_rpk_and_kcat_syntax() {
         for (typed, from, until) in [
             ("earliest", Some(AfterStart(0)), None),
             ("latest", Some(BeforeEnd(0)), None),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_is_printed_as_a_date_if_it_has_one() {
+    fn the_cli_prints_a_timestamp_as_a_date_unless_it_is_unset() {
         assert_eq!([date(THEN + 7), date(-1)], ["2023-11-14T22:13:20.007Z", "-1"]);
     }
 }

@@ -24,7 +24,7 @@ fn listeners(config: &Config) -> Vec<String> {
 }
 
 #[test]
-fn two_listeners_with_each_flag_and_its_value_in_one_item() {
+fn redpanda_start_accepts_a_flag_and_its_listeners_in_one_argument() {
     let (config, ignored) = run(&[
         "redpanda",
         "start",
@@ -48,7 +48,7 @@ fn two_listeners_with_each_flag_and_its_value_in_one_item() {
 }
 
 #[test]
-fn one_string_with_the_program_and_the_command_in_it() {
+fn redpanda_start_is_recognised_when_both_words_are_one_argument() {
     let (config, ignored) = run(&[
         "redpanda start",
         "--smp 1",
@@ -69,7 +69,7 @@ fn one_string_with_the_program_and_the_command_in_it() {
 }
 
 #[test]
-fn an_entry_point_of_its_own_and_flags_for_seastar() {
+fn redpanda_start_accepts_an_rpk_path_prefix_and_ignores_seastar_flags() {
     let line = "/usr/bin/rpk redpanda start --smp 1 --reserve-memory 0M --overprovisioned --node-id 0 \
                 --kafka-addr PLAINTEXT://0.0.0.0:29092,OUTSIDE://0.0.0.0:9092 \
                 --advertise-kafka-addr PLAINTEXT://kafka:29092,OUTSIDE://localhost:9092 -- --kernel-page-cache 1";
@@ -79,7 +79,7 @@ fn an_entry_point_of_its_own_and_flags_for_seastar() {
 }
 
 #[test]
-fn an_address_without_a_port_and_seeds_that_are_the_node_itself() {
+fn redpanda_start_accepts_advertised_addresses_and_seeds_without_ports() {
     let line = "start --overprovisioned --seeds redpanda-1 --set redpanda.empty_seed_starts_cluster=false --smp 4 \
                 --memory 16G --check=false --advertise-kafka-addr 10.0.0.7 --advertise-rpc-addr redpanda-1:33145";
     let (config, ignored) = run(&line.split_whitespace().collect::<Vec<_>>());
@@ -90,7 +90,7 @@ fn an_address_without_a_port_and_seeds_that_are_the_node_itself() {
 }
 
 #[test]
-fn all_interfaces_advertised_are_this_machine() {
+fn redpanda_start_advertises_a_wildcard_address_as_loopback() {
     let line = "redpanda start --kafka-addr OUTSIDE://0.0.0.0:9092,INSIDE://0.0.0.0:29092 --unsafe-bypass-fsync=false \
                 --advertise-kafka-addr OUTSIDE://0.0.0.0:9092,INSIDE://redpanda:29092";
     let (config, _) = run(&line.split_whitespace().collect::<Vec<_>>());
@@ -101,7 +101,7 @@ fn all_interfaces_advertised_are_this_machine() {
 }
 
 #[test]
-fn a_security_setting_is_applied_or_stops_the_start() {
+fn redpanda_start_applies_a_security_setting_or_fails() {
     let security = Security::of(&run(&["redpanda", "start", "--set", "redpanda.enable_sasl=true"]).0.unwrap()).unwrap();
     assert!(security.listeners[0].sasl.is_some() && security.policy.is_some());
     for (setting, named) in [
@@ -124,7 +124,7 @@ fn a_security_setting_is_applied_or_stops_the_start() {
 }
 
 #[test]
-fn flags_may_repeat_and_a_setting_may_be_several_words() {
+fn redpanda_start_accepts_repeated_flags_and_multi_word_settings() {
     let (config, ignored) = run(&[
         "redpanda start --mode prod --seeds a --seeds b:1 --advertise-rpc-addr a",
         "--kafka-addr in://a:1 --kafka-addr out://a:2 --set redpanda.delete_retention_ms -1",
@@ -137,7 +137,7 @@ fn flags_may_repeat_and_a_setting_may_be_several_words() {
 }
 
 #[test]
-fn the_keys_of_the_store_are_taken_as_typed() {
+fn redpanda_start_keeps_a_numeric_looking_store_secret_key_as_typed() {
     for (typed, key) in
         [("0012", "0012"), ("1e5", "1e5"), ("a/b+c=", "a/b+c="), ("#x", "#x"), ("'7'", "7"), ("null", "")]
     {
@@ -147,7 +147,7 @@ fn the_keys_of_the_store_are_taken_as_typed() {
 }
 
 #[test]
-fn the_identity_and_the_seeds_of_redpandas_file_are_followed() {
+fn node_id_rack_and_seeds_are_read_from_redpanda_yaml() {
     let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
     let yaml = "redpanda:\n  node_id: 2\n  rack: r\n  data_directory: /d\n  retention_bytes:\n  seed_servers:\n    \
                 - host: {address: a, port: 1}\n    - {address: b, port: 2}\nschema_registry: {}\nrpk: {}\n";
@@ -158,7 +158,7 @@ fn the_identity_and_the_seeds_of_redpandas_file_are_followed() {
 }
 
 #[test]
-fn the_security_of_redpandas_files_is_followed() {
+fn security_settings_are_read_from_redpandas_config_files() {
     let dir = tempfile::tempdir().unwrap();
     let (node, cluster) = (dir.path().join("redpanda.yaml"), dir.path().join(".bootstrap.yaml"));
     let listeners_yaml = "
@@ -192,7 +192,7 @@ rpk:
 }
 
 #[test]
-fn other_lines_stay_as_they_are() {
+fn command_lines_other_than_redpanda_start_are_not_rewritten() {
     for line in [
         &["katomic", "serve", "--smp", "1"][..],
         &["katomic", "health"],

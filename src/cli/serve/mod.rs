@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_in_the_variable_keep_their_commas() {
+    fn list_values_in_the_katomic_set_variable_keep_their_commas() {
         let pairs = [
             "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
             "super.users=User:CN=a,OU=b;User:c",
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_reach_the_config() {
+    fn serve_flags_set_the_node_config() {
         let args = parse("katomic serve --node-id 4 --kafka-addr 127.0.0.1:1 --mode production --set num.partitions=3");
         let config = args.config().expect("valid");
         assert_eq!((config.node_id, config.settings.num_partitions), (4, 3));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_without_a_value_is_refused() {
+    fn a_set_flag_without_a_value_is_refused() {
         assert!(parse("katomic serve --set num.partitions").config().is_err());
         let settings =
             parse("katomic serve --set num.partitions 3 --set log.retention.ms -1").config().unwrap().settings;
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_are_a_list_with_commas() {
+    fn the_seeds_flag_takes_a_comma_separated_list() {
         assert!(parse("katomic start --seeds=").config().expect("none").seeds.is_empty());
         assert_eq!(parse("katomic start --seeds a:33145,b:33145").config().expect("two").seeds.len(), 2);
         assert!(parse("katomic start --seeds a:b").config().is_err());
@@ -314,8 +314,8 @@ mod tests {
 
     /// The environment belongs to the whole process, so this test runs itself again in one of its own.
     #[test]
-    fn flags_have_twins_in_the_environment() {
-        const NAME: &str = "cli::serve::tests::flags_have_twins_in_the_environment";
+    fn serve_flags_can_be_set_by_environment_variables() {
+        const NAME: &str = "cli::serve::tests::serve_flags_can_be_set_by_environment_variables";
         if let Ok(expected) = std::env::var("KATOMIC_TEST_FSYNC_OFF") {
             let config = parse("katomic serve --set group.max.size=7").config().expect("valid");
             assert_eq!(config.unsafe_bypass_fsync.to_string(), expected);

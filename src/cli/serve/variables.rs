@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_that_is_not_read_is_named_with_the_right_one() {
+    fn a_misnamed_environment_variable_is_reported_with_its_replacement() {
         let expected = [
             ("KATOMIC_DATADIR", "KATOMIC_DATA_DIR"),
             ("KAFKA_ADVERTISED_LISTENERS", "KATOMIC_ADVERTISE_KAFKA_ADDR"),

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_give_the_names_that_kafka_recorded() {
+    fn principal_mapping_rules_give_the_same_names_as_kafka() {
         for line in include_str!("../../tls/samples/rules.txt").lines() {
             let [rules, subject, user] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
             let found = Mapping::parse(rules).expect(rules).user(subject, Dialect::Kafka);
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_matching_rule_names_the_user() {
+    fn the_first_matching_principal_mapping_rule_gives_the_user_name() {
         let rules = r"RULE:^CN=(.*?),OU=apps$/$1/, RULE:^CN=(\w+),O=a\/(\w+)$/$1_at\/$2/U,RULE:CN=(\w+)/$1/L ,DEFAULT";
         let mapping = Mapping::parse(rules).unwrap();
         for (subject, user) in

@@ -18,7 +18,7 @@ fn on(listeners: &str, settings: &str) -> Result<Security, String> {
 }
 
 #[test]
-fn each_listener_gets_its_protocol_and_its_own_settings() {
+fn each_listener_gets_its_own_security_protocol_and_settings() {
     assert!(!on(TWO, "").unwrap().is_on());
     let security = on(
         TWO,
@@ -33,7 +33,7 @@ fn each_listener_gets_its_protocol_and_its_own_settings() {
 }
 
 #[test]
-fn a_setting_that_would_protect_nothing_stops_the_start() {
+fn a_security_setting_that_would_have_no_effect_fails_startup() {
     for (settings, named) in [
         ("ssl.keystore.location=a.pem", "ssl.keystore.location"),
         ("sasl.enabled.mechanisms=PLAIN", "sasl.enabled.mechanisms"),
@@ -59,7 +59,7 @@ fn a_setting_that_would_protect_nothing_stops_the_start() {
 }
 
 #[test]
-fn production_refuses_acls_beside_an_open_port() {
+fn production_mode_refuses_acls_with_an_unsecured_admin_or_peer_port() {
     let exposed = |mode, more: &str| {
         let (admin_addr, rpc_addr) = (Some("0.0.0.0:1".into()), Some("10.0.0.1:2".into()));
         let choices = Choices { admin_addr, rpc_addr, mode: Some(mode), ..Choices::default() };
@@ -73,7 +73,7 @@ fn production_refuses_acls_beside_an_open_port() {
 }
 
 #[test]
-fn the_manual_describes_every_setting() {
+fn the_manual_describes_every_security_setting() {
     let page = include_str!("../../../docs/security-settings.md");
     for name in given::OF_LISTENERS.iter().chain(given::OF_NODE) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
@@ -87,7 +87,7 @@ fn warns(security: &Security, setting: &str) -> bool {
 }
 
 #[test]
-fn kafkas_names_are_accepted_unless_that_would_weaken_the_protection() {
+fn kafka_security_settings_are_accepted_unless_that_would_weaken_security() {
     let with = |more: &str| on(TWO, &format!("listener.security.protocol.map=SASL_SSL {TLS} {more}"));
     let (package, own) = ("org.apache.kafka.common.security", "listener.name.inside.oauthbearer.sasl");
     let security = with(&format!(
@@ -108,7 +108,7 @@ fn kafkas_names_are_accepted_unless_that_would_weaken_the_protection() {
 }
 
 #[test]
-fn kafkas_settings_for_traffic_between_brokers_give_tls_or_a_warning() {
+fn kafka_inter_broker_security_settings_enable_peer_tls_or_warn() {
     let in_cluster = |settings: &str| {
         let choices = Choices { kafka_addr: Some(TWO.into()), seeds: Some("a,b".into()), ..Choices::default() };
         resolve(choices, &format!("{TLS} listener.security.protocol.map={settings}"))

@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn the_finest_retention_given_rules() {
+    fn log_retention_ms_overrides_minutes_which_overrides_hours() {
         let of = |given: &[(&str, &str)]| {
             let mut settings = Settings::for_mode(Mode::Production);
             given.iter().for_each(|(key, value)| settings.set(key, value).expect("it is in range"));

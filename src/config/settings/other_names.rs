@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_values_are_taken_as_people_write_them() {
+    fn broker_settings_accept_aliases_units_and_any_letter_case() {
         for (name, value, own, stored) in [
             ("Transaction.Max.Timeout.MS ", " 1h", "transaction.max.timeout.ms", "3600000"),
             ("redpanda.delete_retention_ms", "-1", "log.retention.ms", "-1"),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_its_reason_and_a_near_miss_a_suggestion() {
+    fn a_refused_broker_setting_gets_a_reason_and_a_mistyped_name_a_suggestion() {
         for (name, value, expected) in [
             ("num.partition", "1", "num.partition: no such setting; did you mean num.partitions?"),
             ("retention.ms", "1", "did you mean log.retention.ms?"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_finest_unit_gives_the_age_of_segments() {
+    fn log_segment_ms_overrides_log_roll_hours() {
         let mut settings = set("log.roll.hours", "2").unwrap();
         assert_eq!(settings.defaults_for_topics(), [("segment.ms", "7200000".to_owned())].into());
         settings.set("log_segment_ms", "7d").unwrap();

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn redpandas_names_give_the_bucket_and_the_endpoint() {
+    fn redpanda_cloud_storage_settings_set_the_s3_bucket_and_endpoint() {
         let of = |more: &str| store(&format!("cloud_storage_enabled=true cloud_storage_bucket=b {KEYS} {more}"));
         assert_eq!((of("").url().as_deref(), of("").is_tiering), (Some("s3://b"), true));
         assert_eq!(of("katomic.store.url=s3://b/p").url().as_deref(), Some("s3://b/p"));
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn without_tiering_or_backup_only_a_url_or_a_bucket_with_credentials_is_a_store() {
+    fn without_tiering_or_backup_an_object_store_needs_a_url_or_a_bucket_with_credentials() {
         assert_eq!((store("").url(), store("").is_written(), store("").unused().len()), (None, false, 0));
         let bucket = store("cloud_storage_enabled=false cloud_storage_bucket=b seeds=a");
         assert_eq!((bucket.url(), bucket.unused()), (None, vec!["katomic.store.bucket"]));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused_without_showing_a_key() {
+    fn conflicting_object_store_settings_are_refused_without_revealing_credentials() {
         let s3 = format!("katomic.store.url=s3://b {KEYS}");
         for (settings, expected) in [
             ("cloud_storage_enabled=true seeds=a".to_owned(), "a folder that all nodes share"),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_cannot_be_read_back_and_a_new_one_needs_a_restart() {
+    fn object_store_credentials_are_hidden_and_changing_them_needs_a_restart() {
         let old = config(&format!("katomic.store.url=s3://b {KEYS}")).unwrap();
         assert_eq!(old.settings.store.keys.secret, "hunter2");
         let shown = format!("{old:?} {:?}", old.settings.all());

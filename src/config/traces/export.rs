@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_decoded_and_those_for_traces_replace_the_general_ones() {
+    fn otlp_headers_are_decoded_and_trace_headers_replace_the_generic_ones() {
         let general = ("OTEL_EXPORTER_OTLP_HEADERS", " Authorization = Basic%20c2VjcmV0== , x-tenant=a+b%2Cc,");
         let (settings, ignored) = read(&[general]);
         assert_eq!(settings.headers["authorization"], "Basic c2VjcmV0==");
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_header_list_is_reported_without_its_content() {
+    fn a_malformed_otlp_header_list_is_reported_without_its_content() {
         for list in
             ["a=1,secret", "=secret", "Bearer secret=", "a=secret%0D%0Ab: c", "a=secret%FF", "content-length=secret"]
         {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn resource_attributes_are_decoded_and_the_service_name_variable_wins() {
+    fn otel_resource_attributes_are_decoded_and_otel_service_name_overrides_them() {
         let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=a,team=caf%C3%A9");
         let resource = read(&[attributes]).0.resource;
         assert_eq!((&*resource["service.name"], &*resource["team"]), ("a", "café"));

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_of_all_signals_gets_the_path_of_traces_and_one_of_traces_keeps_its_own() {
+    fn the_generic_otlp_endpoint_gets_the_traces_path_and_the_traces_endpoint_is_used_as_given() {
         let settings = of(&[ENDPOINT]).expect("fine").expect("on");
         let collector = Address { host: "collector".into(), port: 4318 };
         assert_eq!(
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sampler_says_which_share_is_traced() {
+    fn otel_sampler_variables_set_the_trace_sampling_ratio() {
         let share = |more: &[_]| of(&[&[ENDPOINT], more].concat()).expect("fine").expect("on").share;
         assert_eq!(share(&[("OTEL_TRACES_SAMPLER_ARG", "0.25")]), 0.25);
         assert_eq!(share(&[("OTEL_TRACES_SAMPLER", "parentbased_traceidratio")]), SHARE);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_in_the_endpoint_are_refused_and_not_repeated() {
+    fn credentials_in_the_otlp_endpoint_are_refused_without_being_echoed() {
         let error = of(&[("OTEL_EXPORTER_OTLP_ENDPOINT", "http://user:secret@collector:4318")]).unwrap_err();
         assert!(!error.to_string().contains("secret"), "{error}");
     }

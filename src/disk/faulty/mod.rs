@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn synced_bytes_survive_every_crash() {
+    fn synced_bytes_survive_every_simulated_disk_crash() {
         for seed in 0..200 {
             let disk = FaultyDisk::new(seed);
             let file = disk.open(Path::new("/f"), true).unwrap();
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn unsynced_writes_are_dropped_kept_reordered_and_torn() {
+    fn a_simulated_disk_crash_drops_keeps_reorders_or_tears_unsynced_writes() {
         let (mut dropped, mut kept, mut reordered, mut torn) = (0, 0, 0, 0);
         for seed in 0..500 {
             let disk = FaultyDisk::new(seed);
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn names_need_a_sync_of_their_directory() {
+    fn the_simulated_disk_may_lose_a_rename_until_its_directory_is_synced() {
         let mut lost = 0;
         for seed in 0..50 {
             let disk = FaultyDisk::new(seed);
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_renamed_with_all_that_is_in_it_or_not_at_all() {
+    fn a_directory_rename_is_atomic_across_a_simulated_disk_crash() {
         let mut lost = 0;
         for seed in 0..50 {
             let disk = FaultyDisk::new(seed);
@@ -570,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_leaves_the_same_bytes() {
+    fn a_simulated_disk_crash_is_deterministic_for_a_seed() {
         let run = || {
             let disk = FaultyDisk::new(42);
             let file = disk.open(Path::new("/f"), true).unwrap();
@@ -584,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_loses_its_writes_although_they_stay_readable() {
+    fn after_a_failed_sync_the_simulated_disk_serves_writes_that_a_crash_loses() {
         let disk = FaultyDisk::new(1);
         let file = disk.open(Path::new("/f"), true).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
@@ -597,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_what_fits_and_says_so() {
+    fn a_full_simulated_disk_writes_what_fits_and_returns_storage_full() {
         let disk = FaultyDisk::new(1);
         disk.set_capacity(5);
         let file = disk.open(Path::new("/f"), true).unwrap();
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_takes_the_name_of_a_removed_one_keeps_its_own_files() {
+    fn a_directory_renamed_to_a_removed_ones_name_keeps_its_files_after_a_simulated_crash() {
         for seed in 0..40 {
             let disk = FaultyDisk::new(seed);
             for (dir, content) in [("/d/kept", b"kept"), ("/d/name", b"gone")] {

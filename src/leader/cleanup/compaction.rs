@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_the_ratio_must_be_dirty_and_the_last_segment_does_not_count() {
+    fn compaction_starts_above_the_dirty_ratio_ignoring_the_active_segment() {
         assert_eq!(upto(&[(100, 0, false), (100, 0, false), (100, 0, false)], THRESHOLDS), Some(20));
         assert_eq!(upto(&[(100, 0, false)], THRESHOLDS), None);
         assert_eq!(upto(&[(100, 0, true), (100, 0, false), (900, 0, false)], THRESHOLDS), None, "half is not more");

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_leave_oldest_first_while_the_log_stays_at_its_size_or_above() {
+    fn size_retention_deletes_oldest_segments_without_going_below_retention_bytes() {
         let log = [(100, 0), (100, 0), (100, 0), (40, 0)];
         let by = |bytes| to(&log, RetentionLimits { bytes, ..RetentionLimits::ALL }, 1_000);
         assert_eq!(by(-1), None);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn segments_leave_by_their_greatest_timestamp_until_the_first_that_stays() {
+    fn time_retention_stops_at_the_first_segment_with_an_unexpired_max_timestamp() {
         let log = [(1, 100), (1, 300), (1, 200), (1, 900)];
         let at = |now_ms| to(&log, RetentionLimits { ms: 50, ..RetentionLimits::ALL }, now_ms);
         assert_eq!(at(150), None, "not older than allowed");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_segment_stays_while_records_are_on_their_way_to_it() {
+    fn retention_keeps_the_active_segment_while_it_has_unwritten_records() {
         let log = segments(&[(100, 0), (100, 0)]);
         let all = RetentionLimits { ms: 0, bytes: 0 };
         assert_eq!(expired_to(&log, all, 1_000, Offset(21)), Some(Offset(10)));

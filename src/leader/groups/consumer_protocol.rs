@@ -206,7 +206,10 @@ mod tests {
         #![proptest_config(cases(2_000))]
 
         #[test]
-        fn hostile_metadata_is_read_within_its_size(version in 0..=3_i16, damage in damage()) {
+        fn hostile_consumer_protocol_metadata_is_parsed_in_memory_bounded_by_its_size(
+            version in 0..=3_i16,
+            damage in damage(),
+        ) {
             let topics: [(&str, &[i32]); 2] = [("orders", &[0, 2]), ("payments", &[1])];
             let good = [sample::subscription(version, &["orders", "payments"]), sample::assignment(version, &topics)];
             for good in good {
@@ -230,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_found_under_its_own_topic_only() {
+    fn a_consumer_assignment_lookup_matches_both_topic_and_partition() {
         for version in 0..=3 {
             let bytes = sample::assignment(version, &[("orders", &[0, 2]), ("payments", &[1])]);
             assert_eq!(assigns(&bytes, "orders", 2), Some(true));
@@ -241,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_or_malformed_assignment_is_rejected() {
+    fn a_truncated_or_malformed_consumer_assignment_is_rejected() {
         let bytes = sample::assignment(1, &[("orders", &[0, 2])]);
         for cut in 0..bytes.len() {
             assert_eq!(assigns(&bytes[..cut], "orders", 0), None, "cut at {cut}");
@@ -269,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_says_what_is_still_owned_from_version_1_on() {
+    fn a_consumer_subscription_has_owned_partitions_from_v1() {
         let old = sample::subscription(0, &["orders", "payments"]);
         let topics: BTreeSet<String> = ["orders".to_owned(), "payments".to_owned()].into();
         let read = subscription(&old).unwrap();
@@ -286,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_assignment_is_written_as_clients_read_it() {
+    fn an_assignment_is_encoded_in_the_consumer_protocol_format() {
         let topics = [("orders", vec![0, 2]), ("payments", vec![1])].into();
         let written = assignment(2, &topics);
         assert_eq!(written, sample::assignment(2, &[("orders", &[0, 2]), ("payments", &[1])]));
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn user_data_and_later_fields_are_passed_over() {
+    fn consumer_assignment_parsing_skips_user_data_and_trailing_fields() {
         let mut bytes = sample::assignment(0, &[("t", &[7])]);
         let at = bytes.len() - 4;
         bytes[at..].copy_from_slice(&3_i32.to_be_bytes());

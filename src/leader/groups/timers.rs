@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_set_again_comes_once_and_at_its_new_time() {
+    fn a_rescheduled_group_timer_fires_once_at_its_new_deadline() {
         let mut timers = Timers::default();
         let key = || Timer::Session("g".into(), "m".into());
         timers.set(key(), 10);

@@ -233,7 +233,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_id_is_stored_twice_and_none_that_was_acknowledged_is_lost(
+    fn deduplication_stores_no_id_twice_and_loses_no_acknowledged_id_in_random_histories(
         replicated_staging in any::<bool>(),
         steps in prop::collection::vec(any::<u32>(), 1..400),
     ) {
@@ -246,7 +246,7 @@ proptest! {
 }
 
 #[test]
-fn the_replays_meet_everything_that_can_go_wrong() {
+fn random_deduplication_histories_cover_duplicates_and_lost_originals() {
     // The same generator with a fixed seed: the property above would hold of a world in which nothing happens.
     let mut seed = 11_u64;
     let (mut worlds, mut duplicates, mut acknowledged, mut refused) = (0, 0, 0, 0);
@@ -266,7 +266,7 @@ fn the_replays_meet_everything_that_can_go_wrong() {
 }
 
 #[test]
-fn the_key_of_a_logged_commit_stays_in_flight_when_another_proposal_with_it_is_discarded() {
+fn a_committing_transactions_dedupe_key_survives_a_discarded_proposal_with_the_same_key() {
     let mut player = World::new(true).player;
     for command in [
         "produce t 1/0 a-0:0+@k",

@@ -16,7 +16,7 @@ use crate::types::record_batch::sample;
 use crate::types::{ConnectionId, LogIndex, Offset, Refusal, Term, TopicPartition};
 
 #[test]
-fn the_scripts_play_as_written() {
+fn leader_scripts_match_their_golden_output() {
     for topic in [
         "transactions",
         "end_txn",
@@ -69,7 +69,7 @@ fn asked(player: &mut player::Player, request: Request) -> Vec<Action> {
 }
 
 #[test]
-fn a_batch_as_large_as_a_request_is_refused_for_good() {
+fn a_batch_of_the_maximum_request_size_gets_message_too_large() {
     let (mut player, at) = with_large_batches();
     let mut produce = |bytes: usize| {
         let batch = sample::batch((-1, -1), -1, 1, false, &vec![0; bytes]);
@@ -89,7 +89,7 @@ fn a_batch_as_large_as_a_request_is_refused_for_good() {
 }
 
 #[test]
-fn offsets_over_the_entry_cap_are_refused_for_good() {
+fn an_offset_commit_larger_than_one_entry_gets_offset_metadata_too_large() {
     let (mut player, of) = with_large_batches();
     let mut commit = |count: usize| {
         let metadata = "m".repeat(4096);
@@ -104,7 +104,7 @@ fn offsets_over_the_entry_cap_are_refused_for_good() {
 }
 
 #[test]
-fn groups_that_one_entry_does_not_take_are_deleted_by_the_next_request() {
+fn delete_groups_refuses_groups_beyond_the_entry_limit_and_a_retry_deletes_them() {
     let mut player = player::Player::new();
     player.play("topic a 1");
     let groups: Vec<String> = (0..=limits::DELETED_PER_ENTRY_MAX).map(|number| format!("g{number}")).collect();
@@ -147,7 +147,7 @@ fn an_offset_delete_of_more_partitions_than_an_entry_takes_is_refused() {
 
 /// At ten transactions a second, a TV2 producer uses up its epochs within an hour.
 #[test]
-fn a_producer_goes_on_past_the_last_epoch_of_its_id() {
+fn a_tv2_producer_continues_with_a_new_producer_id_after_the_maximum_epoch() {
     let last = crate::state::transactions::EPOCH_MAX;
     let mut player = player::Player::new();
     let mut play = |commands: &str| commands.split("; ").map(|command| player.play(command)).collect::<String>();
@@ -165,7 +165,7 @@ fn a_producer_goes_on_past_the_last_epoch_of_its_id() {
 }
 
 #[test]
-fn offsets_of_new_groups_are_refused_when_there_are_too_many_and_those_of_others_go_on() {
+fn at_the_committed_offset_limit_new_offsets_are_refused_and_existing_ones_can_be_updated() {
     let mut player = player::Player::new();
     player.play("topic a 2");
     let mut commit = |line: &str| player.play(line) + &player.play("apply");
@@ -181,7 +181,7 @@ fn offsets_of_new_groups_are_refused_when_there_are_too_many_and_those_of_others
 }
 
 #[test]
-fn names_of_transactional_ids_are_bounded() {
+fn new_transactional_ids_are_refused_when_their_names_exceed_the_memory_limit() {
     let mut player = player::Player::new();
     let long = "n".repeat(10_000);
     let mut init = |id: &str| !(player.play(&format!("init {id}")) + &player.play("apply")).contains("Overloaded");

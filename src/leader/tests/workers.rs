@@ -603,7 +603,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_offset_is_committed_without_its_records(
+    fn a_fused_worker_commits_no_offset_without_its_records_in_random_histories(
         choices in proptest::collection::vec(any::<(u8, u8)>(), 0..400),
         kind in kinds(),
     ) {

@@ -87,7 +87,7 @@ mod tests {
     const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: 1, epoch: 0 };
 
     #[test]
-    fn an_older_connection_is_late_within_its_class_and_pair_only() {
+    fn an_older_connection_is_stale_only_for_the_same_request_class_and_producer_epoch() {
         let mut newest = Newest::default();
         assert!(newest.note(PRODUCER, Class::Coordinator, ConnectionId(2)));
         assert!(newest.note(PRODUCER, Class::Produce, ConnectionId(1)), "another class");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_may_come_on_either_connection_in_use_but_on_none_older() {
+    fn txn_offset_commit_may_use_the_produce_or_coordinator_connection_but_no_older_one() {
         let mut newest = Newest::default();
         assert!(newest.note(PRODUCER, Class::Produce, ConnectionId(3)));
         assert!(newest.note(PRODUCER, Class::Coordinator, ConnectionId(4)));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_of_an_earlier_term_stay_closed() {
+    fn connections_opened_in_an_earlier_term_cannot_carry_transactional_requests() {
         let mut earlier = EarlierTerms::default();
         assert!(earlier.note(ConnectionId(3)));
         earlier.term_ended();

@@ -69,14 +69,14 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_keeps_what_the_slowest_member_needs() {
+    fn the_leader_does_not_purge_entries_that_the_slowest_member_needs() {
         assert_eq!(purge_upto(100, &leader(&[90, 120])), Some(90));
         assert_eq!(purge_upto(100, &leader(&[110, 120])), Some(100), "never beyond the checkpoint");
         assert_eq!(purge_upto(100, &Needs { held: Some(70), ..leader(&[90, 120]) }), Some(70));
     }
 
     #[test]
-    fn a_member_that_is_gone_holds_the_log_only_within_the_budget() {
+    fn a_down_member_delays_log_purging_only_within_the_retained_bytes_limit() {
         assert_eq!(purge_upto(100, &Needs { budget: Some(51), ..leader(&[0, 120]) }), Some(50));
         assert_eq!(purge_upto(100, &Needs { budget: Some(0), ..leader(&[0, 120]) }), Some(0));
         assert_eq!(purge_upto(100, &Needs { budget: Some(500), ..leader(&[0]) }), Some(100));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_keeps_what_the_budget_allows() {
+    fn a_follower_purges_only_entries_beyond_the_retained_bytes_limit() {
         assert_eq!(purge_upto(100, &Needs::default()), None);
         assert_eq!(purge_upto(100, &Needs { budget: Some(31), ..Needs::default() }), Some(30));
     }

@@ -324,7 +324,7 @@ mod tests {
     use crate::log::peers::message::Members;
 
     #[test]
-    fn an_address_claim_needs_the_members_directory_id_or_log() {
+    fn a_members_address_change_needs_its_directory_id_or_its_log() {
         let node = |rpc: &str, directory: u8| Node { rpc: rpc.into(), directory: [directory; 16], ..Node::default() };
         let formed = || ClusterStatus::Formed([1; 16], Members::default());
         let says = |node: &Node, standing| Discovered {

@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cluster_ids_are_written_as_kafka_does() {
+    fn cluster_ids_are_formatted_in_kafkas_base64() {
         let identity = |cluster_id| Identity { cluster_id, node_id: 0, directory: [0; 16], role: Role::Alone };
         let id = |cluster_id| identity(cluster_id).kafka_cluster_id();
         assert_eq!(id([0; 16]), "AAAAAAAAAAAAAAAAAAAAAA");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_had_no_id_gets_one_for_good() {
+    fn a_data_directory_without_an_id_gets_a_permanent_one() {
         let disk: Arc<dyn Disk> = Arc::new(crate::disk::faulty::FaultyDisk::new(1));
         let (dir, cluster) = (Path::new("/data"), [7; 16]);
         disk.create_dir_all(dir).unwrap();

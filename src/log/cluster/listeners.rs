@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_are_read_as_they_were_written() {
+    fn a_members_listener_addresses_round_trip() {
         let at = |host: &str, port| Address { host: host.into(), port };
         let others = Listeners::from([("out".into(), at("localhost", 19092)), ("v6".into(), at("::1", 3))]);
         let packed = pack("broker", &others);

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_override_lasts_until_the_membership_changes_the_address() {
+    fn a_peer_address_override_lasts_until_the_membership_changes_the_address() {
         let book = AddressOverrides::default();
         let mut members = BTreeMap::from([(1, at("a:1")), (2, at("b:1"))]);
         assert_eq!(book.moved(1, &at("a:1")), None);

@@ -438,7 +438,7 @@ mod tests {
     use crate::types::{LogIndex, Term};
 
     #[test]
-    fn a_transfer_whose_thread_panics_has_ended() {
+    fn a_checkpoint_transfer_fails_when_its_thread_panics() {
         let offer = Offer { index: LogIndex(1), term: Term(1), manifest_bytes: 0 };
         let progress = TransferProgress::default();
         let state = State { vote: Vote::new_committed(1, 1), progress, moved: Instant::now(), ended: None };
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pull_limiter_keeps_its_rate_without_a_burst_after_idling() {
+    fn a_checkpoint_download_keeps_its_rate_without_a_burst_after_idling() {
         let start = Instant::now();
         let mut throttle = PullLimiter { rate: Arc::new(1_000_000.into()), next: start };
         (0..10).for_each(|_| throttle.take(10_000));

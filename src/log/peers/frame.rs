@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_arrive_as_they_were_sent_in_one_piece_or_many() {
+    async fn peer_frames_round_trip_from_one_buffer_or_many() {
         round(vec![]).await;
         round(vec![Bytes::from_static(b"abc"), Bytes::new(), Bytes::from_static(b"d")]).await;
         round((0..2000u32).map(|piece| Bytes::from(vec![piece as u8; 100])).collect()).await;
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_peer_that_takes_a_little_at_a_time_gets_all_and_one_that_takes_nothing_is_given_up() {
+    async fn a_frame_write_completes_for_a_slow_peer_and_times_out_for_a_stalled_one() {
         let (mut near, mut far) = tokio::io::duplex(1_000);
         let pieces = [Bytes::from(vec![9; 30_000])];
         let within = Duration::from_millis(500);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flipped_bit_or_a_foreign_length_is_an_error_and_so_is_a_torn_end() {
+    async fn a_corrupt_or_truncated_peer_frame_is_an_error() {
         let mut whole = Vec::new();
         write(&mut whole, 1, 2, &[Bytes::from_static(b"content")]).await.expect("written");
         for at in 0..whole.len() {

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_use_the_highest_common_version() {
+    fn the_peer_handshake_picks_the_highest_common_protocol_version() {
         assert_eq!(negotiate(node(3, 1, 0), Capabilities::VERSION_2), Ok(2));
         assert_eq!(negotiate(Capabilities::VERSION_2, node(3, 1, 0)), Ok(2));
         assert_eq!(negotiate(node(3, 1, 1), node(3, 1, 0)), Ok(3));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn capabilities_have_a_fixed_form_that_later_versions_may_extend() {
+    fn peer_capabilities_have_a_fixed_encoding_that_tolerates_trailing_fields() {
         assert_eq!(&node(3, 1, 0).encode()[..], [3, 1, 1, 0]);
         assert_eq!(Capabilities::decode(&[4, 2, 2, 1, 99]).unwrap(), node(4, 2, 1));
         assert_eq!(Capabilities::decode(&[]).unwrap(), Capabilities::VERSION_2);

@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_survives_its_bytes() {
+    fn an_append_entries_request_round_trips() {
         let sent = append();
         let body = Bytes::from(encode_append(&sent, &[1, 3]).concat());
         let (got, in_sync) = decode_append(body.clone()).expect("decodes");
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_with_a_gap_is_rejected() {
+    fn an_append_entries_request_with_an_index_gap_is_rejected() {
         let (mut before_first, mut between) = (append(), append());
         before_first.prev_log_id = Some(of_id((1, 4)));
         between.entries[1].log_id = of_id((2, 11));
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn append_results_round_trip() {
+    fn append_entries_responses_round_trip() {
         let results: [StreamAppendResult<TypeConfig>; 4] = [
             Ok(None),
             Ok(Some(of_id((4, 5)))),
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_message_keeps_what_is_attached_to_it() {
+    fn a_peer_message_round_trips_with_its_attached_bytes() {
         let ask = PeerRequest::PreVote(Ballot { vote: vec![1; 17], last: Some((1, 2)), transfer: false });
         let body = Bytes::from(encode(&ask, Some(Bytes::from_static(b"more"))).concat());
         assert_eq!(decode::<PeerRequest>(body.clone()).expect("decodes"), (ask, Bytes::from_static(b"more")));
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commit_index_of_a_later_term_is_ignored() {
+    fn append_entries_ignores_a_commit_index_from_a_later_term_than_its_leaders() {
         for (later_by, is_kept) in [(0, true), (1, false)] {
             let mut sent = append();
             sent.leader_commit = Some(of_id((sent.vote.leader_id.term + later_by, 8)));

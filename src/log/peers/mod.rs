@@ -478,7 +478,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_has_not_heard_the_leader_lately_does_not_follow_closely() {
+    fn a_follower_without_recent_leader_contact_reports_itself_out_of_sync() {
         let last_heard = |ago| {
             let at = Instant::now().checked_sub(ago);
             LastHeard { term: Term(3), at, in_sync: vec![1, 2, 3], ..LastHeard::default() }.in_sync(2)
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_gone_comes_back_by_a_heartbeat_and_not_by_an_append_that_waited() {
+    fn a_lost_leader_counts_as_alive_again_after_a_heartbeat_but_not_a_delayed_append() {
         let mut last_heard = LastHeard::default();
         assert!(!last_heard.is_gone(), "none was heard yet");
         last_heard.since = Instant::now().checked_sub(IN_SYNC_WITHIN).unwrap();

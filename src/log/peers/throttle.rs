@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_rises_to_its_maximum_while_write_latency_is_normal() {
+    fn the_catch_up_rate_rises_to_its_maximum_while_write_latency_is_normal() {
         let mut pace = used_to_it();
         assert_eq!(pace.rate(), RATE_MIN as f64, "it begins with the least");
         assert!(after(&mut pace, 4, writes(true, 7)) < 30.0 * MIB, "not at once");
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_writes_lower_the_rate_to_its_minimum() {
+    fn slow_writes_lower_the_catch_up_rate_to_its_minimum() {
         let mut pace = used_to_it();
         after(&mut pace, 20, writes(true, 4));
         assert_eq!(after(&mut pace, 1, writes(true, 9)), 75.0 * MIB);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn stalled_writes_lower_the_rate_and_an_idle_log_does_not() {
+    fn stalled_writes_lower_the_catch_up_rate_and_an_idle_log_does_not() {
         let mut pace = used_to_it();
         let none = Window { given: true, waiting: false, ..Window::default() };
         assert_eq!(after(&mut pace, 20, none), MOST as f64);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn tiny_times_are_not_slow() {
+    fn submillisecond_write_latency_does_not_lower_the_catch_up_rate() {
         let mut pace = RateController::new(MOST);
         let quick = Window { felt: WriteLatency { writes: 10, micros: 1_000 }, ..writes(false, 0) };
         after(&mut pace, 100, quick);
@@ -282,13 +282,13 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_below_the_least_is_kept() {
+    fn a_configured_catch_up_rate_below_the_adaptive_minimum_is_respected() {
         let mut pace = RateController::new(1 << 20);
         assert_eq!(after(&mut pace, 50, Window { log_rate: 50 << 20, ..writes(true, 4) }), MIB);
     }
 
     #[test]
-    fn reservations_keep_the_rate_without_a_burst_after_idling() {
+    fn the_catch_up_throttle_keeps_its_rate_without_a_burst_after_idling() {
         let giver = Throttle::new(1_000_000);
         let began = Instant::now();
         assert_eq!(giver.reserve(500_000), Duration::ZERO, "nobody is before the first");

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_index_waits_only_between_close_entries_and_is_never_lost() {
+    async fn a_commit_index_update_is_delayed_only_between_rapid_appends_and_never_lost() {
         let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
         let mut stream = Coalesced::new(futures_util::stream::poll_fn(move |context| receiver.poll_recv(context)));
         let commit = |request: Option<Request>| request.map(|request| request.leader_commit.unwrap().index());

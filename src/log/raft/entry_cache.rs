@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn applied_entries_are_evicted_once_written_even_below_the_size_limit() {
+    fn the_entry_cache_evicts_applied_and_written_entries_even_below_its_size_limit() {
         let mut tail = tail(100 * ONE, 0..10);
         tail.written(LogIndex(5), 0);
         tail.evict_before(3);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn unwritten_entries_are_never_evicted() {
+    fn the_entry_cache_never_evicts_unwritten_entries() {
         let mut tail = tail(2 * ONE, 0..10);
         assert_eq!((tail.first(), tail.bytes()), (0, 10 * ONE));
         tail.written(LogIndex(3), 0);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_stops_at_its_bytes_but_not_before_the_first_entry() {
+    fn an_entry_cache_read_respects_its_byte_limit_but_returns_at_least_one_entry() {
         let tail = tail(100 * ONE, 0..10);
         assert_eq!(indexes(&tail.read(2, 9, 3 * ONE + 5)), [2, 3, 4]);
         assert_eq!(indexes(&tail.read(2, 9, 0)), [2]);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_takes_back_what_was_written() {
+    fn truncating_the_entry_cache_also_rewinds_its_written_index() {
         let mut tail = tail(0, 0..10);
         tail.truncate_after(Some(id(5)));
         assert_eq!((tail.stored(), tail.last), ((0, 6), Some(id(5))));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_from_before_a_truncation_does_not_mark_new_entries_written() {
+    fn the_entry_cache_ignores_a_write_completion_from_before_a_truncation() {
         let mut tail = tail(0, 0..10);
         let before = tail.cuts();
         tail.truncate_after(Some(id(5)));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_may_reach_beyond_the_last_entry() {
+    fn the_entry_cache_can_be_purged_beyond_its_last_entry() {
         let mut tail = tail(100 * ONE, 0..10);
         tail.purge(id(3));
         assert_eq!((tail.stored(), tail.first()), ((4, 10), 4));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn the_overhead_counted_is_not_less_than_the_structures() {
+    fn the_entry_cache_overhead_estimate_covers_its_struct_sizes() {
         use crate::state::command::{Batch, Entry};
         let allocations = 5 * 16;
         let entry = 2 * size_of::<Cached>() + size_of::<Entry>() + 2 * size_of::<Vec<u8>>() + allocations;

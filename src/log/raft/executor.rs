@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_woken_task_runs_on_the_waking_thread_only_for_a_sole_member() {
+    fn a_raft_task_runs_on_the_waking_thread_only_in_a_single_node_cluster() {
         let (rig, sole) = (Rig::new(), SoleMember::default());
         for (members, here) in [(1, true), (2, false)] {
             sole.set(members);
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_woken_by_another_task_runs_on_the_same_thread() {
+    fn a_raft_task_woken_by_another_runs_on_the_same_thread() {
         let (rig, other) = (Rig::new(), Rig::new());
         let jobs = other.jobs.clone();
         rig.send(async move { jobs.send(Box::pin(async {})).unwrap() });
@@ -285,21 +285,21 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_sleeps_on_the_waking_thread_resumes_on_its_own_runtime() {
+    fn a_raft_task_that_sleeps_on_the_waking_thread_resumes_on_its_own_runtime() {
         let rig = Rig::new();
         run_woken(|| rig.send(async { Runtime::sleep(Duration::from_millis(200)).await }));
         assert!(!rig.was_done_here());
     }
 
     #[test]
-    fn a_task_that_ends_elsewhere_is_joined() {
+    fn a_raft_task_that_finishes_on_the_waking_thread_can_be_joined() {
         let Rig { runtime, jobs, ended, .. } = Rig::new();
         run_woken(|| drop(jobs));
         assert_eq!(runtime.block_on(async { Runtime::timeout(LONG, ended).await }).unwrap().unwrap(), 7);
     }
 
     #[test]
-    fn a_task_over_the_poll_limit_returns_to_its_own_runtime() {
+    fn a_raft_task_over_the_poll_limit_returns_to_its_own_runtime() {
         let rig = Rig::new();
         run_woken(|| {
             rig.send(async {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_woken_before_a_panic_runs_on_its_own_runtime() {
+    fn a_raft_task_woken_before_a_panic_runs_on_its_own_runtime() {
         let rig = Rig::new();
         let handler = || {
             rig.send(async {});
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_runs_on_its_own_runtime_when_the_caller_has_no_coop_budget() {
+    fn a_raft_task_runs_on_its_own_runtime_when_the_caller_has_no_coop_budget() {
         let rig = Rig::new();
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
             while coop::has_budget_remaining() {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wake_during_a_poll_elsewhere_is_not_lost() {
+    fn a_raft_task_woken_while_polled_on_another_thread_is_polled_again() {
         let (rig, mut polled) = (Rig::new(), false);
         let job = std::future::poll_fn(move |context| {
             if std::mem::replace(&mut polled, true) {
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_goes_with_its_runtime_though_its_waker_lives() {
+    fn a_raft_task_is_dropped_with_its_runtime_even_if_its_waker_lives() {
         let Rig { runtime, jobs, .. } = Rig::new();
         drop(runtime);
         assert!(jobs.is_closed());

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn one_different_entry_changes_every_later_hash() {
+    fn one_different_entry_changes_every_later_log_hash() {
         let mark = |times| of_times(times).mark().unwrap();
         let log = of_times(&[1, 2, 3, 4]);
         assert_eq!(log.matches(&mark(&[1, 2, 3])), Some(true));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checkpoint_continues_the_chain_and_one_without_a_hash_begins_another() {
+    fn the_log_hash_continues_from_a_checkpoint_or_restarts_if_it_has_none() {
         let (membership, applied) = (encode_membership(&StoredMembership::default()), Some(of_id((1, 1))));
         let stored = of_times(&[1, 2]).append_to(&membership);
         assert_eq!(decode_membership(&stored).unwrap(), StoredMembership::default());

@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_and_votes_survive_their_bytes() {
+    fn raft_log_ids_and_votes_round_trip() {
         let id = log_id(LogIndex(7), Term(3));
         assert_eq!(decode_log_id(&encode_log_id(&id)), Some(id));
         for vote in [Vote::new(5, 2), Vote::new_committed(u64::MAX, 0)] {
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn membership_survives_its_bytes() {
+    fn raft_membership_round_trips_and_its_earlier_format_is_decoded() {
         let node = Node { rpc: "a:1".into(), host: "h".into(), port: 1, rack: None, directory: [7; 16] };
         let members = Members { voters: vec![[1].into()], nodes: [(1, node)].into() };
         let stored = StoredMembership::new(Some(log_id(LogIndex(0), Term(0))), membership_of(members).unwrap());
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_completer_calls_back_once_whether_dropped_or_completed() {
+    fn a_proposal_callback_runs_once_whether_completed_or_dropped() {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let completer = || {
             let seen = seen.clone();

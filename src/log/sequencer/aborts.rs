@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_is_logged_up_to_the_limit_and_the_rest_is_counted() {
+    fn transaction_aborts_are_logged_up_to_a_rate_limit_and_the_rest_are_counted() {
         let mut log = AbortLog::default();
         let admitted = (0..LINES_PER_WINDOW + 7).filter(|_| log.0.admits(1_000)).count();
         assert_eq!((admitted, log.0.suppressed), (LINES_PER_WINDOW as usize, 7));

@@ -70,7 +70,7 @@ async fn a_discarded_proposal_is_refused_as_certainly_not_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_completion_from_another_term_is_ignored() {
+async fn a_proposal_result_from_another_term_is_ignored() {
     let (node, gate, mut waiting, ticket, term) = with_a_proposal_in_flight(22).await;
     let other = Term(term.0 + 1);
     node.sequencer().completions.push(Completion { term: other, ticket, fate: ProposalResult::Discarded });
@@ -82,7 +82,7 @@ async fn a_completion_from_another_term_is_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn losing_the_term_answers_everyone_and_acknowledges_nothing() {
+async fn losing_leadership_answers_pending_requests_without_acknowledging_them() {
     let (node, gate, waiting, _, term) = with_a_proposal_in_flight(23).await;
     node.sequencer().leadership(None, alone());
     let response = answer(waiting).await;
@@ -166,7 +166,7 @@ async fn an_offset_fetch_waits_for_the_leader_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_end_without_an_entry_waits_for_a_quorum_of_its_own() {
+async fn an_end_txn_that_writes_no_entry_waits_for_a_fresh_quorum_despite_the_lease() {
     let (node, term) = among_three(27).await;
     node.sequencer().lease.accepted(term, 2, Sent::now());
     let end = EndTxn {
@@ -186,7 +186,7 @@ async fn an_end_without_an_entry_waits_for_a_quorum_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_nobody_is_kept_waiting_or_served() {
+async fn a_leader_without_a_quorum_fails_pending_and_new_requests_until_it_returns() {
     let gate = GateDisk::new(FaultyDisk::new(28));
     let node = settled(Arc::new(gate.clone())).await;
     assert!(matches!(node.ask(join("one")).await, Some(Response::Joined(_))));
@@ -212,7 +212,7 @@ async fn without_a_quorum_nobody_is_kept_waiting_or_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_may_give_its_entry_less_time() {
+async fn a_request_timeout_shortens_the_deadline_of_only_its_own_proposal() {
     let (node, gate, mut other, ..) = with_a_proposal_in_flight(29).await;
     let handling = Handling { within: Some(Duration::from_millis(20)), trail: None };
     let short = node.log.submit_as(caller(), produce(b"short"), handling);
@@ -225,7 +225,7 @@ async fn a_request_may_give_its_entry_less_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unanswered_request_of_a_stopped_node_is_a_closed_connection() {
+async fn a_stopped_node_acknowledges_no_pending_request_and_disconnects_new_ones() {
     let (node, gate, waiting, ..) = with_a_proposal_in_flight(26).await;
     node.sequencer().stop();
     let response = answer(waiting).await;

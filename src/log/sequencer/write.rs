@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_call_that_has_to_wait_is_not_dropped() {
+    async fn a_raft_call_that_is_not_ready_at_once_finishes_in_the_background() {
         assert!(now_or_later(&Handle::current(), async { true }));
         let ((go_on, waits), (finished, result)) = (oneshot::channel(), oneshot::channel());
         assert!(!now_or_later(&Handle::current(), async move { finished.send(waits.await).is_ok() }));

@@ -29,7 +29,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_down_longer_than_the_log_is_kept_comes_back_through_the_checkpoint() {
+async fn a_follower_behind_the_purged_log_catches_up_from_a_checkpoint() {
     let mut cluster = Cluster::with(11, keep_nothing).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
@@ -59,7 +59,7 @@ async fn a_follower_that_was_down_longer_than_the_log_is_kept_comes_back_through
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_whose_leader_dies_goes_on_with_the_next_leader_and_what_was_pulled() {
+async fn a_checkpoint_transfer_resumes_with_the_next_leader_after_a_leader_crash() {
     // Slow enough to be interrupted: some 3 MB at 1.5 MB/s.
     let slow = |options: &mut LogOptions| {
         options.log_retained_bytes = 0;
@@ -116,7 +116,7 @@ async fn a_rolling_restart_loses_nothing_and_needs_no_checkpoint() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_between_the_installed_checkpoint_and_the_log_is_survived() {
+async fn a_follower_recovers_from_a_power_cut_right_after_installing_a_checkpoint() {
     let mut cluster = Cluster::with(14, keep_nothing).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
@@ -182,7 +182,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_gives_a_checkpoint_at_its_own_rate() {
+async fn a_leader_sends_a_checkpoint_no_faster_than_its_own_catch_up_rate() {
     let (mut cluster, leader) = slow_to_give(15, true).await;
     let began = std::time::Instant::now();
     let new = cluster.join_and_follow(leader).await;
@@ -211,7 +211,7 @@ async fn replication_is_throttled_for_learners_but_not_for_voters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_that_is_slower_than_writes_does_not_hold_the_log() {
+async fn a_slow_learner_does_not_block_log_purging() {
     // It is given some thousand entries each four seconds.
     let slow = |options: &mut LogOptions| (options.catch_up_bytes_per_second, options.log_retained_bytes) = (10_000, 0);
     let mut cluster = Cluster::with(17, slow).await;
@@ -241,7 +241,7 @@ async fn a_learner_that_is_slower_than_writes_does_not_hold_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_whose_disk_is_full_lives_and_goes_on_when_there_is_space() {
+async fn a_follower_with_a_full_disk_stays_up_and_catches_up_when_space_returns() {
     let cluster = Cluster::new(31).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;

@@ -147,7 +147,7 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_empty_nodes_found_one_cluster_and_hold_the_same() {
+async fn three_empty_nodes_form_one_cluster_and_replicate_the_same_records() {
     let cluster = Cluster::new(1).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;

@@ -107,13 +107,13 @@ async fn call(cluster: &Cluster, cluster_id: Option<[u8; 16]>, attached: Option<
 }
 
 #[test]
-fn the_default_setting_allows_the_latest_level() {
+fn the_default_setting_allows_the_latest_feature_level() {
     let settings = crate::config::settings::Settings::for_mode(crate::config::Mode::Production);
     assert_eq!(FeatureLevel::from(settings.feature_level_max()), LATEST);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sole_member_raises_the_level_before_it_serves_unless_the_operator_holds_it() {
+async fn a_sole_member_raises_the_feature_level_before_serving_unless_it_is_capped() {
     let disk = disk(&FaultyDisk::new(300));
     for (max, expected) in [(INITIAL, INITIAL), (LATEST, LATEST), (INITIAL, LATEST)] {
         let node = start_with(&disk, LogOptions { feature_level_max: max, ..options() }).await;
@@ -133,7 +133,7 @@ async fn a_sole_member_raises_the_level_before_it_serves_unless_the_operator_hol
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_raises_the_level_and_then_refuses_old_builds() {
+async fn a_new_cluster_raises_the_feature_level_and_then_refuses_old_builds() {
     let cluster = Cluster::new(31).await;
     cluster.reaches_latest().await;
     let leader = cluster.node(cluster.leader().await);
@@ -150,7 +150,7 @@ async fn a_new_cluster_raises_the_level_and_then_refuses_old_builds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_member_holds_the_level_by_its_setting_by_being_down_or_by_a_rollback() {
+async fn one_capped_down_or_rolled_back_member_blocks_a_feature_level_raise() {
     let mut cluster = Cluster::with(32, hold).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
@@ -176,7 +176,7 @@ async fn one_member_holds_the_level_by_its_setting_by_being_down_or_by_a_rollbac
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_learner_holds_the_level_until_it_is_removed() {
+async fn a_learner_on_an_old_build_blocks_a_feature_level_raise_until_it_is_removed() {
     let cluster = Cluster::with(33, hold).await;
     let leader = cluster.node(cluster.leader().await);
     let old = OldNode::start(4, "127.0.0.1:0", leader).await;
@@ -189,7 +189,7 @@ async fn an_old_learner_holds_the_level_until_it_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_build_cannot_join_while_the_raise_is_in_flight() {
+async fn an_old_build_cannot_join_while_a_feature_level_raise_is_in_flight() {
     let gate = GateDisk::new(FaultyDisk::new(301));
     let gated: Arc<dyn Disk> = Arc::new(gate.clone());
     let node = start_with(&gated, LogOptions { feature_level_max: INITIAL, ..options() }).await;
@@ -212,7 +212,7 @@ async fn an_old_build_cannot_join_while_the_raise_is_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_or_checkpoint_above_the_supported_level_is_refused_at_start() {
+async fn a_log_or_checkpoint_above_the_supported_feature_level_fails_startup() {
     for with_checkpoint in [false, true] {
         let faulty = FaultyDisk::new(302);
         let node = start(&disk(&faulty)).await;
@@ -232,7 +232,7 @@ async fn a_log_or_checkpoint_above_the_supported_level_is_refused_at_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_stops_when_its_cluster_is_above_the_supported_level() {
+async fn a_node_stops_when_its_cluster_is_above_its_supported_feature_level() {
     let cluster = Cluster::new(34).await;
     cluster.leader().await;
     let node = &cluster.node(0).log;

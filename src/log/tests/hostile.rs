@@ -81,7 +81,7 @@ proptest! {
     #![proptest_config(cases(2_000))]
 
     #[test]
-    fn damaged_messages_are_decoded_in_bounded_memory(which in any::<Index>(), damage in damage()) {
+    fn damaged_peer_messages_are_decoded_in_bounded_memory(which in any::<Index>(), damage in damage()) {
         let body = Bytes::from(damaged(&MESSAGES[which.index(MESSAGES.len())], &damage));
         let (_, held) = held_by(|| {
             let _ = message::decode_append(body.clone());
@@ -94,7 +94,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_stream_has_no_frame_that_was_not_sent(damage in damage()) {
+    fn a_damaged_peer_stream_yields_no_frame_that_was_not_sent(damage in damage()) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {
             let mut stream = Vec::new();
@@ -113,7 +113,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_entries_are_decoded_in_bounded_memory(which in 0..3usize, damage in damage()) {
+    fn damaged_log_entries_are_decoded_in_bounded_memory(which in 0..3usize, damage in damage()) {
         let good = types::encode(&entries()[which]).concat();
         let bytes = Bytes::from(damaged(&good, &damage));
         let (_, held) = held_by(|| entry::decode_stored(bytes.clone()).map(drop));

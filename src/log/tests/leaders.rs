@@ -114,7 +114,7 @@ async fn waiting_for_a_leader_returns_the_next_one_or_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_planned_transfer_takes_no_time_and_dooms_nobody() {
+async fn a_planned_leadership_transfer_is_fast_and_aborts_no_transaction() {
     let cluster = Cluster::new(31).await;
     let mut leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
@@ -144,7 +144,7 @@ async fn a_planned_transfer_takes_no_time_and_dooms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_logs_an_open_transaction_and_the_next_leader_commits_it() {
+async fn a_leadership_transfer_logs_an_open_transaction_and_the_next_leader_commits_it() {
     let cluster = Cluster::new(32).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
@@ -223,7 +223,7 @@ async fn a_logged_transaction_commits_after_its_leader_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_end_without_an_entry_is_confirmed_by_a_quorum() {
+async fn an_end_txn_that_writes_no_entry_is_answered_only_after_a_quorum_confirms_the_leader() {
     let mut cluster = Cluster::new(34).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
@@ -277,7 +277,7 @@ async fn writes_go_on_soon_after_a_leader_died() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_does_not_pester_the_dead_one() {
+async fn a_new_leader_limits_its_reconnect_rate_to_the_dead_leader() {
     let mut cluster = Cluster::new(36).await;
     let dead = cluster.leader().await;
     cluster.node(dead).create_topic().await;

@@ -80,7 +80,7 @@ async fn a_node_in_maintenance_gives_leadership_away_and_does_not_take_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_in_maintenance_leads_while_only_it_has_what_was_acknowledged() {
+async fn a_node_in_maintenance_leads_while_no_other_live_node_has_all_acknowledged_writes() {
     let mut cluster = Cluster::new(62).await;
     let leader = cluster.leader().await;
     let (maintained, behind) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -102,7 +102,7 @@ async fn a_node_in_maintenance_leads_while_only_it_has_what_was_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_cannot_be_in_maintenance() {
+async fn a_sole_voter_cannot_enter_maintenance() {
     let node = start(&disk(&FaultyDisk::new(63))).await;
     let asked = node.log.change_members(Change::Maintain { id: 1, begins: true }).await;
     assert_eq!(asked, Err(MembershipError::LastVoter(1)));

@@ -111,7 +111,7 @@ async fn a_node_is_replaced_by_adding_one_and_removing_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_that_was_not_told_finds_out() {
+async fn a_node_removed_while_down_learns_of_its_removal_after_a_restart() {
     let (mut cluster, leader) = filled(23, |_| ()).await;
     let down = cluster.follower(leader);
     cluster.kill(down);
@@ -129,7 +129,7 @@ async fn a_removed_node_that_was_not_told_finds_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_away_when_a_node_was_added_does_not_make_it_a_removed_one() {
+async fn a_new_voter_does_not_consider_itself_removed_because_of_a_peers_outdated_membership() {
     let (mut cluster, leader) = filled(28, |_| ()).await;
     let away = cluster.follower(leader);
     cluster.kill(away);

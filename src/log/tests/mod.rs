@@ -201,7 +201,7 @@ fn disk(faulty: &FaultyDisk) -> Arc<dyn Disk> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_sole_member_applies_on_the_thread_that_synced() {
+async fn a_sole_member_applies_entries_on_the_wal_writer_thread() {
     let (tell, threads) = std::sync::mpsc::channel();
     let wake: Wake = Arc::new(move |_| drop(tell.send(std::thread::current())));
     let opening = tokio::task::spawn_blocking(|| {
@@ -241,7 +241,7 @@ async fn a_node_on_an_empty_disk_serves_within_half_a_second() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_follow_the_order_of_the_requests() {
+async fn offsets_are_assigned_in_produce_request_order() {
     let node = start(&disk(&FaultyDisk::new(2))).await;
     node.create_topic().await;
     let answers: Vec<_> = (0..500u32).map(|n| node.log.submit(caller(), produce(&n.to_be_bytes()))).collect();
@@ -333,7 +333,7 @@ async fn a_clean_stop_leaves_nothing_to_replay_and_a_purged_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_behind_a_checkpoint_replays_only_what_follows_it() {
+async fn crash_recovery_replays_only_entries_after_the_last_checkpoint() {
     let faulty = FaultyDisk::new(5);
     let node = start(&disk(&faulty)).await;
     node.create_topic().await;
@@ -370,7 +370,7 @@ async fn a_failed_fsync_stops_the_node_and_acknowledges_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_fills_up_refuses_writes_in_time_for_the_log() {
+async fn a_filling_disk_refuses_produces_before_the_raft_log_runs_out_of_space() {
     const ROOM: u64 = 20 << 20;
     let faulty = FaultyDisk::new(12);
     // The log's prefill would hold one more batch, which a slow run can use once free space is measured again.
@@ -406,7 +406,7 @@ async fn a_disk_that_fills_up_refuses_writes_in_time_for_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn past_its_deadline_a_proposal_is_of_unknown_fate_and_may_still_be_applied() {
+async fn a_timed_out_proposal_has_an_unknown_outcome_and_may_still_be_applied() {
     let gate = GateDisk::new(FaultyDisk::new(7));
     let gated: Arc<dyn Disk> = Arc::new(gate.clone());
     // Long enough for what a loaded machine does between open gates, too.
@@ -432,7 +432,7 @@ async fn past_its_deadline_a_proposal_is_of_unknown_fate_and_may_still_be_applie
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_admitted_while_too_much_is_in_flight() {
+async fn writes_wait_for_admission_while_too_many_bytes_are_in_flight() {
     let gate = GateDisk::new(FaultyDisk::new(8));
     let gated: Arc<dyn Disk> = Arc::new(gate.clone());
     let node = start(&gated).await;
@@ -507,7 +507,7 @@ async fn a_directory_of_another_node_or_cluster_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_lost_its_files_is_refused() {
+async fn a_node_whose_raft_log_files_are_missing_refuses_to_start() {
     let faulty = FaultyDisk::new(10);
     let node = start(&disk(&faulty)).await;
     node.create_topic().await;

@@ -102,7 +102,7 @@ async fn a_member_that_restarts_at_a_new_address_updates_the_membership_and_foll
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_members_that_come_back_elsewhere_find_each_other_by_their_seeds() {
+async fn members_that_all_restart_at_new_addresses_reconnect_through_their_seeds() {
     let (mut cluster, _) = filled(42).await;
     for at in 0..3 {
         cluster.gone(at).await;
@@ -144,7 +144,7 @@ async fn a_sole_member_updates_its_own_address_at_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_process_of_a_node_is_refused_and_ends() {
+async fn a_second_process_with_a_running_nodes_identity_is_refused_and_exits() {
     let (cluster, leader) = filled(44).await;
     let at = (leader + 1) % 3;
     let (listener, _) = listener();
@@ -223,7 +223,7 @@ async fn outdated_copy(cluster: &mut Cluster, leader: usize, at: usize) -> Fault
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outdated_copy_does_not_take_the_place_of_a_member_that_is_down() {
+async fn an_outdated_data_directory_copy_cannot_replace_a_member_that_is_down() {
     let (mut cluster, leader) = filled(46).await;
     let at = (leader + 1) % 3;
     let copy = outdated_copy(&mut cluster, leader, at).await;
@@ -241,7 +241,7 @@ async fn an_outdated_copy_does_not_take_the_place_of_a_member_that_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_original_survives_an_outdated_copy_that_a_peer_took_for_the_member() {
+async fn a_member_regains_its_place_after_a_peer_mistook_an_outdated_clone_for_it() {
     let (mut cluster, leader) = filled(47).await;
     let (at, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let copy = outdated_copy(&mut cluster, leader, at).await;
@@ -267,7 +267,7 @@ async fn the_original_survives_an_outdated_copy_that_a_peer_took_for_the_member(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_moved_with_all_its_data_stays_when_its_old_directory_is_started() {
+async fn starting_a_moved_members_old_data_directory_does_not_displace_it() {
     let (mut cluster, leader) = filled(48).await;
     let at = (leader + 1) % 3;
     cluster.gone(at).await;

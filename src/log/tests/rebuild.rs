@@ -30,7 +30,7 @@ async fn start_node(cluster: &mut Cluster, at: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_serves_its_data_refuses_old_members_and_gives_new_ones_everything() {
+async fn a_cluster_rebuilt_from_one_node_keeps_its_data_refuses_old_members_and_replicates_to_new_ones() {
     for with_checkpoint in [false, true] {
         let mut cluster = Cluster::new(61).await;
         cluster.node(cluster.leader().await).create_topic().await;
@@ -103,7 +103,7 @@ async fn killed_node() -> FaultyDisk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_power_cut_at_any_step_leaves_all_data_and_the_rebuild_can_be_repeated() {
+async fn a_power_cut_during_a_cluster_rebuild_loses_no_data_and_the_rebuild_can_be_repeated() {
     let original = killed_node().await;
     let before = read(&original).unwrap();
     let (mut as_before, mut as_new) = (0, 0);
@@ -134,7 +134,7 @@ async fn a_power_cut_at_any_step_leaves_all_data_and_the_rebuild_can_be_repeated
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rebuild_without_space_is_refused_before_it_writes() {
+async fn a_cluster_rebuild_without_disk_space_is_refused_before_it_writes() {
     let faulty = killed_node().await;
     faulty.set_capacity(u64::MAX - faulty.free_bytes(Path::new(DIR)).unwrap() + 10_000);
     assert!(matches!(rebuild(&faulty), Err(OfflineError::NoSpace { free: 10_000, .. })));
@@ -142,7 +142,7 @@ async fn a_rebuild_without_space_is_refused_before_it_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_that_were_not_known_to_be_committed_are_kept() {
+async fn a_cluster_rebuild_keeps_entries_beyond_the_known_commit_index() {
     let mut cluster = Cluster::new(63).await;
     cluster.node(cluster.leader().await).create_topic().await;
     cluster.produce(b"acknowledged").await;

@@ -72,7 +72,7 @@ async fn a_new_node_gets_good_bytes_from_a_leader_with_a_damaged_segment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_knows_no_members_yet_learns_its_replicas_from_another() {
+async fn segment_repair_on_a_node_without_a_membership_gets_the_replica_list_from_a_peer() {
     use crate::segments::Replicas;
     let mut cluster = Cluster::new(64).await;
     let leader = cluster.leader().await;

@@ -125,7 +125,7 @@ impl TestNode {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
+async fn a_released_log_with_transaction_chunks_hand_overs_and_a_removed_member_is_replayed() {
     let disk = disk_with("11dadd3/log-only");
     let node = start_sample(&disk, FeatureLevel::LATEST).await;
     assert!(matches!(&node.log.node.peers.identity().role, Role::Founder(members) if members.keys().eq(&[1, 2])));
@@ -153,7 +153,7 @@ async fn a_log_with_chunks_hand_overs_and_a_removed_member_is_replayed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checkpoint_with_the_chunks_of_an_open_transaction_is_opened() {
+async fn a_released_checkpoint_with_an_open_chunked_transaction_is_loaded() {
     let disk = disk_with("11dadd3/checkpoint");
     assert_eq!(checkpoint_formats(&disk), (3, 4));
     let node = start_sample(&disk, FeatureLevel::LATEST).await;
@@ -164,7 +164,7 @@ async fn a_checkpoint_with_the_chunks_of_an_open_transaction_is_opened() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn open_replicated_transactions_commit_at_either_level_and_after_another_restart() {
+async fn open_transactions_of_a_released_build_commit_at_either_feature_level_and_after_a_restart() {
     for (level, restarts) in [(FeatureLevel::INITIAL, 1), (FeatureLevel::LATEST, 0), (FeatureLevel::LATEST, 1)] {
         let disk = disk_with("11dadd3/replicated");
         assert_eq!(checkpoint_formats(&disk), (4, 5));

@@ -57,7 +57,7 @@ async fn retention_runs_at_once_when_the_disk_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_is_full_once_a_write_is_refused_though_its_minimum_is_still_free() {
+async fn a_disk_is_reported_full_after_a_refused_write_even_above_its_minimum_free_bytes() {
     let faulty = FaultyDisk::new(73);
     let node = start_with(&disk(&faulty), LogOptions { log_prefill_bytes: 0, ..options() }).await;
     node.create_topic().await;
@@ -74,7 +74,7 @@ async fn a_disk_is_full_once_a_write_is_refused_though_its_minimum_is_still_free
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_probe_finds_the_full_disk_of_one_member_and_that_another_is_down() {
+async fn a_health_probe_finds_one_members_full_disk_and_another_member_down() {
     let mut cluster = Cluster::new(74).await;
     cluster.node(cluster.leader().await).create_topic().await;
     cluster.agree(0).await;

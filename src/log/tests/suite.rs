@@ -63,12 +63,12 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn openrafts_suite_passes() {
+async fn the_raft_storage_passes_openrafts_test_suite() {
     Suite::test_all(Builder).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replication_read_never_starts_later_than_it_asked() {
+async fn a_replication_read_from_a_purged_index_returns_no_later_entries() {
     use openraft::RaftLogReader;
     use openraft::storage::RaftLogStorageExt;
     let (_guard, mut store, _) = Builder.build().await.unwrap();

@@ -46,7 +46,7 @@ fn exists(sessions: &Sessions, id: i32) -> bool {
 }
 
 #[test]
-fn a_new_session_replaces_one_long_unused_or_an_old_and_smaller_one() {
+fn a_new_fetch_session_evicts_an_idle_one_or_an_old_and_smaller_one() {
     let (sessions, start) = (Sessions::new(2), Instant::now());
     let small = begin(&sessions, 1, start).unwrap();
     let large = begin(&sessions, 3, start).unwrap();
@@ -66,7 +66,7 @@ fn a_new_session_replaces_one_long_unused_or_an_old_and_smaller_one() {
 }
 
 #[test]
-fn partitions_of_all_sessions_are_bounded_and_one_that_outgrows_them_ends() {
+fn a_fetch_session_that_exceeds_the_total_partition_limit_is_closed() {
     let (sessions, now) = (Sessions::new(100), Instant::now());
     assert_eq!(begin(&sessions, FETCH_SESSION_PARTITIONS_MAX + 1, now), None);
     let first = begin(&sessions, FETCH_SESSION_PARTITIONS_MAX - 2, now).unwrap();
@@ -80,7 +80,7 @@ fn partitions_of_all_sessions_are_bounded_and_one_that_outgrows_them_ends() {
 }
 
 #[test]
-fn names_that_no_topic_has_are_not_kept() {
+fn a_fetch_session_never_caches_an_overlong_topic_name() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let long = |bytes: usize| vec![((TopicKey::Name("x".repeat(bytes).into()), 0), wanted(0))];
     let begun = sessions.begin(fetch(NO_SESSION, 0, long(TOPIC_NAME_BYTES_MAX + 1)), now).unwrap();
@@ -93,7 +93,7 @@ fn names_that_no_topic_has_are_not_kept() {
 }
 
 #[test]
-fn a_fetch_that_waits_while_its_session_goes_on_is_refused_and_changes_nothing() {
+fn a_waiting_fetch_overtaken_in_its_session_gets_invalid_fetch_session_epoch() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 2, now).unwrap();
     let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
@@ -116,7 +116,7 @@ fn a_fetch_that_waits_while_its_session_loses_all_partitions_is_refused() {
 }
 
 #[test]
-fn a_session_that_ends_while_its_fetch_waits_answers_it() {
+fn a_waiting_fetch_is_still_answered_after_its_session_is_closed() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 1, now).unwrap();
     let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
@@ -127,7 +127,7 @@ fn a_session_that_ends_while_its_fetch_waits_answers_it() {
 }
 
 #[test]
-fn epochs_begin_again_at_1() {
+fn a_fetch_session_epoch_wraps_to_1() {
     let (sessions, now) = (Sessions::new(1), Instant::now());
     let id = begin(&sessions, 1, now).unwrap();
     sessions.cache.lock().find(id).unwrap().lock().epoch = i32::MAX;

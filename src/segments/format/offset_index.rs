@@ -89,7 +89,7 @@ mod tests {
     use crate::disk::{Disk, FaultyDisk};
 
     #[test]
-    fn every_entry_is_found_in_an_index_of_any_length() {
+    fn an_offset_index_lookup_finds_every_entry_at_any_index_length() {
         let file = FaultyDisk::new(1).open(Path::new("/index"), true).unwrap();
         let all: Vec<u8> = (1..=2_100).flat_map(|n| encode(2 * n, 10 * n as u32)).collect();
         file.write_all_at(&[&all], 0).unwrap();

@@ -76,7 +76,7 @@ fn world_of_short_segments(seed: u64) -> World {
 }
 
 #[test]
-fn the_last_record_of_each_key_stays_where_it_was_and_the_last_segment_as_it_is() {
+fn compaction_keeps_each_keys_last_record_at_its_offset_and_skips_the_active_segment() {
     for codec in 0..=4 {
         let mut world = world_of_short_segments(1);
         let first = [(Some("a"), Some("1")), (Some("b"), Some("1")), (None, Some("no key")), (Some("c"), Some("1"))];
@@ -96,7 +96,7 @@ fn the_last_record_of_each_key_stays_where_it_was_and_the_last_segment_as_it_is(
 }
 
 #[test]
-fn a_tombstone_goes_once_it_was_compacted_for_as_long_as_it_is_kept() {
+fn compaction_removes_a_tombstone_after_delete_retention_ms() {
     let mut world = world_of_short_segments(1);
     world.append(OF, batch(0, 0, &[(Some("a"), Some("1")), (Some("b"), Some("1"))]));
     for record in [(Some("a"), None), (Some("e"), Some("1")), (Some("f"), Some("1"))] {
@@ -115,7 +115,7 @@ fn a_tombstone_goes_once_it_was_compacted_for_as_long_as_it_is_kept() {
 }
 
 #[test]
-fn a_tombstone_stays_behind_records_that_cannot_be_read() {
+fn compaction_keeps_a_tombstone_that_follows_undecodable_records() {
     let mut world = world_of_short_segments(1);
     // There may be an older value of `a` in it, which would come back.
     world.append(OF, opaque(1, 900, 7));
@@ -131,7 +131,7 @@ fn a_tombstone_stays_behind_records_that_cannot_be_read() {
 }
 
 #[test]
-fn more_keys_than_are_known_at_a_time_take_further_passes_with_the_same_outcome() {
+fn compaction_with_more_keys_than_its_map_holds_gives_the_same_result_in_several_passes() {
     let mut world = world(1);
     for round in 0..4 {
         for chunk in 0..20 {
@@ -159,7 +159,7 @@ fn more_keys_than_are_known_at_a_time_take_further_passes_with_the_same_outcome(
 }
 
 #[test]
-fn old_files_stay_for_the_newest_manifest_and_a_restart_goes_on_with_what_was_not_finished() {
+fn compaction_keeps_replaced_files_until_the_next_checkpoint_and_resumes_after_a_restart() {
     let mut world = world_of_short_segments(1);
     for value in ["1", "2", "3"] {
         world.append(OF, batch(0, 0, &[(Some("a"), Some(value)), (Some(value), Some("only"))]));
@@ -191,7 +191,7 @@ fn old_files_stay_for_the_newest_manifest_and_a_restart_goes_on_with_what_was_no
 }
 
 #[test]
-fn times_are_found_among_what_is_left() {
+fn timestamp_lookups_find_the_records_left_by_compaction() {
     let mut world = world_of_short_segments(1);
     world.append(OF, batch(1_000, 3, &[(Some("a"), Some("1")), (Some("b"), Some("1")), (Some("c"), Some("1"))]));
     world.append(OF, batch(2_000, 3, &[(Some("a"), Some("2")), (Some("c"), Some("2"))]));
@@ -206,7 +206,7 @@ fn times_are_found_among_what_is_left() {
 }
 
 #[test]
-fn records_that_make_no_sense_stay_and_a_damaged_segment_leaves_all_as_it_is() {
+fn compaction_keeps_undecodable_records_and_changes_nothing_if_a_segment_is_damaged() {
     let mut world = world_of_short_segments(1);
     world.append(OF, opaque(3, 900, 7));
     for value in ["1", "2", "3"] {
@@ -232,7 +232,7 @@ fn records_that_make_no_sense_stay_and_a_damaged_segment_leaves_all_as_it_is() {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leaves_the_old_files_or_the_new_ones() {
+fn a_power_cut_at_any_step_of_compaction_recovers_to_the_same_files() {
     let begin = |seed| {
         let mut world = world_of_short_segments(seed);
         for value in ["1", "2", "3", "4"] {
@@ -354,7 +354,7 @@ fn a_power_cut_while_replacing_differently_compacted_files_leaves_the_old_or_the
 }
 
 #[test]
-fn a_node_that_compacted_more_than_the_one_it_catches_up_from_does_it_again() {
+fn a_node_that_installs_a_less_compacted_checkpoint_compacts_again_to_the_same_files() {
     let mut slow = world_of_short_segments(1);
     slow.segments.shared.compactor.close();
     worn(&mut slow);
@@ -388,7 +388,7 @@ fn a_node_that_compacted_more_than_the_one_it_catches_up_from_does_it_again() {
 }
 
 #[test]
-fn readers_go_on_while_their_segments_are_replaced() {
+fn reads_continue_while_compaction_replaces_their_segments() {
     let mut world = world(1);
     for n in 0..60 {
         let value = n.to_string();

@@ -63,7 +63,7 @@ fn a_batch_larger_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn after_any_power_cut_the_log_makes_the_same_bytes_again() {
+fn log_replay_after_a_power_cut_rebuilds_byte_identical_segments() {
     for seed in 0..60 {
         let mut world = filled(seed, 10 + seed % 17);
         world.checkpoint().unwrap();
@@ -121,7 +121,7 @@ fn files_and_folders_that_the_manifest_does_not_name_are_removed() {
 }
 
 #[test]
-fn missing_and_wrong_indexes_are_made_again() {
+fn missing_or_truncated_segment_indexes_are_rebuilt_at_startup() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.segments.configure(topic(1), &settings(1 << 20));
@@ -160,7 +160,7 @@ fn a_wrong_index_of_the_active_segment_is_noticed_by_its_checksum() {
 }
 
 #[test]
-fn a_reader_passes_over_an_index_that_points_astray() {
+fn reads_stay_correct_when_the_offset_index_has_wrong_positions() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.segments.configure(topic(1), &settings(1 << 20));
@@ -198,7 +198,7 @@ fn a_segment_shorter_than_the_manifest_says_is_refused_by_name_and_position() {
 }
 
 #[test]
-fn every_flipped_byte_of_the_manifest_is_noticed() {
+fn any_flipped_byte_in_the_checkpoint_manifest_is_detected() {
     let world = filled(1, 3);
     world.checkpoint().unwrap();
     world.segments.close();
@@ -213,7 +213,7 @@ fn every_flipped_byte_of_the_manifest_is_noticed() {
 }
 
 #[test]
-fn a_damaged_batch_in_a_file_is_an_error_of_the_read_with_its_position() {
+fn reading_a_damaged_batch_fails_with_its_file_position() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     (0..10).for_each(|n| world.append(partition(1, 0), opaque(1, 500, n)));
@@ -226,7 +226,7 @@ fn a_damaged_batch_in_a_file_is_an_error_of_the_read_with_its_position() {
 }
 
 #[test]
-fn open_files_stay_bounded() {
+fn open_segment_files_stay_bounded_with_many_partitions() {
     let mut world = World::new(1);
     world.create(1, "topic", 40);
     for round in 0..3 {

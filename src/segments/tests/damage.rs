@@ -55,7 +55,7 @@ pub(super) fn until(what: &str, mut is: impl FnMut() -> bool) {
 }
 
 #[test]
-fn no_changed_byte_of_a_batch_is_served_and_the_batches_before_it_are() {
+fn a_corrupt_batch_is_never_served_but_the_batches_before_it_are() {
     let world = replica(1);
     let good = world.expected_bytes(OF, world.last_index());
     // The first, an indexed, an ordinary and the last batch of the segment.
@@ -90,7 +90,7 @@ fn a_read_ends_before_a_damaged_segment_and_batches_after_the_damage_are_served(
 }
 
 #[test]
-fn a_leader_epoch_that_contradicts_its_neighbours_is_not_served() {
+fn a_batch_whose_leader_epoch_contradicts_its_neighbours_is_not_served() {
     let world = replica(3);
     // Batches 6 to 12 have the epoch 2, and the newest term is 15.
     for wrong in [1, 3, 15] {
@@ -146,7 +146,7 @@ fn a_damaged_time_index_or_timestamp_gives_no_wrong_offset() {
 }
 
 #[test]
-fn no_piece_of_a_checkpoint_with_damaged_bytes_is_given() {
+fn a_checkpoint_transfer_never_sends_damaged_segment_bytes() {
     for (extension, at) in [("log", 4_090), ("log", 4_100), ("index", 5)] {
         let (leader, target) = (replica(6), World::new(7));
         let mut incoming = Incoming::begin(target.segments.clone(), leader.segments.offer().unwrap()).unwrap();
@@ -180,7 +180,7 @@ fn the_scrub_finds_damage_in_every_kind_of_file_and_nothing_else() {
 }
 
 #[test]
-fn the_scrub_is_off_at_zero_and_keeps_to_its_rate() {
+fn the_segment_scrub_respects_its_rate_and_is_off_at_rate_zero() {
     let world = replica(9);
     let scrub = &world.segments.shared.scrub;
     std::thread::sleep(Duration::from_millis(100));
@@ -193,7 +193,7 @@ fn the_scrub_is_off_at_zero_and_keeps_to_its_rate() {
 }
 
 #[test]
-fn damage_is_forgotten_when_its_segment_or_topic_is_removed() {
+fn a_segment_stops_counting_as_damaged_once_it_or_its_topic_is_deleted() {
     let mut world = replica(10);
     world.disk.damage(Path::new(LOG), 100, 1);
     world.disk.damage(Path::new(&format!("/segments/topic-0/{:020}.log", 2 * BATCHES)), 100, 1);

@@ -40,7 +40,7 @@ fn a_topic_created_again_under_its_name_starts_empty() {
 }
 
 #[test]
-fn deletion_and_recreation_survive_power_cuts() {
+fn topic_deletion_and_recreation_survive_power_cuts() {
     for seed in 0..60 {
         let mut world = World::new(seed);
         world.create(1, "topic", 2);
@@ -94,7 +94,7 @@ fn a_power_cut_at_any_step_of_deletion_and_checkpoint_is_survived() {
 }
 
 #[test]
-fn a_copy_is_checked_by_what_its_manifest_means_though_the_topic_was_made_again() {
+fn offline_verification_follows_the_manifest_even_if_a_topic_was_recreated_since() {
     let mut world = World::new(21);
     world.create(1, "topic", 1);
     (0..3).for_each(|n| world.append(partition(1, 0), opaque(1, 300, n)));

@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn a_wrong_offset_index_costs_time_only(which in any::<Index>(), damage in decay()) {
+    fn a_damaged_offset_index_does_not_change_read_results(which in any::<Index>(), damage in decay()) {
         let indexes = with_extension(&GOOD.files, "index");
         let segments = open_with(indexes[which.index(indexes.len())], &damage).unwrap();
         for (from, read) in (0_i64..).zip(read_all(&segments)) {

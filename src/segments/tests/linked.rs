@@ -132,7 +132,7 @@ impl Node {
 }
 
 #[test]
-fn large_batches_are_written_once_and_outlive_the_purge_and_reuse_of_log_files() {
+fn batches_linked_from_the_wal_are_written_once_and_survive_wal_purge_and_reuse() {
     let mut node = Node::new(1);
     assert!(node.produce(0..12, |number| (number % 2) as i32) && node.checkpoint());
     assert_eq!(node.links().len(), 3);
@@ -150,7 +150,7 @@ fn large_batches_are_written_once_and_outlive_the_purge_and_reuse_of_log_files()
 }
 
 #[test]
-fn a_power_cut_at_any_step_of_linking_filling_and_removing_loses_nothing() {
+fn a_power_cut_while_linking_copying_or_removing_wal_files_for_segments_loses_nothing() {
     let work = |node: &mut Node| {
         node.produce(4..9, |number| i32::from(number % 4 == 0))
             && node.checkpoint()
@@ -177,7 +177,7 @@ fn a_power_cut_at_any_step_of_linking_filling_and_removing_loses_nothing() {
 }
 
 #[test]
-fn references_beyond_the_manifest_do_not_cover_what_is_written_there_later() {
+fn wal_references_newer_than_the_manifest_do_not_shadow_later_segment_writes() {
     let mut node = Node::new(1);
     assert!(node.produce(0..1, |_| 0) && node.checkpoint());
     let (log, expected) = (node.world.log.clone(), node.world.expected.clone());
@@ -195,7 +195,7 @@ fn references_beyond_the_manifest_do_not_cover_what_is_written_there_later() {
 }
 
 #[test]
-fn a_linked_file_goes_with_its_last_segment_but_not_while_it_is_read() {
+fn a_linked_wal_file_is_removed_after_its_last_segment_and_its_last_reader() {
     let mut node = Node::new(1);
     assert!(node.produce(0..8, |_| 0) && node.checkpoint());
     let name = format::segment::SegmentName::appended(0);
@@ -214,7 +214,7 @@ fn a_linked_file_goes_with_its_last_segment_but_not_while_it_is_read() {
 }
 
 #[test]
-fn the_holes_of_a_mostly_unused_file_are_filled_when_there_is_space() {
+fn batches_of_a_mostly_unused_linked_wal_file_are_copied_to_segments_when_there_is_space() {
     let mut node = Node::new(1);
     assert!(node.produce(0..12, |number| i32::from(number == 0 || number >= 5)));
     node.world.disk.set_capacity(FREE_BYTES_MIN);
@@ -227,7 +227,7 @@ fn the_holes_of_a_mostly_unused_file_are_filled_when_there_is_space() {
 }
 
 #[test]
-fn turning_the_setting_off_gives_the_files_of_a_node_that_never_had_it() {
+fn disabling_write_once_gives_the_same_segment_files_as_never_enabling_it() {
     let mut node = Node::new(1);
     assert!(node.produce(0..6, |_| 0) && node.checkpoint());
     node.world.segments.set_write_once(false);
@@ -236,7 +236,7 @@ fn turning_the_setting_off_gives_the_files_of_a_node_that_never_had_it() {
 }
 
 #[test]
-fn a_changed_cut_or_lost_linked_file_is_found_and_repaired() {
+fn a_corrupt_truncated_or_missing_linked_wal_file_is_detected_and_repaired() {
     let changes: [fn(&FaultyDisk, &Path); 3] = [
         |disk, link| disk.damage(link, 100_000, 1),
         |disk, link| disk.open(link, false).unwrap().set_len(100_000).unwrap(),
@@ -256,7 +256,7 @@ fn a_changed_cut_or_lost_linked_file_is_found_and_repaired() {
 }
 
 #[test]
-fn a_damaged_list_of_references_stops_the_start() {
+fn a_damaged_list_of_wal_references_fails_startup() {
     let mut node = Node::new(1);
     assert!(node.produce(0..1, |_| 0) && node.checkpoint());
     let list = node.links()[0].with_extension("refs");
@@ -270,7 +270,7 @@ fn a_damaged_list_of_references_stops_the_start() {
 }
 
 #[test]
-fn another_node_receives_whole_segments_over_its_own_with_holes() {
+fn a_checkpoint_transfer_replaces_sparse_write_once_segments_with_complete_ones() {
     let (mut source, mut target) = (Node::new(1), Node::new(2));
     assert!(source.produce(0..5, |_| 0) && source.checkpoint());
     assert!(target.produce(0..2, |_| 0) && target.settle());
@@ -286,7 +286,7 @@ fn another_node_receives_whole_segments_over_its_own_with_holes() {
 }
 
 #[test]
-fn compaction_reads_through_the_holes() {
+fn compaction_reads_batches_from_linked_wal_files() {
     use crate::types::records::sample::batch;
     let (mut node, of) = (Node::new(1), partition(1, 0));
     let values: Vec<String> = (0..7).map(|number| number.to_string().repeat(BATCH_BYTES_MIN)).collect();

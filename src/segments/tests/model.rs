@@ -74,7 +74,7 @@ fn check_read(world: &World, visible: LogIndex, op: (i32, u8, usize, bool)) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn reads_return_what_a_list_of_batches_would(ops in prop::collection::vec(op(), 1..60)) {
+    fn segment_reads_match_an_in_memory_model_under_random_operations(ops in prop::collection::vec(op(), 1..60)) {
         let mut world = World::new(1);
         world.create(1, "topic", 3);
         let mut visible = world.last_index();
@@ -115,7 +115,7 @@ proptest! {
 }
 
 #[test]
-fn a_reader_never_sees_a_later_entry_and_all_partitions_of_an_entry_at_once() {
+fn a_pinned_reader_sees_each_entry_in_all_its_partitions_and_no_later_entry() {
     let mut world = World::new(1);
     world.create(1, "topic", 3);
     let all = [0, 1, 2].map(|number| partition(1, number));
@@ -140,7 +140,7 @@ fn a_reader_never_sees_a_later_entry_and_all_partitions_of_an_entry_at_once() {
 }
 
 #[test]
-fn written_tails_are_trimmed_once_no_reader_needs_them() {
+fn written_batches_leave_memory_once_no_reader_needs_them() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     let of = partition(1, 0);
@@ -157,7 +157,7 @@ fn written_tails_are_trimmed_once_no_reader_needs_them() {
 }
 
 #[test]
-fn a_partition_is_not_seen_before_its_entry_nor_after_its_deletion() {
+fn a_partition_is_readable_only_between_its_creation_and_deletion_indexes() {
     let mut world = World::new(1);
     world.create(1, "first", 1);
     let before = world.last_index();
@@ -172,7 +172,7 @@ fn a_partition_is_not_seen_before_its_entry_nor_after_its_deletion() {
 }
 
 #[test]
-fn a_tail_read_copies_no_records() {
+fn reading_batches_from_memory_copies_no_records() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     let batch = opaque(3, 400, 7);
@@ -183,7 +183,7 @@ fn a_tail_read_copies_no_records() {
 }
 
 #[test]
-fn a_large_read_ends_where_a_scan_would_whatever_the_index_says() {
+fn a_large_segment_read_ends_at_the_same_batch_with_a_correct_or_corrupt_index() {
     let mut world = World::new(1);
     world.settings = settings(400_000);
     world.create(1, "topic", 1);
@@ -221,7 +221,7 @@ fn a_large_read_ends_where_a_scan_would_whatever_the_index_says() {
 }
 
 #[test]
-fn readers_beside_apply_and_the_writer_see_whole_entries() {
+fn reads_concurrent_with_apply_and_segment_writes_see_only_whole_entries() {
     const ENTRIES: u64 = 1_500;
     let mut world = World::new(1);
     world.create(1, "topic", 3);

@@ -47,7 +47,7 @@ impl World {
 }
 
 #[test]
-fn any_changed_byte_is_repaired_durably() {
+fn any_corrupt_segment_byte_is_durably_repaired_from_a_replica() {
     let (world, good) = (replica(1), replica(2));
     for batch in [0, 12, 15, BATCHES - 1] {
         for at in (0..62).chain([BATCH_BYTES - 1]) {
@@ -62,7 +62,7 @@ fn any_changed_byte_is_repaired_durably() {
 }
 
 #[test]
-fn wrong_epochs_zeroed_ranges_and_cut_or_lost_files_are_repaired() {
+fn segments_with_wrong_epochs_zeroed_ranges_or_truncated_or_missing_files_are_repaired() {
     let good = replica(3);
     let changes: [fn(&World); 6] = [
         |world| world.overwrite(LOG, 9 * BATCH_BYTES + 15, &[1]),
@@ -110,7 +110,7 @@ fn indexes_are_rebuilt_without_another_replica() {
 }
 
 #[test]
-fn each_batch_comes_from_a_replica_that_has_it_intact_and_a_repair_waits_for_one() {
+fn a_repair_takes_each_batch_from_an_intact_replica_and_waits_if_there_is_none() {
     let [world, first, second] = [8, 9, 10].map(replica);
     let damage = |of: &World, batch| of.disk.damage(Path::new(LOG), batch * BATCH_BYTES + 100, 1);
     [(&world, 3), (&world, 4), (&world, 30), (&first, 3), (&second, 4), (&first, 30), (&second, 30)]
@@ -129,7 +129,7 @@ fn each_batch_comes_from_a_replica_that_has_it_intact_and_a_repair_waits_for_one
 }
 
 #[test]
-fn wrong_bytes_of_another_replica_are_not_written() {
+fn a_repair_does_not_write_corrupt_bytes_from_another_replica() {
     struct Garbling(Others);
     impl Replicas for Garbling {
         fn nodes(&self) -> Vec<u64> {
@@ -151,7 +151,7 @@ fn wrong_bytes_of_another_replica_are_not_written() {
 }
 
 #[test]
-fn a_replica_whose_retention_removed_the_segment_changes_nothing() {
+fn a_repair_changes_nothing_if_the_other_replica_has_deleted_the_segment() {
     let (world, mut trimmed) = (replica(13), replica(14));
     trimmed.trim(OF, 2 * BATCHES as i64);
     trimmed.checkpoint().unwrap();
@@ -221,7 +221,7 @@ fn assert_compacts_like(world: &World, good: &World) {
 }
 
 #[test]
-fn a_compaction_waits_for_the_repair_and_then_ends_as_on_other_replicas() {
+fn compaction_of_a_damaged_segment_waits_for_repair_and_then_matches_other_replicas() {
     let (world, behind) = (keyed_replica(1), keyed_replica(2));
     world.disk.damage(&log_at(&world, 8), 65, 1);
     let world = compacted(world);
@@ -231,7 +231,7 @@ fn a_compaction_waits_for_the_repair_and_then_ends_as_on_other_replicas() {
 }
 
 #[test]
-fn a_segment_that_the_other_replicas_have_compacted_is_replaced_by_their_result() {
+fn a_damaged_segment_is_replaced_by_another_replicas_compacted_version() {
     let good = compacted(keyed_replica(3));
     // Rewritten, emptied, rewritten after both, and unchanged.
     for base in [0, 4, 8, 12] {
@@ -246,7 +246,7 @@ fn a_segment_that_the_other_replicas_have_compacted_is_replaced_by_their_result(
 }
 
 #[test]
-fn a_power_cut_at_any_step_of_a_replacement_is_survived() {
+fn a_repair_from_a_compacted_replica_survives_a_power_cut_at_any_step() {
     let good = compacted(keyed_replica(5));
     for step in 1..25 {
         let world = keyed_replica(u64::from(step));
@@ -264,7 +264,7 @@ fn a_power_cut_at_any_step_of_a_replacement_is_survived() {
 }
 
 #[test]
-fn an_offset_that_moved_within_a_gap_is_found_by_the_file_checksum_and_repaired() {
+fn a_corrupt_base_offset_within_a_compaction_gap_is_found_by_checksum_and_repaired() {
     let [world, good] = [6, 7].map(|seed| compacted(keyed_replica(seed)));
     // The first batch of the segment moves from offset 8 to 9, which compaction freed.
     world.disk.damage(&log_at(&world, 8), 7, 1);

@@ -28,7 +28,7 @@ fn append_at(world: &mut World, timestamp: i64, now_ms: i64) {
 }
 
 #[test]
-fn a_segment_ends_when_a_batch_is_later_than_its_first_by_more_than_segment_ms() {
+fn a_segment_rolls_when_a_batch_is_more_than_segment_ms_newer_than_its_first() {
     let mut world = world_with(|settings| settings.segment_ms = 100);
     // Kafka compares greatest timestamps of batches: going back in time ends nothing.
     for timestamp in [1_000, 1_100, 500, 1_101, 1_150, 1_201, 1_202] {
@@ -42,7 +42,7 @@ fn a_segment_ends_when_a_batch_is_later_than_its_first_by_more_than_segment_ms()
 }
 
 #[test]
-fn without_timestamps_the_times_of_entries_count() {
+fn batches_without_timestamps_roll_segments_by_their_log_entry_time() {
     let mut world = world_with(|settings| settings.segment_ms = 100);
     for now_ms in [5_000, 5_050, 5_100, 5_101, 5_120] {
         append_at(&mut world, -1, now_ms);
@@ -53,7 +53,7 @@ fn without_timestamps_the_times_of_entries_count() {
 }
 
 #[test]
-fn a_segment_ends_when_an_index_is_full() {
+fn a_segment_rolls_when_one_of_its_indexes_is_full() {
     // Every second batch of 3,000 bytes gets an entry of the offset index, and of the time index if it is later.
     let filled = |index_bytes, later: i64| {
         let mut world = world_with(|settings| settings.segment_index_bytes = index_bytes);
@@ -89,7 +89,7 @@ fn the_segment_roll_deadline_survives_a_restart() {
 }
 
 #[test]
-fn whole_blocks_of_a_log_are_on_their_way_to_the_disk_before_any_sync() {
+fn writeback_of_whole_segment_blocks_starts_before_any_sync() {
     let mut world = World::new(91);
     world.create(1, "topic", 2);
     (0..40u8).for_each(|n| world.append(partition(1, i32::from(n % 2)), opaque(1, 300, n)));

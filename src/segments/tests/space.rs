@@ -15,7 +15,7 @@ fn eventually(what: &str, condition: impl Fn() -> bool) {
 }
 
 #[test]
-fn a_full_disk_loses_nothing_and_ends_when_space_returns() {
+fn segment_writes_lose_nothing_on_a_full_disk_and_resume_when_space_returns() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.append(partition(1, 0), opaque(1, 100, 0));
@@ -52,7 +52,7 @@ fn a_checkpoint_that_finds_no_space_leaves_the_old_one() {
 }
 
 #[test]
-fn appends_since_the_last_space_check_count_for_both_log_and_segments() {
+fn the_free_space_estimate_charges_recent_appends_for_both_the_wal_and_segments() {
     const ROOM: u64 = 1_000_000;
     let mut world = World::new(1);
     world.create(1, "topic", 1);
@@ -68,7 +68,7 @@ fn appends_since_the_last_space_check_count_for_both_log_and_segments() {
 }
 
 #[test]
-fn too_many_unwritten_bytes_are_full_until_written() {
+fn segments_report_full_while_unwritten_bytes_exceed_their_limit() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.disk.set_capacity(0);
@@ -82,7 +82,7 @@ fn too_many_unwritten_bytes_are_full_until_written() {
 }
 
 #[test]
-fn tiny_batches_are_counted_with_what_they_take_besides_their_bytes() {
+fn the_unwritten_bytes_limit_counts_the_overhead_of_each_batch() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.disk.set_capacity(0);
@@ -99,7 +99,7 @@ fn tiny_batches_are_counted_with_what_they_take_besides_their_bytes() {
 }
 
 #[test]
-fn closing_gives_up_on_a_full_disk() {
+fn closing_segments_on_a_full_disk_does_not_hang_or_lose_records() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.disk.set_capacity(0);
@@ -113,7 +113,7 @@ fn closing_gives_up_on_a_full_disk() {
 }
 
 #[test]
-fn any_other_error_is_a_failure_with_the_files_name() {
+fn a_failed_segment_sync_is_fatal_and_names_the_file() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.append(partition(1, 0), opaque(1, 100, 0));

@@ -151,7 +151,7 @@ impl Pair {
 }
 
 #[test]
-fn a_hidden_partition_is_checked_but_never_listed_or_read() {
+fn a_spilled_transactions_hidden_partition_is_verified_but_never_listed_or_fetched() {
     let mut pair = Pair::new(1);
     pair.stage(20);
     pair.spilling.checkpoint().unwrap();
@@ -168,7 +168,7 @@ fn a_hidden_partition_is_checked_but_never_listed_or_read() {
 }
 
 #[test]
-fn readers_get_the_same_at_every_point_of_the_copy() {
+fn a_committed_spilled_transaction_reads_the_same_at_every_point_of_its_copy_to_segments() {
     for copied in (0..18_000).step_by(3_000) {
         let mut pair = Pair::new(copied);
         pair.stage(20);
@@ -187,7 +187,7 @@ fn readers_get_the_same_at_every_point_of_the_copy() {
 }
 
 #[test]
-fn readers_that_race_with_the_copy_and_the_removal_get_the_same() {
+fn reads_stay_correct_while_a_spilled_transaction_is_copied_and_its_files_are_removed() {
     for seed in 0..10 {
         let mut pair = Pair::new(seed);
         pair.stage(40);
@@ -208,7 +208,7 @@ fn readers_that_race_with_the_copy_and_the_removal_get_the_same() {
 }
 
 #[test]
-fn a_power_cut_at_any_point_of_the_copy_is_replayed() {
+fn a_power_cut_while_copying_a_spilled_transaction_is_recovered_by_replay() {
     for seed in 0..27 {
         let mut pair = Pair::new(seed);
         pair.stage(10);
@@ -231,7 +231,7 @@ fn a_power_cut_at_any_point_of_the_copy_is_replayed() {
 }
 
 #[test]
-fn a_power_cut_in_the_checkpoint_after_the_copy_is_replayed() {
+fn a_power_cut_in_the_checkpoint_after_copying_a_spilled_transaction_is_recovered_by_replay() {
     for fail_at in 1..30 {
         let mut pair = Pair::new(fail_at.into());
         pair.stage(8);
@@ -248,7 +248,7 @@ fn a_power_cut_in_the_checkpoint_after_the_copy_is_replayed() {
 }
 
 #[test]
-fn a_follower_gets_an_open_stage_with_the_checkpoint_and_commits_it() {
+fn a_follower_receives_a_spilled_open_transaction_with_a_checkpoint_and_commits_it() {
     let mut pair = Pair::new(1);
     pair.stage(5);
     let mut follower = World::new(2);
@@ -266,7 +266,7 @@ fn a_follower_gets_an_open_stage_with_the_checkpoint_and_commits_it() {
 }
 
 #[test]
-fn a_checkpoint_from_after_the_commit_replaces_a_followers_open_stage() {
+fn a_checkpoint_from_after_the_commit_replaces_a_followers_spilled_transaction() {
     let mut pair = Pair::new(1);
     pair.stage(5);
     let mut follower = World::new(2);
@@ -282,7 +282,7 @@ fn a_checkpoint_from_after_the_commit_replaces_a_followers_open_stage() {
 }
 
 #[test]
-fn an_aborted_stage_leaves_no_files() {
+fn an_aborted_spilled_transaction_leaves_no_files() {
     let mut pair = Pair::new(1);
     pair.stage(10);
     pair.spilling.checkpoint().unwrap();
@@ -291,7 +291,7 @@ fn an_aborted_stage_leaves_no_files() {
 }
 
 #[test]
-fn a_trim_into_a_run_takes_effect_before_the_copy_ends() {
+fn delete_records_takes_effect_inside_a_spilled_transaction_that_is_still_being_copied() {
     let mut pair = Pair::new(1);
     pair.stage(20);
     pair.commit_and_copy_only(3_000);
@@ -302,7 +302,7 @@ fn a_trim_into_a_run_takes_effect_before_the_copy_ends() {
 }
 
 #[test]
-fn an_open_stage_sets_aside_the_space_for_its_copy() {
+fn a_spilled_transaction_reserves_disk_space_for_its_commit() {
     let mut pair = Pair::new(1);
     pair.stage(20);
     pair.spilling.flush();
@@ -320,7 +320,7 @@ fn an_open_stage_sets_aside_the_space_for_its_copy() {
 }
 
 #[test]
-fn deleting_its_topics_cancels_a_copy_that_has_no_space() {
+fn deleting_its_topics_cancels_the_copy_of_a_spilled_transaction_on_a_full_disk() {
     let mut pair = Pair::new(1);
     pair.stage(20);
     pair.commit_and_copy_only(3_000);

@@ -56,7 +56,7 @@ fn first_at(all: &[i64], timestamp: i64) -> Option<(i64, Offset)> {
 }
 
 #[test]
-fn times_are_found_exactly_with_every_codec_in_tails_and_files() {
+fn timestamp_lookups_are_exact_for_every_codec_in_memory_and_on_disk() {
     let all: Vec<i64> = timestamps().concat();
     for compression in CODECS {
         let world = world_of(compression);
@@ -74,7 +74,7 @@ fn times_are_found_exactly_with_every_codec_in_tails_and_files() {
 }
 
 #[test]
-fn a_time_query_sees_no_later_entry() {
+fn a_timestamp_lookup_ignores_entries_after_the_readers_log_index() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     let pin = world.segments.pin();
@@ -94,7 +94,7 @@ fn a_time_query_sees_no_later_entry() {
 }
 
 #[test]
-fn the_greatest_timestamp_is_found_wherever_it_is() {
+fn a_max_timestamp_lookup_finds_the_record_at_any_position() {
     for at in [0, 3, 57, 118, 119] {
         for compression in [Compression::None, Compression::Lz4] {
             let mut world = World::new(1);
@@ -116,7 +116,7 @@ fn the_greatest_timestamp_is_found_wherever_it_is() {
 }
 
 #[test]
-fn with_log_append_time_every_record_has_the_batchs_time() {
+fn timestamp_lookups_use_the_batch_timestamp_under_log_append_time() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.append(partition(1, 0), timed(&[5, 6], Compression::Gzip).with_log_append_time(7_000));
@@ -127,7 +127,7 @@ fn with_log_append_time_every_record_has_the_batchs_time() {
 }
 
 #[test]
-fn an_empty_partition_has_no_times() {
+fn timestamp_lookups_on_an_empty_partition_find_nothing() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     let visible = world.last_index();
@@ -136,7 +136,7 @@ fn an_empty_partition_has_no_times() {
 }
 
 #[test]
-fn records_that_cannot_be_decoded_answer_as_a_whole_batch() {
+fn a_timestamp_lookup_in_an_undecodable_batch_returns_its_base_offset() {
     let mut world = World::new(1);
     world.create(1, "topic", 1);
     world.append(partition(1, 0), opaque(3, 50, 0xff));
@@ -145,7 +145,7 @@ fn records_that_cannot_be_decoded_answer_as_a_whole_batch() {
 }
 
 #[test]
-fn a_batch_that_unpacks_without_end_answers_as_a_whole() {
+fn a_timestamp_lookup_beyond_the_decompression_limit_returns_the_base_offset() {
     for compression in [Compression::Gzip, Compression::Zstd] {
         let mut world = World::new(1);
         world.create(1, "topic", 1);
@@ -161,7 +161,7 @@ fn a_batch_that_unpacks_without_end_answers_as_a_whole() {
 }
 
 #[test]
-fn bare_snappy_blocks_are_read_and_lying_ones_refused() {
+fn a_timestamp_lookup_reads_unframed_snappy_and_refuses_a_false_length() {
     let plain = timed(&[5, 9, 7], Compression::None);
     let with_records = |records: &[u8]| {
         let mut bytes = plain.bytes()[..61].to_vec();

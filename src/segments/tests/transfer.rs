@@ -82,7 +82,7 @@ fn source(seed: u64) -> (World, usize) {
 }
 
 #[test]
-fn an_empty_node_gets_the_same_bytes_and_goes_on_with_the_log() {
+fn an_empty_node_installs_a_checkpoint_with_identical_segments_and_continues_from_the_log() {
     let (mut leader, _) = source(1);
     leader.checkpoint().unwrap();
     let at = leader.log.len();
@@ -108,7 +108,7 @@ fn leader_state(index: usize) -> String {
 }
 
 #[test]
-fn a_transfer_skips_bytes_that_the_receiver_already_has() {
+fn a_checkpoint_transfer_skips_bytes_that_the_receiver_already_has() {
     let (leader, middle) = source(3);
     leader.checkpoint().unwrap();
     let mut target = behind(&leader, 4, middle);
@@ -136,7 +136,7 @@ fn assert_same_after_cleanup(source: &World, target: &World) {
 }
 
 #[test]
-fn indexes_of_a_segment_that_is_sealed_elsewhere_survive_a_power_cut_behind_the_installation() {
+fn indexes_of_segments_sealed_by_a_checkpoint_install_survive_a_power_cut() {
     let mut leader = World::new(7);
     leader.create(1, "topic", 1);
     (0..60).for_each(|n| leader.append(partition(1, 0), opaque(1, 5_000, n)));
@@ -159,7 +159,7 @@ fn indexes_of_a_segment_that_is_sealed_elsewhere_survive_a_power_cut_behind_the_
 }
 
 #[test]
-fn own_bytes_that_differ_are_pulled_again() {
+fn a_checkpoint_transfer_replaces_local_segment_bytes_that_differ() {
     let (leader, middle) = source(5);
     leader.checkpoint().unwrap();
     let mut target = behind(&leader, 6, middle);
@@ -173,7 +173,7 @@ fn own_bytes_that_differ_are_pulled_again() {
 }
 
 #[test]
-fn a_transfer_goes_on_after_a_power_cut_with_what_is_there() {
+fn a_checkpoint_transfer_reuses_received_bytes_after_a_power_cut() {
     let (leader, _) = source(7);
     leader.checkpoint().unwrap();
     let mut least = u64::MAX;
@@ -198,7 +198,7 @@ fn a_transfer_goes_on_after_a_power_cut_with_what_is_there() {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leaves_the_old_checkpoint_or_the_new_one() {
+fn a_power_cut_during_a_checkpoint_install_leaves_the_old_checkpoint_or_the_new_one() {
     let (leader, middle) = source(9);
     leader.checkpoint().unwrap();
     let (mut old, mut new) = (0, 0);
@@ -231,7 +231,7 @@ fn a_power_cut_at_any_step_leaves_the_old_checkpoint_or_the_new_one() {
 }
 
 #[test]
-fn a_failed_sync_while_installing_is_final() {
+fn a_failed_sync_during_a_checkpoint_install_is_fatal() {
     let (leader, _) = source(10);
     leader.checkpoint().unwrap();
     let mut target = World::new(11);
@@ -242,7 +242,7 @@ fn a_failed_sync_while_installing_is_final() {
 }
 
 #[test]
-fn files_of_a_held_checkpoint_outlive_their_deletion() {
+fn a_checkpoint_held_for_transfer_keeps_the_files_of_a_deleted_topic() {
     let mut leader = World::new(12);
     leader.create(1, "topic", 1);
     (0..9).for_each(|n| leader.append(partition(1, 0), opaque(1, 900, n)));
@@ -265,7 +265,7 @@ fn files_of_a_held_checkpoint_outlive_their_deletion() {
 }
 
 #[test]
-fn readers_of_an_earlier_index_see_nothing_of_what_was_installed() {
+fn a_reader_pinned_before_a_checkpoint_install_sees_none_of_its_data() {
     let (leader, middle) = source(14);
     leader.checkpoint().unwrap();
     let mut target = behind(&leader, 15, middle);
@@ -278,7 +278,7 @@ fn readers_of_an_earlier_index_see_nothing_of_what_was_installed() {
 }
 
 #[test]
-fn a_topic_made_again_after_an_installation_keeps_its_files() {
+fn a_topic_recreated_after_a_checkpoint_install_keeps_its_files() {
     // The leader's log starts in the middle or has no segment left. The target may have begun to remove segments too.
     for (start, noted) in [(6, false), (6, true), (18, false), (18, true)] {
         let mut leader = World::new(16);
@@ -313,7 +313,7 @@ fn a_topic_made_again_after_an_installation_keeps_its_files() {
 }
 
 #[test]
-fn segments_that_an_installation_left_over_go_with_the_next_checkpoint() {
+fn segments_left_over_by_a_checkpoint_install_are_deleted_at_the_next_checkpoint() {
     let mut leader = World::new(18);
     leader.create(1, "topic", 1);
     (0..9).for_each(|n| leader.append(partition(1, 0), opaque(2, 900, n)));
@@ -333,7 +333,7 @@ fn segments_that_an_installation_left_over_go_with_the_next_checkpoint() {
 }
 
 #[test]
-fn a_manifest_that_does_not_decode_is_an_error_though_its_pieces_are_right() {
+fn a_checkpoint_transfer_fails_on_an_undecodable_manifest_with_valid_checksums() {
     let (leader, _) = source(20);
     leader.checkpoint().unwrap();
     let target = World::new(21);
@@ -349,7 +349,7 @@ fn a_manifest_that_does_not_decode_is_an_error_though_its_pieces_are_right() {
 }
 
 #[test]
-fn an_index_that_stays_wrong_ends_the_transfer() {
+fn a_checkpoint_transfer_fails_if_an_index_file_keeps_arriving_damaged() {
     let (leader, _) = source(22);
     leader.checkpoint().unwrap();
     let target = World::new(23);
@@ -384,7 +384,7 @@ fn large(seed: u64) -> World {
 }
 
 #[test]
-fn a_large_file_is_synced_while_it_is_pulled_and_on_its_way_to_the_disk_before() {
+fn a_checkpoint_transfer_writes_back_and_syncs_a_large_file_incrementally() {
     let (leader, target) = (large(24), World::new(25));
     let mut incoming = Incoming::begin(target.segments.clone(), leader.segments.offer().unwrap()).unwrap();
     let (mut synced, mut unsynced, mut syncs) = (0, 0, 0);
@@ -403,7 +403,7 @@ fn a_large_file_is_synced_while_it_is_pulled_and_on_its_way_to_the_disk_before()
 }
 
 #[test]
-fn a_file_whose_sync_failed_is_not_trusted_by_the_next_attempt() {
+fn a_checkpoint_transfer_retry_does_not_trust_a_file_whose_sync_failed() {
     let leader = large(26);
     // In the middle of the file, and at its end.
     for count in [1, 2, 4] {

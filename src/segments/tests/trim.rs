@@ -33,7 +33,7 @@ fn is_out_of_range(world: &World, visible: LogIndex, from: i64) -> bool {
 }
 
 #[test]
-fn a_log_starts_where_the_entry_says_from_that_entry_on() {
+fn a_new_log_start_offset_is_visible_only_from_the_entry_that_set_it() {
     let mut world = world_of(20);
     let before = world.segments.pin();
     world.trim(OF, 17);
@@ -51,7 +51,7 @@ fn a_log_starts_where_the_entry_says_from_that_entry_on() {
 }
 
 #[test]
-fn files_below_the_start_stay_until_the_next_manifest_is_durable_and_the_last_reader_gone() {
+fn segments_below_the_log_start_are_deleted_after_the_next_checkpoint_and_the_last_reader() {
     let mut world = world_of(20);
     world.checkpoint().unwrap();
     assert_eq!(logs(&world), [0, 8, 16, 24, 32]);
@@ -91,7 +91,7 @@ fn trimmed_files_stay_while_a_held_checkpoint_names_them() {
 }
 
 #[test]
-fn a_checkpoint_that_is_pulled_holds_no_files_that_it_does_not_name() {
+fn a_checkpoint_transfer_does_not_delay_deleting_segments_outside_its_manifest() {
     let mut world = world_of(20);
     let reader = world.segments.pin();
     world.trim(OF, 27);
@@ -105,7 +105,7 @@ fn a_checkpoint_that_is_pulled_holds_no_files_that_it_does_not_name() {
 }
 
 #[test]
-fn an_emptied_log_goes_on_in_a_new_file() {
+fn a_fully_trimmed_partition_continues_in_a_new_segment() {
     let mut world = world_of(6);
     world.checkpoint().unwrap();
     world.trim(OF, 12);
@@ -134,7 +134,7 @@ fn an_emptied_log_goes_on_in_a_new_file() {
 }
 
 #[test]
-fn the_manifest_says_where_the_log_started_at_its_index_and_not_later() {
+fn a_checkpoint_stores_the_log_start_offset_as_of_its_own_index() {
     let mut world = world_of(8);
     // Trimmed by an entry behind the checkpoint, which the writer has not seen when it writes the manifest.
     let (done, waiting) = mpsc::channel();
@@ -158,7 +158,7 @@ fn the_manifest_says_where_the_log_started_at_its_index_and_not_later() {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leaves_the_files_of_the_old_manifest_or_of_the_new_one() {
+fn a_power_cut_at_any_step_of_trimming_segments_recovers_to_the_same_files() {
     let mut cut = 0;
     loop {
         cut += 1;
@@ -240,7 +240,7 @@ fn out_of_range(error: SegmentError) -> Result<(), SegmentError> {
 }
 
 #[test]
-fn times_below_the_start_are_not_found_wherever_it_lies() {
+fn timestamp_lookups_ignore_records_below_the_log_start_offset() {
     let all: Vec<i64> = (0..120).map(|n| 1_000 + (n * 37) % 90 + n).collect();
     for written in [false, true] {
         let mut world = World::new(1);
@@ -393,7 +393,7 @@ fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
     #[test]
-    fn replicas_are_byte_identical_whatever_their_pace(
+    fn trimmed_replicas_are_byte_identical_whenever_they_flush_and_checkpoint(
         ops in prop::collection::vec(op(), 1..80),
         one in prop::collection::vec(pace(), 1..20),
         other in prop::collection::vec(pace(), 1..20),

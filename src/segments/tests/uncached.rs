@@ -21,7 +21,7 @@ fn goes_past(world: &mut World, number: i32, bytes: usize) -> bool {
 }
 
 #[test]
-fn large_writes_go_past_the_page_cache_until_a_consumer_falls_behind() {
+fn large_segment_writes_bypass_the_page_cache_until_a_consumer_lags() {
     let mut world = world(1);
     assert!(goes_past(&mut world, 0, LARGE));
     assert!(!goes_past(&mut world, 0, UNCACHED_WRITE_BYTES_MIN as usize - 100));
@@ -40,7 +40,7 @@ fn large_writes_go_past_the_page_cache_until_a_consumer_falls_behind() {
 }
 
 #[test]
-fn a_power_cut_behind_such_writes_loses_nothing() {
+fn a_power_cut_after_direct_segment_writes_loses_nothing() {
     for seed in 0..20 {
         let mut world = world(seed);
         assert!(goes_past(&mut world, 0, LARGE + 411 * seed as usize));

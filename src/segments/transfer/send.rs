@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_ends_when_nobody_asks_and_after_its_bound() {
+    fn a_checkpoint_held_for_transfer_is_released_when_idle_or_after_its_time_limit() {
         let transfers = Transfers::default();
         let (start, second) = (Instant::now(), Duration::from_secs(1));
         assert_eq!(transfers.offer(start), None, "there is no checkpoint yet");
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_reader_ends_its_hold_but_not_that_of_a_peer() {
+    fn a_checkpoint_released_by_a_local_reader_stays_held_for_a_peer() {
         let (transfers, now) = (Transfers::default(), Instant::now());
         transfers.wrote(durable(7).0, durable(7).1);
         transfers.hold_here(now).unwrap();
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_checkpoints_are_held() {
+    fn the_number_of_checkpoints_held_for_transfer_is_bounded() {
         let (transfers, now) = (Transfers::default(), Instant::now());
         for index in 0..TRANSFERS_MAX as u64 {
             transfers.wrote(durable(index).0, durable(index).1);

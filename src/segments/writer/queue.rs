@@ -431,14 +431,14 @@ mod tests {
     use crate::segments::partition::TailItem;
 
     #[test]
-    fn the_overhead_counted_is_not_less_than_the_structures() {
+    fn the_segment_writers_batch_overhead_estimate_covers_its_struct_sizes() {
         // A queue and a tail may each be half empty, and a batch's buffer has a shared header.
         let structures = 2 * (size_of::<Job>() + size_of::<TailItem>()) + 40;
         assert!(structures <= SEGMENT_BATCH_OVERHEAD_BYTES, "{structures}");
     }
 
     #[test]
-    fn small_entries_may_use_half_of_the_reserved_space() {
+    fn small_entries_may_use_half_of_the_reserved_disk_space() {
         const LEAST: u64 = FREE_BYTES_MIN;
         let queue = Queue::new(PathBuf::new(), 100);
         let status = |free, floor| {
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiter_wakes_when_a_space_check_restores_used_up_headroom() {
+    async fn a_write_waiting_for_disk_space_wakes_when_a_check_finds_free_space() {
         let queue = Arc::new(Queue::new(PathBuf::new(), 100));
         queue.set_free(30, 20);
         queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);

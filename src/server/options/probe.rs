@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_case_probe_agrees_with_the_file_system_and_leaves_nothing() {
+    fn the_case_sensitivity_probe_matches_the_file_system_and_leaves_no_files() {
         let dir = tempfile::tempdir().unwrap();
         let probed = ignores_case(dir.path()).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deep_data_directory_leaves_room_for_shorter_names() {
+    fn a_long_data_directory_path_lowers_the_partition_folder_name_limit() {
         let root = tempfile::tempdir().unwrap();
         let mut dir = root.path().to_owned();
         assert_eq!(longest_name(&dir), NAME_BYTES_MAX);

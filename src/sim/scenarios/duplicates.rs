@@ -41,7 +41,7 @@ impl Stage {
 }
 
 #[test]
-fn a_producer_whose_whole_batches_were_dropped_goes_on_at_the_next_leader() {
+fn a_producer_whose_batches_were_all_deduplicated_continues_at_the_next_leader() {
     let mut stage = Stage::new();
     let old = stage.open(0);
     let at = stage.deduplicated(old);

@@ -20,7 +20,7 @@ impl Stage {
 }
 
 #[test]
-fn a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone() {
+fn an_end_txn_retry_at_the_maximum_epoch_gets_the_new_producer_id_without_ending_its_transaction() {
     let mut stage = Stage::new();
     let (first, last) = stage.worn_out("x");
     let (old, one, two) = (stage.open(0), stage.at(0), stage.at(1));
@@ -56,7 +56,7 @@ fn a_retry_at_the_last_epoch_finds_the_next_id_and_leaves_its_transaction_alone(
 }
 
 #[test]
-fn a_transaction_lost_at_the_last_epoch_is_written_once_under_the_next_id() {
+fn a_transaction_lost_at_the_maximum_epoch_is_stored_once_under_the_next_producer_id() {
     let mut stage = Stage::new();
     let (_, last) = stage.worn_out("x");
     let (old, at) = (stage.open(0), stage.at(0));

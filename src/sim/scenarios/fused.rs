@@ -45,7 +45,7 @@ impl Stage {
 }
 
 #[test]
-fn the_old_commit_with_the_new_generation_does_not_pass() {
+fn a_fused_commit_for_lost_records_is_refused_even_with_the_new_generation() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, _) = stage.worker();
@@ -67,7 +67,7 @@ fn the_old_commit_with_the_new_generation_does_not_pass() {
 }
 
 #[test]
-fn a_producer_without_a_member_is_acknowledged_only_after_the_write() {
+fn an_outbox_producer_without_a_group_member_is_acknowledged_only_after_replication() {
     let mut stage = Stage::new();
     let (conn, output) = (stage.open_as("outbox.x", 0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -79,7 +79,7 @@ fn a_producer_without_a_member_is_acknowledged_only_after_the_write() {
 }
 
 #[test]
-fn the_same_member_that_joins_again_keeps_its_stage() {
+fn a_fused_worker_that_rejoins_with_its_member_id_keeps_its_staged_records() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (conn, pair, member) = stage.worker();
@@ -102,7 +102,7 @@ fn the_same_member_that_joins_again_keeps_its_stage() {
 }
 
 #[test]
-fn an_offset_commit_fails_if_the_preceding_flush_failed() {
+fn a_fused_offset_commit_fails_if_the_flush_of_its_records_failed() {
     let mut stage = Stage::new();
     let (input, output, admin) = (stage.at(0), stage.at(1), stage.open(0));
     stage.create(admin, "b", 1);
@@ -125,7 +125,7 @@ fn an_offset_commit_fails_if_the_preceding_flush_failed() {
 }
 
 #[test]
-fn an_offset_fetch_alone_does_not_clear_a_taint() {
+fn an_offset_fetch_alone_does_not_let_a_fused_worker_commit_after_losing_records() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, _) = stage.worker();
@@ -139,7 +139,7 @@ fn an_offset_fetch_alone_does_not_clear_a_taint() {
 }
 
 #[test]
-fn records_flushed_on_timeout_are_repeated_after_a_crash_and_never_skipped() {
+fn fused_records_flushed_on_timeout_are_duplicated_but_not_lost_after_a_crash() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (old, pair, alive) = stage.worker();
@@ -159,7 +159,7 @@ fn records_flushed_on_timeout_are_repeated_after_a_crash_and_never_skipped() {
 }
 
 #[test]
-fn a_producer_whose_records_were_dropped_twice_goes_on() {
+fn a_fused_producer_continues_after_its_staged_records_were_dropped_twice() {
     let mut stage = Stage::new();
     let (input, output) = (stage.at(0), stage.at(1));
     let (conn, pair, mut member) = stage.worker();

@@ -80,7 +80,7 @@ fn an_offset_fetch_waits_for_the_commit_in_flight() {
 }
 
 #[test]
-fn offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() {
+fn pending_offsets_of_a_departed_member_give_the_next_owner_unstable_offset_commit() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -97,7 +97,7 @@ fn offsets_of_a_member_that_left_hold_the_next_owner_up_until_they_commit() {
 }
 
 #[test]
-fn a_later_plain_commit_is_not_overwritten() {
+fn a_transaction_does_not_overwrite_a_later_offset_commit() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);

@@ -19,7 +19,7 @@ impl Stage {
 }
 
 #[test]
-fn an_offset_committed_with_the_new_generation_does_not_outlive_its_records() {
+fn an_outbox_offset_committed_after_failover_still_has_its_acknowledged_records() {
     let mut stage = Stage::new();
     let (old, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(old);
@@ -52,7 +52,7 @@ fn a_commit_retried_after_illegal_generation_loses_no_records() {
 }
 
 #[test]
-fn a_batch_for_a_topic_that_is_gone_is_refused_and_not_dropped() {
+fn a_produce_racing_with_topic_deletion_gets_an_error() {
     let mut stage = Stage::new();
     let (one, two) = (stage.open(0), stage.open(0));
     stage.create(one, "b", 1);
@@ -70,7 +70,7 @@ fn a_batch_for_a_topic_that_is_gone_is_refused_and_not_dropped() {
 }
 
 #[test]
-fn a_crash_between_write_and_commit_repeats_and_never_skips() {
+fn a_crash_between_an_outbox_produce_and_its_offset_commit_duplicates_but_loses_no_records() {
     let mut stage = Stage::new();
     let (conn, input, output) = (stage.open(0), stage.at(0), stage.at(1));
     let pair = stage.idempotent(conn);
@@ -93,7 +93,7 @@ fn a_crash_between_write_and_commit_repeats_and_never_skips() {
 }
 
 #[test]
-fn a_batch_sent_twice_does_not_stop_the_next_one() {
+fn a_batch_retried_after_failover_is_stored_once_and_the_next_is_accepted() {
     let mut stage = Stage::new();
     let (old, output) = (stage.open(0), stage.at(1));
     let pair = stage.idempotent(old);

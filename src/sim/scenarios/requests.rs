@@ -13,7 +13,7 @@ fn begun(stage: &mut Stage, conn: ConnId, pair: Pair, sequence: i32) -> BatchNum
 }
 
 #[test]
-fn a_commit_that_sat_unread_does_not_commit_half_of_the_next_transaction() {
+fn a_delayed_end_txn_does_not_commit_half_of_the_next_transaction() {
     for late in ["commit", "abort", "add"] {
         let mut stage = Stage::new();
         let (first, at) = (stage.open(0), stage.at(0));
@@ -58,7 +58,7 @@ fn a_late_produce_opens_no_phantom_transaction() {
 }
 
 #[test]
-fn new_data_under_the_numbers_of_an_aborted_transaction_is_new() {
+fn new_records_that_reuse_the_sequences_of_an_aborted_transaction_are_stored() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -75,7 +75,7 @@ fn new_data_under_the_numbers_of_an_aborted_transaction_is_new() {
 }
 
 #[test]
-fn two_that_race_for_an_id_get_two_epochs_and_the_first_is_fenced() {
+fn racing_init_producer_id_requests_get_different_epochs_and_the_first_is_fenced() {
     let mut stage = Stage::new();
     let (one, two, at) = (stage.open(0), stage.open(0), stage.at(0));
     stage.init(one, "x", None);
@@ -96,7 +96,7 @@ fn two_that_race_for_an_id_get_two_epochs_and_the_first_is_fenced() {
 }
 
 #[test]
-fn an_init_asked_again_and_again_is_answered_and_bumps_once() {
+fn init_producer_id_retries_bump_the_epoch_once_even_across_failover() {
     let mut stage = Stage::new();
     let conn = stage.open(0);
     let pair = stage.init(conn, "x", None);
@@ -115,7 +115,7 @@ fn an_init_asked_again_and_again_is_answered_and_bumps_once() {
 }
 
 #[test]
-fn steps_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
+fn logged_batches_of_an_aborted_transaction_are_not_committed_with_the_next_one() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -184,7 +184,7 @@ fn an_expired_transactional_id_gets_invalid_producer_id_mapping() {
 }
 
 #[test]
-fn sequences_go_on_when_a_client_turns_to_tv2() {
+fn sequences_continue_when_a_producer_switches_to_tv2() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -199,7 +199,7 @@ fn sequences_go_on_when_a_client_turns_to_tv2() {
 }
 
 #[test]
-fn a_commit_in_flight_neither_shrinks_nor_grows() {
+fn an_abort_or_produce_cannot_change_a_transaction_whose_commit_is_in_flight() {
     for tv2 in [false, true] {
         let mut stage = Stage::new();
         let (one, two, at) = (stage.open(0), stage.open(0), stage.at(0));

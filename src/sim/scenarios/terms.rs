@@ -26,7 +26,7 @@ fn a_deposed_leader_does_not_answer_for_a_commit_it_never_saw() {
 }
 
 #[test]
-fn tv2_a_deposed_leader_does_not_call_the_current_epoch_unknown() {
+fn a_deposed_leader_does_not_fence_a_tv2_producer_with_a_newer_epoch() {
     let mut stage = Stage::new();
     let (old, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(old, "x", None);
@@ -47,7 +47,7 @@ fn tv2_a_deposed_leader_does_not_call_the_current_epoch_unknown() {
 }
 
 #[test]
-fn a_commit_whose_deadline_passed_is_applied_once_and_answered_when_asked_again() {
+fn a_timed_out_end_txn_is_applied_once_and_its_retry_succeeds() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let pair = stage.init(conn, "x", None);
@@ -134,7 +134,7 @@ fn a_replicated_tv1_transaction_survives_two_leaders_and_a_power_loss() {
 }
 
 #[test]
-fn after_the_list_of_a_planned_transfer_nothing_is_staged_though_the_transfer_fails() {
+fn a_leader_stages_nothing_after_its_hand_over_entry_even_if_the_transfer_fails() {
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let (open, clean) = (stage.init(conn, "open", None), stage.init(conn, "clean", None));
@@ -185,7 +185,7 @@ fn a_transaction_whose_begin_was_lost_can_be_aborted() {
 }
 
 #[test]
-fn a_commit_that_was_a_no_op_stays_lost_also_at_the_next_leader() {
+fn a_commit_that_failed_on_a_deleted_topic_also_fails_at_the_next_leader() {
     let mut stage = Stage::new();
     let (conn, other, at) = (stage.open(0), stage.open(0), stage.at(0));
     stage.create(conn, "b", 1);
@@ -245,7 +245,7 @@ fn an_acknowledged_commit_survives_power_loss_on_all_nodes() {
 /// A voter restarts within the lease that it promised the leader, while the third node asks for votes. The invariant
 /// `stale_leader` checks that the lease has ended before that node leads.
 #[test]
-fn a_restarted_voter_keeps_the_promise_of_the_process_before_it() {
+fn a_restarted_voter_elects_no_new_leader_during_the_old_leaders_lease() {
     // Node 1 asks every 400 to 800 ms, so some of these restarts come just before it does.
     for delay_ms in (3_000..3_800).step_by(100) {
         let mut stage = Stage::new();

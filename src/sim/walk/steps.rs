@@ -188,7 +188,7 @@ pub fn shorten(seed: u64, mut fails: impl FnMut(u64) -> bool) -> u64 {
 }
 
 #[test]
-fn a_failed_walk_is_shortened_to_the_steps_that_it_needs() {
+fn a_failing_operator_simulation_shrinks_to_the_steps_that_cause_the_failure() {
     let skipped = shorten(7, |skipped| skipped & 0b1010 == 0);
     let (all, left) = (Plan::of(7, 0).steps, Plan::of(7, skipped).steps);
     assert_eq!(format!("{left:?}"), format!("{:?}", [all[1], all[3]]));

@@ -50,7 +50,7 @@ fn retired(machine: &Machine) -> Vec<u32> {
 }
 
 #[test]
-fn only_the_current_tenure_changes_the_catalogue() {
+fn archive_changes_from_a_former_archiver_tenure_are_ignored() {
     let mut machine = machine();
     let old = machine.archive.tenure().unwrap();
     assert_eq!(Tenure::parse(&old.to_string()), Some(old));
@@ -64,7 +64,7 @@ fn only_the_current_tenure_changes_the_catalogue() {
 }
 
 #[test]
-fn a_segment_gets_one_row_and_a_bundle_without_rows_is_retired() {
+fn an_archived_segment_is_recorded_once_and_a_bundle_without_live_segments_is_retired() {
     let mut machine = machine();
     let tenure = machine.archive.tenure().unwrap();
     assert_eq!(apply(&mut machine, archived(tenure, 0, &[(0, 10), (10, 20)])).archive.len(), 2);
@@ -84,7 +84,7 @@ fn a_segment_gets_one_row_and_a_bundle_without_rows_is_retired() {
 }
 
 #[test]
-fn a_topic_that_turns_compacted_loses_its_rows_unless_it_was_tiered() {
+fn enabling_compaction_drops_a_topics_archived_segments_unless_it_was_tiered() {
     for was_tiered in [false, true] {
         let mut machine = machine();
         let tenure = machine.archive.tenure().unwrap();
@@ -102,7 +102,7 @@ fn a_topic_that_turns_compacted_loses_its_rows_unless_it_was_tiered() {
 }
 
 #[test]
-fn a_changed_store_takes_only_the_rows_of_segments_that_every_node_has() {
+fn changing_the_object_store_forgets_archived_segments_only_of_untiered_topics() {
     for is_tiered in [false, true] {
         let mut machine = machine();
         let tenure = machine.archive.tenure().unwrap();

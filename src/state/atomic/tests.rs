@@ -38,7 +38,7 @@ fn end(machine: &Machine) -> i64 {
 }
 
 #[test]
-fn a_receipt_lasts_until_it_expires_also_if_the_clock_goes_back() {
+fn an_atomic_write_receipt_lasts_until_it_expires_even_if_the_clock_goes_back() {
     let machine = &mut machine();
     let AtomicResult::Written(first) = write(machine, 1, HOUR_MS) else { panic!("not written") };
     for present_ms in [0, 2 * HOUR_MS - 1] {
@@ -53,7 +53,7 @@ fn a_receipt_lasts_until_it_expires_also_if_the_clock_goes_back() {
 }
 
 #[test]
-fn a_flood_of_keys_stays_within_the_limit_and_evicts_no_receipt_younger_than_a_minute() {
+fn a_flood_of_idempotency_keys_is_bounded_and_evicts_no_receipt_younger_than_a_minute() {
     let machine = &mut machine();
     let stored = (0..100).filter(|key| matches!(write(machine, *key, 0), AtomicResult::Written(_))).count();
     assert!(stored < 100 && machine.receipts().usage().1 < BYTES_MAX + 200 && end(machine) == stored as i64);
@@ -66,7 +66,7 @@ fn a_flood_of_keys_stays_within_the_limit_and_evicts_no_receipt_younger_than_a_m
 }
 
 #[test]
-fn a_checkpoint_keeps_the_receipts_and_has_format_10_only_with_them() {
+fn a_checkpoint_keeps_atomic_write_receipts_and_uses_format_10_only_with_them() {
     let machine = &mut machine();
     assert_eq!(machine.to_bytes()[0], 6);
     (0..5).for_each(|key| drop(write(machine, 9 - key, key.into())));

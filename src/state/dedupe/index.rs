@@ -254,7 +254,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_key_of_the_queue_is_found_where_it_stands(
+        fn the_dedupe_index_finds_every_key_at_its_queue_position(
             first in prop::sample::select(vec![0, u32::MAX - 700]),
             steps in prop::collection::vec((prop::collection::vec(0..300u32, 0..60), 0..60usize), 1..60),
         ) {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_whose_keys_go_does_not_grow() {
+    fn the_dedupe_index_stays_bounded_as_old_keys_are_removed() {
         let mut now = Indexed::default();
         for number in 0..200_000 {
             now.push(&[key(number)]);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_stay_small_and_few_keys_have_to_be_compared() {
+    fn dedupe_index_buckets_stay_small_and_lookups_compare_few_keys() {
         let mut now = Indexed::default();
         now.push(&(0..100_000).map(key).collect::<Vec<_>>());
         let largest = now.index.buckets.iter().map(|bucket| bucket.slots.len()).max();

@@ -103,7 +103,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_queue_matches_a_model_and_its_clones_are_independent(
+        fn the_dedupe_queue_matches_a_model_and_its_clones_are_independent(
             steps in prop::collection::vec((0..20usize, 0..20usize), 1..40),
         ) {
             let (mut queue, mut model, mut count) = (Queue::default(), VecDeque::new(), 0);

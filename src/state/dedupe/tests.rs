@@ -47,7 +47,7 @@ fn find(dedupe: &Dedupe, now_ms: i64, at: TopicPartition, number: usize) -> Opti
 }
 
 #[test]
-fn a_key_counts_until_its_window_has_passed_and_no_clock_brings_it_back() {
+fn a_dedupe_key_expires_after_its_window_and_stays_expired_if_the_clock_goes_back() {
     let mut dedupe = Dedupe::default();
     remember(&mut dedupe, 100, at(1, 0), 0, 0..2);
     assert_eq!(find(&dedupe, 1_100, at(1, 0), 1), Some(1));
@@ -63,7 +63,7 @@ fn a_key_counts_until_its_window_has_passed_and_no_clock_brings_it_back() {
 }
 
 #[test]
-fn a_key_that_was_stored_again_after_its_window_is_known_by_the_later_offset() {
+fn a_dedupe_key_stored_again_after_its_window_maps_to_the_later_offset() {
     let mut dedupe = Dedupe::default();
     let mut of = PartitionKeys::default();
     // The older one is still in the queue when the later one comes.
@@ -75,7 +75,7 @@ fn a_key_that_was_stored_again_after_its_window_is_known_by_the_later_offset() {
 }
 
 #[test]
-fn the_oldest_keys_of_a_full_partition_are_forgotten_early_and_counted() {
+fn a_partition_at_its_dedupe_key_limit_evicts_and_counts_the_oldest_keys() {
     let machine = machine(&[(1, 1)]);
     let mut dedupe = machine.dedupe.clone();
     for number in 0..DEDUPE_KEYS_PER_PARTITION_MAX + 3 {
@@ -86,7 +86,7 @@ fn the_oldest_keys_of_a_full_partition_are_forgotten_early_and_counted() {
 }
 
 #[test]
-fn partitions_that_come_later_get_their_share() {
+fn new_partitions_get_their_share_of_a_full_dedupe_key_budget() {
     let mut machine = machine(&[(1, 3)]);
     for partition in 0..3 {
         remember(&mut machine.dedupe, 0, at(1, partition), 0, 0..DEDUPE_KEYS_PER_PARTITION_MAX);
@@ -107,7 +107,7 @@ fn partitions_that_come_later_get_their_share() {
 }
 
 #[test]
-fn keys_are_dropped_when_their_topic_is_deleted_or_disables_deduplication() {
+fn dedupe_keys_are_dropped_when_their_topic_is_deleted_or_disables_deduplication() {
     let mut machine = machine(&[(1, 2), (2, 1), (3, 1)]);
     for of in [at(1, 0), at(1, 1), at(2, 0), at(3, 0)] {
         remember(&mut machine.dedupe, 0, of, 0, 0..5);
@@ -127,7 +127,7 @@ fn keys_are_dropped_when_their_topic_is_deleted_or_disables_deduplication() {
 }
 
 #[test]
-fn a_write_after_a_long_pause_forgets_a_bounded_number() {
+fn one_write_removes_a_bounded_number_of_expired_dedupe_keys() {
     let mut of = PartitionKeys::default();
     of.remember(0, Offset(0), (0..1_000).map(|number| (number, key(number as usize))));
     of.remember(9_000, Offset(1_000), [(0, key(5_000))].into_iter());
@@ -141,7 +141,7 @@ fn a_write_after_a_long_pause_forgets_a_bounded_number() {
 }
 
 #[test]
-fn a_snapshot_is_unchanged_by_later_keys_and_restores_the_same_state() {
+fn a_dedupe_snapshot_ignores_later_keys_and_restores_the_same_state() {
     let mut machine = machine(&[(1, 1)]);
     remember(&mut machine.dedupe, 0, at(1, 0), 0, 0..30);
     let cut = machine.clone();

@@ -37,7 +37,7 @@ fn user(name: &str, exists: bool) -> UserChange {
 }
 
 #[test]
-fn deny_wins_and_only_an_allow_implies_describe() {
+fn a_deny_acl_wins_and_only_an_allow_implies_describe() {
     let acls = acls(&[
         acl(Allow, "ann", Read, "orders+"),
         acl(Deny, "*", Read, "orders-secret"),
@@ -52,7 +52,7 @@ fn deny_wins_and_only_an_allow_implies_describe() {
 }
 
 #[test]
-fn the_policy_decides_for_super_users_and_for_resources_without_acls() {
+fn super_users_bypass_acls_and_allow_if_no_acl_applies_only_to_resources_without_any() {
     let acls = acls(&[acl(Deny, "ann", All, "closed"), acl(Allow, "bob", Read, "bobs")]);
     let open = Policy { allows_without_acl: true, ..Policy::default() };
     let ann_rules = Policy { super_users: ["User:ann".into()].into(), ..Policy::default() };
@@ -62,7 +62,7 @@ fn the_policy_decides_for_super_users_and_for_resources_without_acls() {
 }
 
 #[test]
-fn writing_to_any_topic_needs_an_allow_that_no_deny_covers() {
+fn write_access_to_at_least_one_topic_needs_an_allow_acl_that_no_deny_covers() {
     let any = |list: &[Acl]| acls(list).allows_any(&Policy::default(), ANN, Write, ResourceType::Topic);
     assert!(!any(&[]) && !any(&[acl(Allow, "ann", Read, "t")]) && !any(&[acl(Allow, "bob", Write, "t")]));
     assert!(any(&[acl(Allow, "ann", Write, "t")]) && any(&[acl(Allow, "*", All, "*"), acl(Deny, "*", All, "t+")]));
@@ -73,7 +73,7 @@ fn writing_to_any_topic_needs_an_allow_that_no_deny_covers() {
 
 proptest! {
     #[test]
-    fn prefixes_are_found_as_a_scan_finds_them(
+    fn prefixed_acl_lookup_matches_a_linear_scan(
         prefixes in proptest::collection::vec(("[abéè]{1,4}", any::<bool>()), 0..20),
         name in "[abéè]{0,5}",
     ) {
@@ -88,7 +88,7 @@ proptest! {
 }
 
 #[test]
-fn the_first_user_is_created_once() {
+fn the_bootstrap_user_is_not_recreated_after_deletion() {
     use SecurityChange::{FirstUser, Users};
     let security = after([FirstUser(user("ann", true)), Users(vec![user("ann", false)]), FirstUser(user("ann", true))]);
     assert!(security.users.is_empty() && security.has_had_users);
@@ -123,7 +123,7 @@ fn the_most_specific_quota_applies() {
 }
 
 #[test]
-fn the_checkpoint_format_changes_with_the_first_change_and_shows_no_keys() {
+fn security_state_raises_the_checkpoint_format_and_its_debug_output_hides_credentials() {
     let mut machine = Machine::default();
     let mut apply = |command| {
         let index = LogIndex(machine.applied().map_or(1, |(index, _)| index.0 + 1));

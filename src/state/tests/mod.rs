@@ -8,7 +8,7 @@ mod stage_storage;
 use super::Machine;
 
 #[test]
-fn golden_scripts() {
+fn state_machine_scripts_match_their_golden_output() {
     crate::testing::golden::run("src/state/scripts", || {
         let mut script = script::Script::new();
         Box::new(move |line| script.run(line))
@@ -45,7 +45,7 @@ fn unhex(digits: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_state_of_an_earlier_build_is_read() {
+fn a_state_checkpoint_of_format_2_is_still_decoded() {
     let bytes = unhex(FORMAT_2);
     let mut script = script::Script::new();
     for line in OLD_STATE {

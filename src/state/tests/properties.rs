@@ -229,7 +229,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn replicas_agree_also_through_a_checkpoint(
+    fn state_machines_agree_on_random_commands_even_if_one_reloads_from_a_checkpoint(
         commands in prop::collection::vec((command_of_any_level(), 0..20u8), 1..60),
         cut in 0..60usize,
     ) {
@@ -283,7 +283,7 @@ proptest! {
 }
 
 #[test]
-fn a_producer_runs_through_all_epochs_of_the_real_maximum() {
+fn a_producer_that_exhausts_all_epochs_gets_a_new_producer_id() {
     let mut machine = Machine::default();
     let mut index = 0;
     let mut apply = |machine: &mut Machine, command| {

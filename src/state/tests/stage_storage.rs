@@ -179,7 +179,7 @@ pub(super) fn state_with_stages() -> Vec<u8> {
 }
 
 #[test]
-fn a_stage_over_its_bound_keeps_only_headers() {
+fn a_logged_transaction_over_its_memory_limit_spills_and_keeps_only_batch_headers() {
     let mut node = Node::new(FeatureLevel::RESTARTS, SMALL);
     node.stage("t", 0, 400);
     assert!(node.hidden.is_empty() && !node.machine.has_spilled_stage("t"));
@@ -194,7 +194,7 @@ fn a_stage_over_its_bound_keeps_only_headers() {
 }
 
 #[test]
-fn the_stage_that_crosses_the_common_bound_spills_and_frees_its_share() {
+fn the_transaction_that_exceeds_the_shared_memory_limit_spills_and_frees_its_share() {
     let mut node = Node::new(FeatureLevel::RESTARTS, SMALL);
     node.stage("t", 0, 800);
     node.stage("u", 0, 400);
@@ -205,7 +205,7 @@ fn the_stage_that_crosses_the_common_bound_spills_and_frees_its_share() {
 }
 
 #[test]
-fn a_step_of_level_0_never_spills() {
+fn transaction_batches_logged_in_the_feature_level_0_format_never_spill_to_disk() {
     for (level, format) in [(FeatureLevel::INITIAL, 5), (FeatureLevel::RESTARTS, 6)] {
         let mut node = Node::new(level, SMALL);
         let step = node.step("t", vec![node.batch("t", 1, 0, 5_000)]);
@@ -217,7 +217,7 @@ fn a_step_of_level_0_never_spills() {
 }
 
 #[test]
-fn every_end_of_a_stage_releases_its_hidden_partition() {
+fn a_spilled_transaction_releases_its_hidden_partition_however_it_ends() {
     let ends: [fn(&mut Node); 6] = [
         |node| drop(node.commit("t", Vec::new())),
         |node| node.abort("t"),
@@ -276,7 +276,7 @@ fn operate(node: &mut Node, (dice, id, topic, bytes): (u8, usize, u8, usize)) ->
 
 proptest! {
     #[test]
-    fn spilling_changes_no_outcome_and_no_stored_batch(
+    fn spilling_transactions_to_disk_changes_no_outcome_and_no_stored_batch(
         operations in prop::collection::vec((0..16u8, 0..2usize, 1..4u8, 0..600usize), 1..80),
     ) {
         let mut inline = Node::new(FeatureLevel::RESTARTS, UNBOUNDED);

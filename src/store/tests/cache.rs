@@ -70,7 +70,7 @@ impl Rig {
 }
 
 #[test]
-fn a_file_is_a_read_only_range_that_downloads_nothing_outside_itself() {
+fn a_remote_segment_file_is_read_only_and_downloads_only_its_own_blocks() {
     let rig = Rig::new(100);
     let range = BLOCK_BYTES + 7..4 * BLOCK_BYTES;
     let file = rig.file(range.clone());
@@ -88,7 +88,7 @@ fn a_file_is_a_read_only_range_that_downloads_nothing_outside_itself() {
 }
 
 #[test]
-fn the_least_recently_used_block_is_evicted() {
+fn the_block_cache_evicts_the_least_recently_used_block() {
     let rig = Rig::new(3);
     for number in [1, 2, 3, 1, 4, 1, 3, 2] {
         rig.read_block(number).unwrap();
@@ -123,7 +123,7 @@ fn prefetching_takes_at_most_half_of_the_cache() {
 }
 
 #[test]
-fn one_reader_downloads_each_block_once_without_room_and_with_some() {
+fn a_sequential_reader_downloads_each_block_once_at_any_cache_size() {
     for cache_blocks in [0, 1, 2, 20] {
         let rig = Rig::new(cache_blocks);
         rig.read(0..LEN).unwrap();
@@ -132,7 +132,7 @@ fn one_reader_downloads_each_block_once_without_room_and_with_some() {
 }
 
 #[test]
-fn many_readers_finish_with_any_cache_size_and_it_is_never_exceeded() {
+fn concurrent_readers_finish_without_exceeding_the_block_cache_size() {
     for cache_blocks in [0, 1, 3, 40] {
         let rig = &Rig::new(cache_blocks);
         thread::scope(|scope| {
@@ -150,7 +150,7 @@ fn many_readers_finish_with_any_cache_size_and_it_is_never_exceeded() {
 }
 
 #[test]
-fn waiters_share_one_download_and_too_many_fail_at_once() {
+fn readers_of_one_block_share_a_download_and_excess_readers_fail_at_once() {
     let rig = Rig::new(10);
     rig.read_block(1).unwrap();
     rig.faulty.add(Operation::Get, "", Fault::Hold);
@@ -185,7 +185,7 @@ fn a_failed_download_is_remembered_for_a_moment_and_then_tried_again() {
 }
 
 #[test]
-fn a_missing_block_is_not_reported_as_a_missing_file() {
+fn a_missing_remote_block_is_not_reported_as_a_missing_local_file() {
     let rig = Rig::new(10);
     assert!(rig.cache.has_objects("b").unwrap());
     rig.faulty.remove("b/000003");
@@ -196,7 +196,7 @@ fn a_missing_block_is_not_reported_as_a_missing_file() {
 }
 
 #[test]
-fn the_cache_leaves_half_of_a_small_disk_and_reads_work_on_a_full_or_dead_one() {
+fn the_block_cache_uses_at_most_half_the_disk_and_reads_survive_a_full_or_failed_disk() {
     let rig = Rig::new(100);
     for (capacity, cached) in [(10, 5), (4, 2), (0, 0)] {
         rig.disk.set_capacity(capacity * BLOCK_BYTES);
@@ -227,7 +227,7 @@ fn a_cached_block_that_is_deleted_cut_or_unreadable_is_downloaded_again() {
 }
 
 #[test]
-fn reads_fail_when_the_runtime_shuts_down() {
+fn block_cache_reads_fail_promptly_when_the_runtime_shuts_down() {
     let mut rig = Rig::new(10);
     let runtime = rig.runtime.take();
     rig.faulty.add(Operation::Get, "", Fault::Hold);

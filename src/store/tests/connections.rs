@@ -42,13 +42,13 @@ async fn delete(options: &StoreOptions) -> Result<(), StoreError> {
 }
 
 #[tokio::test]
-async fn plain_http_works() {
+async fn an_s3_request_succeeds_over_plain_http() {
     let port = serve(DELETED.into(), None);
     assert_eq!(delete(&s3_options("s3://bucket", &format!("http://127.0.0.1:{port}"))).await, Ok(()));
 }
 
 #[tokio::test]
-async fn https_needs_a_trusted_certificate() {
+async fn an_s3_request_over_https_needs_a_trusted_certificate() {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
     let tls = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
@@ -63,11 +63,11 @@ async fn https_needs_a_trusted_certificate() {
     assert_eq!(delete(&StoreOptions { trust_file: Some(file.path().into()), ..options }).await, Ok(()));
 }
 
-/// Runs the two tests above in a process with such an environment.
+/// Runs the two tests above in a process with proxy variables and an empty certificate directory.
 #[test]
-fn loopback_needs_no_system_certificates_and_uses_no_proxy() {
+fn a_loopback_s3_endpoint_needs_no_system_certificates_and_uses_no_proxy() {
     let ((port, proxy), empty) = (untouched(), tempfile::tempdir().unwrap());
-    let names = ["plain_http_works", "https_needs_a_trusted_certificate"];
+    let names = ["an_s3_request_succeeds_over_plain_http", "an_s3_request_over_https_needs_a_trusted_certificate"];
     let output = Command::new(std::env::current_exe().unwrap())
         .arg("--exact")
         .args(names.map(|name| format!("store::tests::connections::{name}")))
@@ -82,7 +82,7 @@ fn loopback_needs_no_system_certificates_and_uses_no_proxy() {
 }
 
 #[tokio::test]
-async fn redirects_are_not_followed() {
+async fn s3_redirects_are_not_followed() {
     let (other, listener) = untouched();
     let redirect = format!("HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:{other}/\r\ncontent-length: 0\r\n\r\n");
     let port = serve(redirect, None);
@@ -91,7 +91,7 @@ async fn redirects_are_not_followed() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_down_is_named_with_the_cause() {
+async fn an_unreachable_s3_endpoint_is_reported_with_its_address_and_the_cause() {
     // The port stays bound, so that no other test gets it, but nothing listens.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

@@ -13,7 +13,7 @@ fn open() -> (Store, ()) {
 suite!(open);
 
 #[tokio::test(start_paused = true)]
-async fn rules_catch_their_operation_and_key() {
+async fn injected_store_faults_hit_only_their_operation_and_key() {
     let faulty = FaultyStore::new();
     let store = faulty.store();
     let rule = faulty.add_times(Operation::Put, "log/", Fault::Fail, 1);
@@ -34,7 +34,7 @@ async fn rules_catch_their_operation_and_key() {
 }
 
 #[tokio::test]
-async fn overwrites_are_recorded_and_snapshots_are_independent() {
+async fn the_fault_injecting_store_records_overwrites_and_takes_independent_snapshots() {
     let faulty = FaultyStore::new();
     for (key, len) in [("same", 1), ("same", 1), ("other", 1), ("other", 2)] {
         faulty.view().store().put(key, content(len)).await.unwrap();
@@ -48,7 +48,7 @@ async fn overwrites_are_recorded_and_snapshots_are_independent() {
 }
 
 #[tokio::test]
-async fn a_held_write_lands_after_its_caller_is_gone() {
+async fn a_put_held_by_the_fault_injecting_store_completes_after_its_caller_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
     for faulty in [FaultyStore::new(), FaultyStore::around(Store::open(&url(dir.path().display())).unwrap())] {
         let (store, rule) = (faulty.store(), faulty.add(Operation::Put, "", Fault::Hold));
@@ -65,7 +65,7 @@ async fn a_held_write_lands_after_its_caller_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_writer_has_few_blocks_in_flight() {
+async fn a_bundle_upload_has_at_most_four_blocks_in_flight() {
     let (faulty, content) = (FaultyStore::new(), content(20 * BLOCK));
     faulty.add(Operation::Put, "", Fault::Hold);
     let mut writer = BundleWriter::new(faulty.store(), "b".into());
@@ -77,7 +77,7 @@ async fn a_writer_has_few_blocks_in_flight() {
 }
 
 #[tokio::test]
-async fn a_bundle_with_a_failed_block_never_finishes() {
+async fn a_bundle_upload_fails_if_any_block_fails() {
     for block in ["000000", "000009"] {
         let faulty = FaultyStore::new();
         faulty.add_times(Operation::Put, block, Fault::Fail, 1);
@@ -88,7 +88,7 @@ async fn a_bundle_with_a_failed_block_never_finishes() {
 }
 
 #[tokio::test]
-async fn a_reader_goes_on_after_a_failure_and_a_cancelled_call() {
+async fn a_bundle_download_resumes_after_a_failed_or_cancelled_read() {
     let (faulty, content) = (FaultyStore::new(), content(8 * BLOCK));
     write_bundle(&faulty.store(), "b", &content).await;
     faulty.add_times(Operation::Get, "000002", Fault::Fail, 1);

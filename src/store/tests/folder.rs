@@ -16,7 +16,7 @@ fn open() -> (Store, TempDir) {
 suite!(open);
 
 #[tokio::test]
-async fn only_a_write_creates_the_folder_and_deleting_leaves_it_empty() {
+async fn a_folder_store_is_created_by_its_first_put_and_deletes_remove_empty_directories() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let store = Store::open(&url(root.display())).unwrap();
@@ -35,7 +35,7 @@ async fn only_a_write_creates_the_folder_and_deleting_leaves_it_empty() {
 }
 
 #[tokio::test]
-async fn writes_succeed_while_deletions_remove_their_directories() {
+async fn folder_store_puts_succeed_while_concurrent_deletes_remove_their_directories() {
     let (store, _dir) = open();
     let churn = async |key| {
         for _ in 0..30 {
@@ -47,7 +47,7 @@ async fn writes_succeed_while_deletions_remove_their_directories() {
 }
 
 #[tokio::test]
-async fn old_temporary_files_are_removed_from_the_folder_that_is_written_to() {
+async fn a_folder_store_removes_stale_temporary_files_only_under_the_prefix_it_writes_to() {
     let dir = tempfile::tempdir().unwrap();
     let create = |name: &str, age_hours: u64| {
         let path = dir.path().join(name);
@@ -67,7 +67,7 @@ async fn old_temporary_files_are_removed_from_the_folder_that_is_written_to() {
 }
 
 #[tokio::test]
-async fn a_folder_that_cannot_be_written_is_named_in_the_error() {
+async fn an_unwritable_store_folder_is_named_in_the_error() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let store = Store::open(&url(root.display())).unwrap();

@@ -77,7 +77,7 @@ fn accept(_: &str, _: usize) -> Option<(u16, &'static str)> {
 }
 
 #[test]
-fn an_incomplete_source_of_credentials_is_an_error_and_no_other_is_tried() {
+fn incomplete_s3_credentials_fail_without_falling_back_to_another_source() {
     let (token, role) = (("AWS_WEB_IDENTITY_TOKEN_FILE", "/token"), ("AWS_ROLE_ARN", "role"));
     let cases: [(_, &[_], _); 6] = [
         (Credentials::None, &[KEYS[0], KEYS[1], token, role], "name a credentials source"),
@@ -96,7 +96,7 @@ fn an_incomplete_source_of_credentials_is_an_error_and_no_other_is_tried() {
 }
 
 #[tokio::test]
-async fn keys_sign_requests_and_only_the_endpoint_is_asked() {
+async fn access_keys_sign_s3_requests_and_only_the_configured_endpoint_is_contacted() {
     let variables = [KEYS[0], KEYS[1], ("AWS_SESSION_TOKEN", "session\n"), ("AWS_ENDPOINT", "https://other.test")];
     let given = Credentials::Keys { id: " given\n".into(), secret: "secret".into() };
     for (credentials, id, token) in [(given, "given", ""), (Credentials::Environment, "from-variable", "session")] {
@@ -111,7 +111,7 @@ async fn keys_sign_requests_and_only_the_endpoint_is_asked() {
 }
 
 #[tokio::test]
-async fn web_identity_asks_only_sts_also_when_that_fails() {
+async fn web_identity_credentials_come_only_from_sts_even_after_it_fails() {
     const GRANT: &str = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>from-sts</AccessKeyId>
         <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>
         </Credentials></AssumeRoleWithWebIdentityResult></R>";
@@ -128,7 +128,7 @@ async fn web_identity_asks_only_sts_also_when_that_fails() {
 }
 
 #[tokio::test]
-async fn the_instance_role_is_used_if_it_is_named() {
+async fn s3_requests_use_the_instance_role_when_it_is_configured() {
     const GRANT: &str =
         r#"{"AccessKeyId":"of-role","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
     let server = Server::new(|_, earlier| Some((200, ["token", "role", GRANT, ""][earlier])));
@@ -143,7 +143,7 @@ async fn the_instance_role_is_used_if_it_is_named() {
 }
 
 #[tokio::test]
-async fn requests_go_to_the_endpoint_in_the_right_style() {
+async fn s3_urls_follow_the_endpoint_region_and_addressing_style() {
     let (path, host) = (Some(UrlStyle::Path), Some(UrlStyle::VirtualHost));
     let cases = [
         ("bucket", None, None, None, "https://bucket.s3.us-east-1.amazonaws.com"),
@@ -163,7 +163,7 @@ async fn requests_go_to_the_endpoint_in_the_right_style() {
 }
 
 #[tokio::test]
-async fn a_write_is_sent_again_after_a_stall_or_a_server_error() {
+async fn an_s3_put_is_retried_after_a_stall_or_a_server_error() {
     let scripts: [Script; 2] =
         [|_, earlier| (earlier > 0).then_some((200, "")), |_, earlier| Some((if earlier > 0 { 200 } else { 503 }, ""))];
     for script in scripts {
@@ -174,7 +174,7 @@ async fn a_write_is_sent_again_after_a_stall_or_a_server_error() {
 }
 
 #[tokio::test]
-async fn errors_keep_only_the_code_and_message_of_the_server() {
+async fn s3_errors_keep_only_the_servers_code_and_message() {
     let server = Server::new(|url, _| match url.rsplit('/').next().unwrap() {
         "expired" => Some((400, "<E><Code>ExpiredToken</Code><Message>Too\nold</Message><Token-0>t</Token-0></E>")),
         "bucket" => Some((404, "<Error><Code>NoSuchBucket</Code></Error>")),
@@ -200,7 +200,7 @@ macro_rules! page {
 }
 
 #[tokio::test]
-async fn a_listing_continues_after_its_last_key_and_never_ends_early_or_loops() {
+async fn an_s3_listing_continues_after_its_last_key_and_never_ends_early_or_loops() {
     let list =
         async |script| Server::new(script).open("bucket", &s3_options("", "s3.test"), &[]).unwrap().list("a").await;
     let with_wrong_token = list(|url, _| match url {
@@ -217,7 +217,7 @@ async fn a_listing_continues_after_its_last_key_and_never_ends_early_or_loops() 
 }
 
 #[tokio::test]
-async fn a_write_carries_a_checksum_unless_that_is_turned_off() {
+async fn an_s3_put_carries_a_checksum_unless_disabled() {
     for (omits_checksum, expected) in [(false, 44), (true, 0)] {
         let (server, options) = (Server::new(accept), StoreOptions { omits_checksum, ..s3_options("", "s3.test") });
         server.open("bucket", &options, &[]).unwrap().put("key", content(1)).await.unwrap();
@@ -226,7 +226,7 @@ async fn a_write_carries_a_checksum_unless_that_is_turned_off() {
 }
 
 #[tokio::test]
-async fn writes_that_share_a_slow_link_are_sent_once() {
+async fn s3_puts_that_share_a_slow_link_are_not_resent() {
     let server = Server { delay: std::time::Duration::from_secs(2), ..Server::new(accept) };
     let store = server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap();
     futures_util::future::try_join_all((0..16).map(|_| store.put("key", content(64 << 10)))).await.unwrap();
@@ -234,14 +234,14 @@ async fn writes_that_share_a_slow_link_are_sent_once() {
 }
 
 #[tokio::test]
-async fn the_error_of_one_copy_does_not_cancel_the_other() {
+async fn a_hedged_s3_put_succeeds_if_one_of_its_two_attempts_fails() {
     let script: Script = |_, earlier| Some((if earlier == 0 { 400 } else { 200 }, ""));
     let server = Server { delay: std::time::Duration::from_secs(3), ..Server::new(script) };
     server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap().put("key", content(1)).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_command_outlasts_a_burst_of_server_errors_but_not_a_refusal() {
+async fn a_retrying_store_outlasts_server_errors_but_fails_on_access_denied() {
     let open = |server: &Server| server.open("bucket", &s3_options("", "s3.test"), &[]).unwrap().retrying(|_| ());
     let busy = Server::new(|_, earlier| Some((if earlier < 9 { 503 } else { 200 }, "")));
     open(&busy).put("key", content(1)).await.unwrap();
@@ -252,7 +252,7 @@ async fn a_command_outlasts_a_burst_of_server_errors_but_not_a_refusal() {
 }
 
 #[tokio::test]
-async fn the_token_goes_to_the_sts_server_of_the_setting_the_variable_or_the_region() {
+async fn the_sts_endpoint_comes_from_the_setting_the_environment_or_the_region() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (setting, variable, expected) in [
         (None, ("AWS_REGION", "cn-north-1"), "https://sts.cn-north-1.amazonaws.com.cn/"),
@@ -270,7 +270,7 @@ async fn the_token_goes_to_the_sts_server_of_the_setting_the_variable_or_the_reg
 }
 
 #[tokio::test]
-async fn container_credentials_come_from_the_agent_that_the_variables_name() {
+async fn s3_container_credentials_come_from_the_endpoint_in_the_environment() {
     const GRANT: &str =
         r#"{"AccessKeyId":"of-pod","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
     let (file, options) = (tempfile::NamedTempFile::new().unwrap(), with(Credentials::Container));

@@ -29,7 +29,7 @@ async fn failures(store: &Store) -> [String; 5] {
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS, by scripts/backup.sh"]
-async fn a_wrong_secret_fails_every_request() {
+async fn a_wrong_secret_key_fails_every_s3_request() {
     let credentials = Credentials::Keys { id: "katomic-test".into(), secret: "a-wrong-one".into() };
     let store = Store::open(&StoreOptions { credentials, ..options("katomic") }).unwrap();
     for message in failures(&store).await {
@@ -51,7 +51,7 @@ async fn a_missing_bucket_is_not_an_empty_store() {
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS, by scripts/backup.sh"]
-async fn a_listing_of_several_pages_is_complete() {
+async fn a_paginated_s3_listing_returns_every_key() {
     let (store, ()) = open();
     let names: Vec<String> = (0..1100).map(|number| format!("{number:04}")).collect();
     for suffix in ["", "/0"] {

@@ -5,9 +5,11 @@ use super::*;
 /// Defines one test per case. `$open` returns a store and what must live as long as it.
 macro_rules! suite {
     ($open:ident $(, #[$attribute:meta])?) => {
-        suite!(@cases $open, [$(#[$attribute])?], objects_are_read_as_written listings_respect_folder_boundaries
-            deleting_removes_only_what_is_named damaged_and_misplaced_objects_are_refused
-            keys_cannot_leave_the_store bundles_are_read_in_any_range incomplete_bundles_are_noticed);
+        suite!(@cases $open, [$(#[$attribute])?], stored_objects_are_read_back_unchanged
+            store_listings_respect_folder_boundaries
+            a_store_delete_removes_only_the_named_object_or_folder damaged_and_misplaced_store_objects_are_refused
+            object_keys_cannot_escape_the_store_prefix any_byte_range_of_a_stored_bundle_can_be_read
+            a_stored_bundle_with_a_missing_block_or_wrong_length_is_detected);
     };
     (@cases $open:ident, $attributes:tt, $($case:ident)*) => { $(suite!(@case $open, $attributes, $case);)* };
     (@case $open:ident, [$($attribute:tt)*], $case:ident) => {
@@ -30,7 +32,7 @@ async fn get_raw(store: &Store, key: &str) -> Bytes {
     store.backend.get(&join(&store.prefix, key), u64::MAX).await.unwrap()
 }
 
-pub async fn objects_are_read_as_written(store: Store) {
+pub async fn stored_objects_are_read_back_unchanged(store: Store) {
     let mut written = Vec::new();
     for (key, len) in [("empty", 0), ("a/b/c", 1), ("large", 5 << 20), ("-x_Y/sp ace+%41~é", 100)] {
         store.put(key, content(len)).await.unwrap();
@@ -49,7 +51,7 @@ pub async fn objects_are_read_as_written(store: Store) {
     assert_eq!(store.get("a/missing").await, Err(missing));
 }
 
-pub async fn listings_respect_folder_boundaries(store: Store) {
+pub async fn store_listings_respect_folder_boundaries(store: Store) {
     assert_eq!((keys(&store, "").await, store.folders("").await.unwrap()), (vec![], vec![]));
     let cluster = store.below("cluster");
     for key in ["data/10/0", "data/1/1", "data/1/0", "data/1-x", "data2/0", "top"] {
@@ -70,7 +72,7 @@ pub async fn listings_respect_folder_boundaries(store: Store) {
     }
 }
 
-pub async fn deleting_removes_only_what_is_named(store: Store) {
+pub async fn a_store_delete_removes_only_the_named_object_or_folder(store: Store) {
     for key in ["a/1/x", "a/1/deep/y", "a/10/x", "a/1-x", "b"] {
         store.put(key, content(1)).await.unwrap();
     }
@@ -84,7 +86,7 @@ pub async fn deleting_removes_only_what_is_named(store: Store) {
     assert_eq!(keys(&store, "").await, ["a/1-x", "a/10/x"], "an object is not a folder");
 }
 
-pub async fn damaged_and_misplaced_objects_are_refused(store: Store) {
+pub async fn damaged_and_misplaced_store_objects_are_refused(store: Store) {
     let (old, new) = (store.below("old"), store.below("new"));
     old.put("key", content(100)).await.unwrap();
     let good = get_raw(&old, "key").await;
@@ -103,7 +105,7 @@ pub async fn damaged_and_misplaced_objects_are_refused(store: Store) {
     assert!(matches!(old.get_at_most("key", 99).await, Err(StoreError::Damaged(_))));
 }
 
-pub async fn keys_cannot_leave_the_store(store: Store) {
+pub async fn object_keys_cannot_escape_the_store_prefix(store: Store) {
     store.put("kept", content(1)).await.unwrap();
     for key in ["", "/", "..", "a/../kept", "a//b", ".", "a\nb"] {
         let refusals = [failure(store.put(key, content(1)).await), failure(store.delete_folder(key).await)];
@@ -123,7 +125,7 @@ async fn read_bundle(store: &Store, key: &str, len: usize, start: usize, end: us
     Ok(read)
 }
 
-pub async fn bundles_are_read_in_any_range(store: Store) {
+pub async fn any_byte_range_of_a_stored_bundle_can_be_read(store: Store) {
     for len in [0, 1, BLOCK, BLOCK + 1, 11 * BLOCK - 7] {
         let (key, content) = (format!("bundle/{len}"), content(len));
         let mut writer = BundleWriter::new(store.clone(), key.clone());
@@ -142,7 +144,7 @@ pub async fn bundles_are_read_in_any_range(store: Store) {
     }
 }
 
-pub async fn incomplete_bundles_are_noticed(store: Store) {
+pub async fn a_stored_bundle_with_a_missing_block_or_wrong_length_is_detected(store: Store) {
     let len = 3 * BLOCK + 10;
     write_bundle(&store, "b", &content(len)).await;
     for wrong in [len - 1, len + 1, len + BLOCK] {

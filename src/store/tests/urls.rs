@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn ordinary_urls_open_and_are_shown_in_a_form_that_opens_again() {
+fn valid_store_urls_open_and_their_normalized_form_opens_too() {
     let here = std::env::current_dir().unwrap().display().to_string().replace('%', "%25");
     let cases = [
         ("/mnt/katomic-test/", "file:///mnt/katomic-test".to_owned()),
@@ -25,7 +25,7 @@ fn ordinary_urls_open_and_are_shown_in_a_form_that_opens_again() {
 }
 
 #[test]
-fn bad_urls_are_refused_with_a_remedy_and_without_their_secrets() {
+fn bad_store_urls_are_refused_with_a_remedy_and_without_their_secrets() {
     let cases = [
         (" ", "empty"),
         ("/mnt/a\u{1b}[2J", "control character"),
@@ -82,7 +82,7 @@ fn bad_s3_options_are_refused() {
 }
 
 #[test]
-fn debug_output_has_no_secret() {
+fn store_debug_output_hides_credentials() {
     let options = s3_options("s3://bucket", "http://127.0.0.1:1");
     let text = format!("{options:?} {:?}", Store::open(&options).unwrap());
     assert!(text.contains("bucket") && !text.contains("katomic-test"), "{text}");

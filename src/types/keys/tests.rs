@@ -14,7 +14,7 @@ fn found(batch: &RecordBatch) -> Result<Option<SentKeys>, KeysFault> {
 }
 
 #[test]
-fn a_key_is_the_documented_hash() {
+fn a_dedupe_key_is_the_documented_siphash() {
     // siphash("a", key=siphash("id", key=topic id)), computed by another program. Keys are stored, so changing the
     // hash would let duplicates from before an upgrade through (`docs/deduplication.md`).
     let expected = [0x5a, 0xfb, 0x2b, 0x7a, 0x6e, 0x03, 0x01, 0x94, 0x44, 0xc2, 0xf0, 0xd3, 0x11, 0x0e, 0x0e, 0x47];
@@ -24,7 +24,7 @@ fn a_key_is_the_documented_hash() {
 }
 
 #[test]
-fn keys_are_found_behind_every_codec() {
+fn dedupe_keys_are_extracted_from_batches_of_every_codec() {
     for codec in 0..=4 {
         let sent = batch(NOBODY, -1, false, codec, &["a", "-", "b", "a", "b", "a"]);
         let keys = found(&sent).unwrap().expect("it has keys");
@@ -36,7 +36,7 @@ fn keys_are_found_behind_every_codec() {
 }
 
 #[test]
-fn keys_that_begin_alike_are_told_apart() {
+fn dedupe_keys_with_a_common_prefix_are_not_duplicates() {
     let key = |last: u8| {
         let mut key = [7; KEY_BYTES];
         key[15] = last;
@@ -46,7 +46,7 @@ fn keys_that_begin_alike_are_told_apart() {
 }
 
 #[test]
-fn a_null_or_empty_header_gives_no_key_and_the_last_header_wins() {
+fn a_null_or_empty_dedupe_header_gives_no_key_and_the_last_header_wins() {
     let records = [
         record(0, b"x", &[(HEADER, None)]),
         record(1, b"x", &[(HEADER, Some(b""))]),
@@ -61,7 +61,7 @@ fn a_null_or_empty_header_gives_no_key_and_the_last_header_wins() {
 }
 
 #[test]
-fn malformed_or_oversized_batches_are_refused() {
+fn dedupe_key_extraction_refuses_malformed_or_oversized_batches() {
     let garbage = crate::types::record_batch::sample::batch(NOBODY, -1, 3, false, b"garbage");
     assert_eq!(found(&garbage), Err(KeysFault::Malformed));
     let skipped = batch_of(NOBODY, -1, false, 0, &[record(0, b"x", &[]), record(2, b"x", &[])]);
@@ -84,7 +84,7 @@ fn malformed_or_oversized_batches_are_refused() {
 }
 
 #[test]
-fn a_batch_keeps_its_numbers_and_codec_without_its_duplicates() {
+fn dropping_duplicates_keeps_a_batchs_offsets_sequences_and_codec() {
     for codec in 0..=4 {
         let sent = batch((7, 3), 10, true, codec, &["a", "b", "c", "d"]);
         let rest = without(&sent, &[0, 3], MAX).unwrap();
@@ -99,7 +99,7 @@ fn a_batch_keeps_its_numbers_and_codec_without_its_duplicates() {
 }
 
 #[test]
-fn without_any_record_the_header_is_left_as_it_was_sent() {
+fn dropping_all_records_of_a_batch_leaves_its_original_header() {
     let sent = batch((7, 3), 10, false, 4, &["a", "b"]);
     let rest = without(&sent, &[0, 1], MAX).unwrap();
     assert!(rest.is_header_only());
@@ -107,7 +107,7 @@ fn without_any_record_the_header_is_left_as_it_was_sent() {
 }
 
 #[test]
-fn snappy_keeps_its_framing() {
+fn dropping_duplicates_keeps_a_batchs_snappy_framing() {
     let framed = batch(NOBODY, -1, false, 2, &["a", "b"]);
     let records = unpacked_whole(&framed, MAX).unwrap().unwrap();
     let bare = snap::raw::Encoder::new().compress_vec(&records).unwrap();

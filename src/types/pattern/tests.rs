@@ -30,14 +30,14 @@ fn patterns_are_refused_and_matched_as_by_re2j() {
 }
 
 #[test]
-fn the_largest_repeat_count_fits_for_topic_names() {
+fn a_topic_regex_with_the_maximum_repeat_count_fits_the_memory_limit() {
     for pattern in [".{1000}", r"\w{1,1000}", r"(?i)[\pL\d._-]{1000}"] {
         assert!(whole_match(pattern, Alphabet::Ascii, BYTES_MAX).unwrap().is_match(&"a".repeat(1000)), "{pattern}");
     }
 }
 
 #[test]
-fn sixty_nested_groups_fit() {
+fn a_regex_with_sixty_nested_groups_compiles() {
     let pattern = format!("{}a{}", "(b|c?".repeat(60), ")+".repeat(60));
     assert!(whole_match(&pattern, Alphabet::Unicode, BYTES_MAX).unwrap().is_match("a"));
 }
@@ -60,7 +60,7 @@ fn a_pattern_that_would_take_much_memory_or_time_is_refused() {
 }
 
 #[test]
-fn classes_take_more_memory_for_transactional_ids() {
+fn a_transactional_id_regex_with_many_unicode_classes_exceeds_the_memory_limit() {
     assert!(whole_match(".{1,255}", Alphabet::Unicode, BYTES_MAX).is_ok());
     assert_eq!(whole_match(r"\pL{100}", Alphabet::Unicode, BYTES_MAX).err(), Some(PatternError::TooLarge));
 }

@@ -14,7 +14,7 @@ fn part(of: Filtered) -> RecordBatch {
 }
 
 #[test]
-fn filtering_keeps_offsets_timestamps_and_the_codec() {
+fn filtering_a_batch_keeps_offsets_timestamps_and_the_codec() {
     for codec in 0..=4 {
         let whole = batch(1_000, codec, &ALL);
         let mut seen = Vec::new();
@@ -31,7 +31,7 @@ fn filtering_keeps_offsets_timestamps_and_the_codec() {
 }
 
 #[test]
-fn filtering_in_steps_gives_the_same_bytes_as_filtering_once() {
+fn filtering_a_batch_in_steps_gives_the_same_bytes_as_filtering_once() {
     for codec in 0..=4 {
         let whole = batch(1_000, codec, &ALL);
         let steps = part(sifted(&part(sifted(&whole, &[0])), &[1, 4]));
@@ -40,21 +40,21 @@ fn filtering_in_steps_gives_the_same_bytes_as_filtering_once() {
 }
 
 #[test]
-fn malformed_or_oversized_records_are_an_error() {
+fn filtering_a_batch_fails_on_malformed_or_oversized_records() {
     let opaque = crate::types::record_batch::sample::batch((-1, -1), -1, 3, false, b"records");
     assert_eq!(sift(&opaque, 1 << 20, |_| false), Err(KeysFault::Malformed));
     assert_eq!(each_key(&batch(0, 1, &ALL), 10, |_| {}), Err(KeysFault::TooLarge));
 }
 
 #[test]
-fn filtering_keeps_the_log_append_time() {
+fn filtering_a_batch_keeps_its_log_append_time() {
     let stamped = batch(1_000, 0, &ALL).with_log_append_time(77);
     assert_eq!(part(sifted(&stamped, &[4])).max_timestamp(), 77);
 }
 
 /// Compaction reads only a record's key, and copies the record's bytes unchanged.
 #[test]
-fn headers_keys_and_values_stay_to_the_byte() {
+fn compaction_copies_headers_keys_and_values_byte_for_byte() {
     use crate::types::codec::unpacked_whole;
     use crate::types::keys::sample::{batch_of, record};
     let long = vec![b'h'; 100_000];

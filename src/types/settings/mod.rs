@@ -380,7 +380,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_tables_are_sorted_and_their_defaults_are_valid() {
+    fn topic_and_broker_setting_tables_are_sorted_and_have_valid_defaults() {
         for table in [TOPIC_SETTINGS, BROKER_SETTINGS] {
             assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name), "sorted, no name twice");
             for setting in table {
@@ -401,13 +401,13 @@ mod tests {
     }
 
     #[test]
-    fn the_table_and_the_settings_acted_on_have_the_same_defaults() {
+    fn described_topic_defaults_equal_the_defaults_in_effect() {
         let defaults = TOPIC_SETTINGS.iter().filter_map(|setting| Some((setting.name, setting.default?)));
         assert_eq!(TopicSettings::from_configs(defaults), TopicSettings::default());
     }
 
     #[test]
-    fn kafka_3s_timestamp_difference_limits_both_directions_unless_one_is_set() {
+    fn timestamp_difference_max_ms_is_the_default_for_the_before_and_after_limits() {
         let limits = |configs: &[(&str, &str)]| {
             let settings = TopicSettings::from_configs(configs.iter().copied());
             (settings.timestamp_before_max_ms, settings.timestamp_after_max_ms)
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_are_refused_in_kafkas_words() {
+    fn invalid_topic_configs_are_refused_with_kafkas_messages() {
         let refused = |name, value| check_topic_config(name, value).expect_err("it is refused");
         assert_eq!(refused("x", "1"), "Unknown topic config name: x");
         assert_eq!(
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_to_throttle_are_named_by_partition_and_broker() {
+    fn throttled_replicas_must_be_partition_broker_pairs_or_a_wildcard() {
         for name in ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"] {
             for right in ["", "*", "0:1", "0:1, 12:3"] {
                 assert_eq!(check_topic_config(name, right), Ok(()), "{right}");
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_described_in_normalized_form() {
+    fn topic_config_values_are_described_in_normalized_form() {
         let written = |name, value| topic_setting(name).expect("a known setting").written(value);
         assert_eq!(written("retention.ms", " +6000 "), "6000");
         assert_eq!(written("preallocate", "TRUE"), "true");
@@ -500,14 +500,14 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_redpanda_that_change_nothing_are_let_through() {
+    fn redpanda_topic_configs_without_an_effect_are_accepted() {
         for name in ["redpanda.remote.read", "initial.retention.local.target.ms", "write.caching"] {
             assert_eq!(check_topic_config(name, "anything"), Ok(()));
         }
     }
 
     #[test]
-    fn names_and_values_are_bounded_in_bytes() {
+    fn overlong_topic_config_names_and_values_are_refused() {
         let most = "1".repeat(SETTING_BYTES_MAX);
         let (more, spaced) = (format!("{most}1"), format!("{}1", " ".repeat(SETTING_BYTES_MAX)));
         assert_eq!(check_topic_config("redpanda.x", &most), Ok(()));
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_throttle_may_name_as_many_replicas_as_a_string_holds() {
+    fn a_throttled_replicas_list_may_be_as_long_as_a_kafka_string() {
         let of = |partition: i32| (1..=3).map(move |broker| format!("{partition}:{broker}"));
         let replicas = (0..1_500).flat_map(of).collect::<Vec<_>>().join(",");
         let check = |value: &str| check_topic_config("leader.replication.throttled.replicas", value);

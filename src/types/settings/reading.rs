@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_stored_as_kafka_takes_them() {
+    fn topic_configs_with_units_or_aliases_are_stored_in_kafkas_form() {
         for (name, value, stored) in [
             (" Retention.MS", "1h", "retention.ms=3600000"),
             ("retention.bytes", "null", "retention.bytes=-1"),

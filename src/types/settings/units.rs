@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn unclear_numbers_are_refused() {
+    fn setting_values_with_ambiguous_numbers_or_wrong_units_are_refused() {
         for (name, text) in [
             ("retention.ms", "1GB"),
             ("retention.ms", "6M"),

@@ -304,7 +304,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn after_any_crash_the_log_is_in_a_state_from_the_last_acknowledged_on(
+    fn after_any_crash_the_wal_recovers_to_its_last_acknowledged_state_or_a_later_one(
         seed in any::<u64>(),
         file_bytes_max in prop_oneof![Just(6 << 10), Just(16 << 10), Just(64 << 10)],
         prefill_bytes in prop_oneof![Just(0), Just(8 << 10)],

@@ -16,7 +16,7 @@ fn rows(heading: &str) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
-fn the_page_lists_the_fields_that_the_code_has() {
+fn the_documented_wal_header_fields_match_the_code() {
     for (heading, fields, total) in
         [("File header", FILE_FIELDS, FILE_HEADER_BYTES), ("Frame", FRAME_FIELDS, FRAME_HEADER_BYTES)]
     {
@@ -90,7 +90,7 @@ fn sample() -> (FaultyDisk, PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn the_documented_sample_matches_the_dump() {
+fn the_documented_wal_sample_matches_its_dump() {
     let (disk, path, bytes) = sample();
     let dumped = dump(&disk, &path).unwrap().to_string();
     let shown = PAGE.split("```sample\n").nth(1).unwrap().split("```").next().unwrap();
@@ -100,7 +100,7 @@ fn the_documented_sample_matches_the_dump() {
 }
 
 #[test]
-fn a_dump_goes_to_the_torn_frame_and_says_why() {
+fn a_wal_dump_stops_at_a_torn_frame_and_reports_the_cause() {
     let (disk, path, bytes) = sample();
     disk.open(&path, false).unwrap().write_all_at(&[b"X"], bytes.len() as u64 - 1).unwrap();
     let dumped = dump(&disk, &path).unwrap();

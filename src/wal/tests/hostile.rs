@@ -63,7 +63,10 @@ proptest! {
     #![proptest_config(cases(150))]
 
     #[test]
-    fn a_log_in_which_bytes_changed_is_whole_or_refused(which in any::<prop::sample::Index>(), damage in decay()) {
+    fn a_wal_with_changed_bytes_opens_with_all_synced_entries_or_is_refused(
+        which in any::<prop::sample::Index>(),
+        damage in decay(),
+    ) {
         let which = which.index(FILES.len());
         let disk = disk_with(which, &damage);
         let path = &FILES[which].0;
@@ -78,7 +81,10 @@ proptest! {
     }
 
     #[test]
-    fn a_log_with_any_damage_has_no_entry_that_was_not_written(which in any::<prop::sample::Index>(), damage in damage()) {
+    fn a_damaged_wal_never_returns_an_entry_that_was_not_written(
+        which in any::<prop::sample::Index>(),
+        damage in damage(),
+    ) {
         let disk = disk_with(which.index(FILES.len()), &damage);
         let (opened, held) = held_by(|| Wal::open(Arc::new(disk), options()));
         prop_assert!(held < HELD_MAX, "{held}");
@@ -88,7 +94,10 @@ proptest! {
     }
 
     #[test]
-    fn entries_that_decay_under_an_open_log_are_an_error(which in any::<prop::sample::Index>(), damage in decay()) {
+    fn entries_damaged_while_the_wal_is_open_are_never_returned(
+        which in any::<prop::sample::Index>(),
+        damage in decay(),
+    ) {
         let disk = disk_with(usize::MAX, &[]);
         let (wal, _) = Wal::open(Arc::new(disk.clone()), options()).unwrap();
         let (path, good) = &FILES[which.index(FILES.len())];
@@ -103,7 +112,10 @@ proptest! {
     }
 
     #[test]
-    fn headers_are_read_from_any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..200), salt in any::<u64>()) {
+    fn random_bytes_are_rejected_as_wal_headers(
+        bytes in prop::collection::vec(any::<u8>(), 0..200),
+        salt in any::<u64>(),
+    ) {
         prop_assert_eq!(FrameHeader::decode(&bytes, salt, 4_096), None);
         prop_assert!(FileHeader::decode(&bytes).is_err());
         let framed = [&b"KFRM"[..], &bytes].concat();

@@ -69,7 +69,7 @@ fn assert_stored(wal: &Wal, indexes: std::ops::Range<u64>) {
 }
 
 #[test]
-fn the_writer_is_lent_for_small_groups_only() {
+fn the_wal_writer_runs_its_callback_hook_only_for_small_group_commits() {
     #[derive(Debug, Default)]
     struct Counted(Mutex<usize>);
     impl Around for Counted {
@@ -93,7 +93,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn everything_is_found_again_after_files_were_rolled_on_a_real_disk() {
+fn a_reopened_wal_recovers_entries_vote_and_commit_index_across_rolled_files() {
     let dir = tempfile::tempdir().unwrap();
     let options = WalOptions { dir: dir.path().join("wal"), prefill_bytes: 8 << 10, ..options() };
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::default());
@@ -120,7 +120,7 @@ fn everything_is_found_again_after_files_were_rolled_on_a_real_disk() {
 }
 
 #[test]
-fn a_read_stops_at_its_bytes_but_gives_at_least_one_entry() {
+fn a_wal_read_respects_its_byte_limit_but_returns_at_least_one_entry() {
     let (wal, _) = open(&FaultyDisk::new(1));
     append(&wal, 0..50).unwrap();
     assert_eq!(wal.read(LogIndex(6), LogIndex(50), 1).unwrap().len(), 1);
@@ -131,7 +131,7 @@ fn a_read_stops_at_its_bytes_but_gives_at_least_one_entry() {
 }
 
 #[test]
-fn entries_written_over_truncated_ones_are_read_also_across_files_and_restarts() {
+fn wal_entries_rewritten_after_truncation_are_read_across_files_and_restarts() {
     let disk = FaultyDisk::new(2);
     let (wal, _) = open(&disk);
     append(&wal, 0..150).unwrap();
@@ -158,7 +158,7 @@ fn entries_written_over_truncated_ones_are_read_also_across_files_and_restarts()
 }
 
 #[test]
-fn purged_files_are_unlinked_and_a_purge_may_lie_beyond_the_last_entry() {
+fn a_wal_purge_deletes_files_and_may_pass_the_last_entry() {
     let disk = FaultyDisk::new(3);
     let (wal, _) = open(&disk);
     append(&wal, 0..200).unwrap();
@@ -184,7 +184,7 @@ fn purged_files_are_unlinked_and_a_purge_may_lie_beyond_the_last_entry() {
 }
 
 #[test]
-fn a_purged_file_is_written_again_and_nothing_of_its_old_life_comes_back() {
+fn a_reused_wal_file_never_yields_its_old_entries() {
     let disk = FaultyDisk::new(15);
     let (wal, _) = open(&disk);
     let spares = || disk.list(Path::new(DIR)).unwrap().into_iter().filter(|name| spares::is_spare(name)).count();
@@ -211,7 +211,7 @@ fn a_purged_file_is_written_again_and_nothing_of_its_old_life_comes_back() {
 }
 
 #[test]
-fn a_group_is_written_and_synced_once_and_called_back_newest_first() {
+fn queued_wal_appends_share_one_sync_and_complete_newest_first() {
     let disk = FaultyDisk::new(4);
     let (wal, _) = open(&disk);
     // The first callback holds the writer until all others are queued.
@@ -240,7 +240,7 @@ fn a_group_is_written_and_synced_once_and_called_back_newest_first() {
 }
 
 #[test]
-fn a_callback_may_close_the_log() {
+fn closing_the_wal_from_an_append_callback_does_not_deadlock() {
     let (wal, _) = open(&FaultyDisk::new(17));
     let (last, closed) = (wal.clone(), channel());
     let begin = channel::<()>();
@@ -256,7 +256,7 @@ fn a_callback_may_close_the_log() {
 }
 
 #[test]
-fn a_committed_marker_alone_is_never_synced_but_travels_with_the_next_group() {
+fn the_wal_syncs_a_commit_index_only_with_the_next_append() {
     let disk = FaultyDisk::new(5);
     let (wal, _) = open(&disk);
     append(&wal, 0..1).unwrap();
@@ -274,7 +274,7 @@ fn a_committed_marker_alone_is_never_synced_but_travels_with_the_next_group() {
 }
 
 #[test]
-fn a_failed_sync_kills_the_log_for_good() {
+fn a_failed_wal_sync_fails_all_later_writes() {
     let disk = FaultyDisk::new(6);
     let (wal, _) = open(&disk);
     append(&wal, 0..5).unwrap();
@@ -293,7 +293,7 @@ fn a_failed_sync_kills_the_log_for_good() {
 }
 
 #[test]
-fn frames_whose_sync_failed_are_written_again_by_the_next_start() {
+fn wal_frames_whose_sync_failed_are_rewritten_at_the_next_start() {
     let disk = FaultyDisk::new(7);
     let (wal, _) = open(&disk);
     append(&wal, 0..5).unwrap();
@@ -309,7 +309,7 @@ fn frames_whose_sync_failed_are_written_again_by_the_next_start() {
 }
 
 #[test]
-fn a_full_disk_kills_the_log_and_loses_nothing_acknowledged() {
+fn a_full_disk_fails_the_wal_without_losing_acknowledged_entries() {
     let disk = FaultyDisk::new(8);
     let (wal, _) = open(&disk);
     append(&wal, 0..20).unwrap();
@@ -328,7 +328,7 @@ fn a_full_disk_kills_the_log_and_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn an_entry_that_would_leave_a_hole_kills_the_log() {
+fn an_append_with_an_index_gap_fails_the_wal_permanently() {
     let (wal, _) = open(&FaultyDisk::new(9));
     append(&wal, 0..5).unwrap();
     assert_eq!(append(&wal, 6..7).unwrap_err().kind(), std::io::ErrorKind::InvalidInput);
@@ -345,7 +345,7 @@ fn another_clusters_log_is_refused() {
 }
 
 #[test]
-fn damage_below_what_was_synced_is_refused_with_file_and_position() {
+fn damage_in_the_synced_part_of_the_wal_is_refused_with_file_and_position() {
     let first = Path::new(DIR).join(format::file_name(1));
     for (entry, in_payload) in [(0, 50), (0, 0), (3, 47), (7, 60)] {
         let disk = FaultyDisk::new(11);
@@ -374,7 +374,7 @@ fn several_files(seed: u64) -> FaultyDisk {
 }
 
 #[test]
-fn damage_in_a_sealed_file_or_a_header_is_refused() {
+fn damage_in_a_sealed_wal_file_or_a_file_header_is_refused() {
     let disk = several_files(12);
     let path = |n| Path::new(DIR).join(format::file_name(n));
     let last = dump(&disk, &path(2)).unwrap().frames.pop().unwrap();
@@ -390,7 +390,7 @@ fn damage_in_a_sealed_file_or_a_header_is_refused() {
 }
 
 #[test]
-fn a_missing_file_is_refused_by_name() {
+fn a_missing_wal_file_fails_recovery_and_is_named() {
     for missing in [1, 2] {
         let disk = several_files(13);
         let path = Path::new(DIR).join(format::file_name(missing));
@@ -403,7 +403,7 @@ fn a_missing_file_is_refused_by_name() {
 }
 
 #[test]
-fn a_torn_frame_is_cut_with_the_whole_frames_behind_it() {
+fn wal_recovery_truncates_a_torn_frame_and_all_frames_after_it() {
     let disk = FaultyDisk::new(13);
     let (wal, _) = open(&disk);
     append(&wal, 0..3).unwrap();
@@ -425,7 +425,7 @@ fn a_torn_frame_is_cut_with_the_whole_frames_behind_it() {
 }
 
 #[test]
-fn a_read_error_names_its_file() {
+fn a_wal_read_error_names_its_file() {
     let disk = FaultyDisk::new(14);
     let (wal, _) = open(&disk);
     append(&wal, 0..3).unwrap();
@@ -440,7 +440,7 @@ fn a_read_error_names_its_file() {
 
 /// Whole blocks are written, so each group writes acknowledged frames once more, after a restart too.
 #[test]
-fn groups_that_end_anywhere_in_a_block_leave_the_frames_before_them_whole_on_a_real_disk() {
+fn wal_appends_that_end_mid_block_preserve_earlier_frames_on_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let options = WalOptions { dir: dir.path().join("wal"), file_bytes_max: 4 << 20, ..options() };
     let path = options.dir.join(format::file_name(1));

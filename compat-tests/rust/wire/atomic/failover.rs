@@ -31,7 +31,7 @@ fn katomic(bootstrap: &str, words: &str) -> String {
 }
 
 #[test]
-fn nine_copies_at_three_nodes_write_once_and_the_receipt_outlives_the_leader() {
+fn an_atomic_write_sent_nine_times_to_three_nodes_is_stored_once_also_after_failover() {
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let topic = cluster.topic_by(1).to_string();
     let body = json!({ "records": [{ "topic": topic, "value": "once" }] });
@@ -48,7 +48,7 @@ fn nine_copies_at_three_nodes_write_once_and_the_receipt_outlives_the_leader() {
 }
 
 #[test]
-fn racing_workers_store_each_output_once_while_the_leader_is_killed() {
+fn racing_conditional_atomic_writes_store_each_output_once_across_a_leader_kill() {
     const INPUTS: i64 = 150;
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let (topic, http) = (cluster.topic_by(1).to_string(), cluster.http.clone());
@@ -81,7 +81,7 @@ fn racing_workers_store_each_output_once_while_the_leader_is_killed() {
 }
 
 #[test]
-fn a_retry_gets_its_response_after_new_partitions_a_deletion_a_checkpoint_and_a_restore() {
+fn an_atomic_write_retry_gets_its_first_response_after_topic_changes_a_checkpoint_and_a_restore() {
     let store = tempfile::tempdir().unwrap();
     let backup = format!("katomic.store.url={}", store.path().display());
     let Some(mut node) = Node::start(&[&backup, "katomic.backup.retention.ms=86400000"]) else { return };

@@ -17,7 +17,7 @@ fn announce(node: &Node, bytes: usize) -> TcpStream {
 }
 
 #[test]
-fn a_web_page_cannot_write_and_other_routes_get_json_errors() {
+fn the_http_listener_refuses_browser_writes_and_unknown_routes_with_json_errors() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = json!({ "records": [{ "topic": topic }] }).to_string();
@@ -37,7 +37,7 @@ fn a_web_page_cannot_write_and_other_routes_get_json_errors() {
 }
 
 #[test]
-fn requests_beyond_the_limits_are_refused_and_those_at_them_are_stored() {
+fn an_atomic_write_over_a_size_limit_is_refused_and_one_at_the_limit_is_stored() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let too_large = (413, "MESSAGE_TOO_LARGE");
@@ -52,7 +52,7 @@ fn requests_beyond_the_limits_are_refused_and_those_at_them_are_stored() {
 }
 
 #[test]
-fn stalled_uploads_take_bounded_memory_and_delay_no_small_request() {
+fn stalled_http_uploads_take_bounded_memory_and_delay_no_small_atomic_write() {
     let Some(node) = Node::start(&[]) else { return };
     let body = json!({ "records": [{ "topic": node.topic(1, &[]) }] });
     node.post(&body).ok();
@@ -74,7 +74,7 @@ fn stalled_uploads_take_bounded_memory_and_delay_no_small_request() {
 }
 
 #[test]
-fn a_connection_that_stalls_in_its_headers_is_closed() {
+fn an_http_connection_that_stalls_in_its_headers_is_closed() {
     let Some(node) = Node::start(&[]) else { return };
     let (mut stream, began) = (TcpStream::connect(&node.http).unwrap(), Instant::now());
     stream.write_all(b"POST /v1/atomic HTTP/1.1\r\nHo").unwrap();

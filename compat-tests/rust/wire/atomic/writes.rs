@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 #[test]
-fn records_and_offsets_are_stored_by_one_entry_and_listed_in_request_order() {
+fn an_atomic_write_stores_records_and_offsets_in_one_entry_and_lists_them_in_request_order() {
     let Some(node) = Node::start(&[]) else { return };
     let (a, b) = (node.topic(2, &[]), node.topic(1, &[]));
     let record = |topic: &str, partition: i32| json!({ "topic": topic, "partition": partition, "value": "v" });
@@ -23,7 +23,7 @@ fn records_and_offsets_are_stored_by_one_entry_and_listed_in_request_order() {
 }
 
 #[test]
-fn keys_values_and_headers_are_stored_as_they_were_sent() {
+fn an_atomic_write_stores_keys_values_and_headers_unchanged() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = r#"{"records": [
@@ -44,7 +44,7 @@ fn keys_values_and_headers_are_stored_as_they_were_sent() {
 }
 
 #[test]
-fn a_key_chooses_the_partition_as_in_java_and_records_without_one_share_a_partition() {
+fn an_atomic_write_partitions_keys_like_java_and_keeps_keyless_records_together() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(10, &[]);
     let keyless = json!({ "topic": topic, "value": "v" });
@@ -55,7 +55,7 @@ fn a_key_chooses_the_partition_as_in_java_and_records_without_one_share_a_partit
 }
 
 #[test]
-fn one_bad_part_refuses_the_whole_request() {
+fn one_invalid_record_or_offset_fails_the_whole_atomic_write() {
     let Some(node) = Node::start(&[]) else { return };
     let good = node.topic(1, &[]);
     let strict = node.topic(1, &[("cleanup.policy", "compact"), ("max.message.bytes", "1000")]);
@@ -89,7 +89,7 @@ fn one_bad_part_refuses_the_whole_request() {
 }
 
 #[test]
-fn a_failed_condition_lists_the_actual_values_and_leaves_its_key_free() {
+fn a_failed_atomic_write_condition_returns_the_actual_values_and_keeps_the_idempotency_key_free() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = |end: i64, expected: i64| {
@@ -112,7 +112,7 @@ fn a_failed_condition_lists_the_actual_values_and_leaves_its_key_free() {
 }
 
 #[test]
-fn a_deduplicated_topic_drops_records_and_the_replay_says_the_same() {
+fn an_atomic_write_drops_duplicate_records_and_its_retry_gets_the_same_response() {
     let Some(node) = Node::start(&[]) else { return };
     let topic = node.topic(1, &[("katomic.dedupe.header", "id")]);
     let record = |id: &str| json!({ "topic": topic, "headers": [{ "name": "id", "value": id }] });
@@ -126,7 +126,7 @@ fn a_deduplicated_topic_drops_records_and_the_replay_says_the_same() {
 }
 
 #[test]
-fn a_client_id_prefix_does_not_make_the_listener_a_fused_worker() {
+fn an_atomic_write_is_durable_even_if_the_fused_prefix_matches_the_http_client_id() {
     let Some(mut node) = Node::start(&["outbox.fused.enabled=true", "outbox.fused.prefix=http"]) else {
         return;
     };
@@ -137,7 +137,7 @@ fn a_client_id_prefix_does_not_make_the_listener_a_fused_worker() {
 }
 
 #[test]
-fn writes_are_unavailable_until_the_feature_level_rises() {
+fn atomic_writes_are_unavailable_below_feature_level_2() {
     let Some(node) = Node::start(&["katomic.feature.level.max=1"]) else { return };
     let topic = node.topic(1, &[]);
     send(&node.http, "GET /status/ready", &[], "").unwrap().ok();

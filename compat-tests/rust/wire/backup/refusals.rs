@@ -25,7 +25,7 @@ fn flip_a_bit(path: &Path) {
 }
 
 #[test]
-fn a_restore_names_what_is_missing_and_what_can_be_restored() {
+fn a_failed_restore_names_the_missing_objects_and_the_restorable_range() {
     let Some(mut rig) = Rig::start(&[]) else { return };
     for _ in 0..4 {
         rig.await_backup();

@@ -135,22 +135,22 @@ fn has_large_batch(rig: &Rig) {
 }
 
 #[test]
-fn state_6_keeps_group_members_and_an_open_transaction() {
+fn a_released_checkpoint_of_format_6_opens_with_its_group_members_and_open_transaction() {
     open("groups", &[]);
 }
 
 #[test]
-fn state_7_keeps_users_acls_and_quotas() {
+fn a_released_checkpoint_of_format_7_opens_with_its_users_acls_and_quotas() {
     open("secured", &[has_security]);
 }
 
 #[test]
-fn state_8_and_manifest_5_keep_evicted_segments_and_a_large_batch() {
+fn a_released_checkpoint_of_format_8_opens_with_its_evicted_segments_and_large_batch() {
     open("backed-up", &[has_security, has_tiered_records, has_evicted_segments, has_large_batch]);
 }
 
 #[test]
-fn entries_of_version_2_are_replayed_without_a_checkpoint() {
+fn released_log_entries_of_version_2_are_replayed_without_a_checkpoint() {
     open("killed", &[has_security, has_tiered_records]);
 }
 

@@ -8,7 +8,7 @@ pub(super) fn document(broker: &Broker, args: &[&str]) -> Value {
 }
 
 #[test]
-fn commands_of_the_admin_port_answer_as_json() {
+fn cli_commands_for_the_admin_port_print_json_on_request() {
     let mut broker = Broker::start();
     let Some(admin) = broker.admin().map(str::to_owned) else { return };
     let ask = |args: &[&str]| document(&broker, &[args, &["--admin-addr", &admin]].concat());
@@ -28,7 +28,7 @@ fn commands_of_the_admin_port_answer_as_json() {
 }
 
 #[test]
-fn a_fork_answers_as_json() {
+fn the_fork_command_prints_its_plan_and_result_as_json() {
     let mut broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
     broker.topic(1);

@@ -22,7 +22,7 @@ fn numbered(numbers: std::ops::Range<usize>) -> String {
 }
 
 #[test]
-fn a_text_file_gives_the_same_records_however_it_was_saved() {
+fn cli_produce_stores_the_same_records_for_any_unicode_encoding_and_line_ending() {
     let broker = Broker::start();
     let windows = "\u{feff}a:Zoë\r\nb:\u{10a}😀\r\n";
     for input in [
@@ -41,7 +41,7 @@ fn a_text_file_gives_the_same_records_however_it_was_saved() {
 }
 
 #[test]
-fn a_raw_mode_keeps_the_bytes() {
+fn cli_produce_in_raw_mode_stores_input_bytes_unchanged() {
     let broker = Broker::start();
     let input = b"\xff\xfea\0\r\n\xef\xbb\xbf\x80";
     assert_eq!(stored(&broker, &["--raw"], input), (true, b"=\xff\xfea\0\r;=\xef\xbb\xbf\x80;".into(), String::new()));
@@ -50,7 +50,7 @@ fn a_raw_mode_keeps_the_bytes() {
 }
 
 #[test]
-fn doubtful_input_gets_a_message_with_the_line_and_the_cause() {
+fn cli_produce_reports_badly_encoded_input_with_the_line_and_the_cause() {
     let broker = Broker::start();
     let check = |flags: &[&str], input: &[u8], (succeeds, records): (bool, &[u8]), words: &[&str]| {
         let (ok, found, err) = stored(&broker, flags, input);
@@ -66,7 +66,7 @@ fn doubtful_input_gets_a_message_with_the_line_and_the_cause() {
 }
 
 #[test]
-fn an_endless_line_is_refused_without_being_read() {
+fn cli_produce_refuses_an_oversized_line_without_reading_all_of_it() {
     let broker = Broker::start();
     // With compression the topic's limit does not apply to the line, but that of a request does.
     for (codec, mib_max, cause) in [("none", 16, "max.message.bytes"), ("lz4", 116, "fits a request")] {
@@ -85,7 +85,7 @@ fn an_endless_line_is_refused_without_being_read() {
 }
 
 #[test]
-fn a_long_line_is_stored_if_the_topic_takes_it() {
+fn cli_produce_stores_a_long_line_within_max_message_bytes() {
     let broker = Broker::start();
     let topic = broker.topic_with(1, &[("max.message.bytes", "4000000")]);
     let input = format!("a\n{}\nb\n", "x".repeat(3_000_000));
@@ -94,7 +94,7 @@ fn a_long_line_is_stored_if_the_topic_takes_it() {
 }
 
 #[test]
-fn batches_shrink_to_the_limit_of_the_topic_and_nothing_is_stored_after_a_refused_line() {
+fn cli_produce_fits_batches_to_max_message_bytes_and_stops_at_a_refused_line() {
     let broker = Broker::start();
     let topic = broker.topic_with(1, &[("max.message.bytes", "50000")]);
     let before = numbered(0..20_000);
@@ -105,7 +105,7 @@ fn batches_shrink_to_the_limit_of_the_topic_and_nothing_is_stored_after_a_refuse
 }
 
 #[test]
-fn a_typed_line_is_sent_at_once() {
+fn cli_produce_sends_a_line_without_waiting_for_more_input() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let mut child = command(broker.addr(), &["topic", "produce", topic.as_str(), "-o", r"%o %v\n"]).spawn().unwrap();
@@ -121,7 +121,7 @@ fn a_typed_line_is_sent_at_once() {
 }
 
 #[test]
-fn every_line_is_stored_once_and_in_order_when_the_leader_is_killed() {
+fn cli_produce_stores_every_line_once_and_in_order_across_a_leader_kill() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let (topic, all) = (cluster.topic_by(1), cluster.addrs.join(","));
     let mut child = command(&all, &["topic", "produce", topic.as_str(), "-k", ":", "-p", "0"]).spawn().unwrap();
@@ -140,7 +140,7 @@ fn every_line_is_stored_once_and_in_order_when_the_leader_is_killed() {
 }
 
 #[test]
-fn a_full_disk_is_named_although_it_also_prevents_a_producer_id() {
+fn cli_produce_reports_a_full_disk_even_when_init_producer_id_fails_first() {
     let mut broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
     let topic = broker.topic(1);
@@ -155,7 +155,7 @@ fn a_full_disk_is_named_although_it_also_prevents_a_producer_id() {
 }
 
 #[test]
-fn keys_headers_tombstones_and_codecs_are_written() {
+fn cli_produce_writes_keys_headers_and_tombstones_in_every_codec() {
     let broker = Broker::start();
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = broker.topic(1);

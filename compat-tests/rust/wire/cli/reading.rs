@@ -21,7 +21,7 @@ fn timed_topic(broker: &Broker) -> m::TopicName {
 }
 
 #[test]
-fn reading_begins_and_ends_at_offsets_and_dates() {
+fn cli_consume_starts_and_stops_at_the_given_offsets_or_dates() {
     let broker = Broker::start();
     let topic = timed_topic(&broker);
     for (flags, expected) in [
@@ -55,7 +55,7 @@ fn reading_begins_and_ends_at_offsets_and_dates() {
 }
 
 #[test]
-fn a_group_is_moved_to_a_date_in_several_topics() {
+fn cli_group_reset_moves_offsets_of_several_topics_to_a_date() {
     let broker = Broker::start();
     let (one, other, group) = (timed_topic(&broker), timed_topic(&broker), fresh("cli"));
     let both = format!("{},{}", one.as_str(), other.as_str());
@@ -69,7 +69,7 @@ fn a_group_is_moved_to_a_date_in_several_topics() {
 }
 
 #[test]
-fn a_format_prints_each_field() {
+fn cli_consume_prints_each_record_field_of_a_format_string() {
     let broker = Broker::start();
     let (topic, other) = (timed_topic(&broker), broker.topic(3));
     done(&broker, &["topic", "produce", other.as_str(), "-p", "2", "--key", "ke", "-H", "a=1", "-H", "b=2"], "val\n");
@@ -96,7 +96,7 @@ fn a_format_prints_each_field() {
 }
 
 #[test]
-fn json_loses_neither_bytes_nor_headers() {
+fn cli_consume_as_json_preserves_binary_data_and_repeated_headers() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let produce = ["topic", "produce", topic.as_str(), "--raw", "-k", ":", "-H", "h=1", "-H", "h=2", "-H", "null"];
@@ -111,7 +111,7 @@ fn json_loses_neither_bytes_nor_headers() {
 }
 
 #[test]
-fn a_group_goes_on_after_the_last_record_that_was_printed() {
+fn cli_consume_with_a_group_resumes_after_the_last_printed_record() {
     let broker = Broker::start();
     let (topic, group) = (broker.topic(1), fresh("cli"));
     done(&broker, &["topic", "produce", topic.as_str()], "a\nb\nc\nd\n");

@@ -4,7 +4,7 @@ use super::*;
 use crate::members;
 
 #[test]
-fn a_mistyped_group_is_not_created() {
+fn cli_group_reset_refuses_an_unknown_group_without_the_create_flag() {
     let broker = Broker::start();
     let (topic, group) = (broker.topic(1), fresh("cli"));
     let reset = ["group", "reset", &group, "--topic", topic.as_str(), "--to", "earliest", "--execute"];
@@ -19,7 +19,7 @@ fn a_mistyped_group_is_not_created() {
 }
 
 #[test]
-fn a_group_with_members_keeps_its_offsets() {
+fn the_cli_refuses_to_change_offsets_of_a_group_with_members() {
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), members::group(), broker.connect());
     let member = members::first_member(&mut client, &group, "consumer", &members::subscription(&[&topic]), None);
@@ -30,7 +30,7 @@ fn a_group_with_members_keeps_its_offsets() {
 }
 
 #[test]
-fn commands_on_several_topics_say_which_failed_and_which_were_done() {
+fn cli_commands_on_several_topics_report_success_or_failure_per_topic() {
     let broker = Broker::start();
     let [a, b, nope] = ["a", "b", "nope"].map(|name| fresh(name).to_string());
     done(&broker, &["topic", "create", &a, "-p", "2", "-r", "1"], "");
@@ -57,7 +57,7 @@ fn commands_on_several_topics_say_which_failed_and_which_were_done() {
 }
 
 #[test]
-fn an_offset_or_partition_that_the_topic_lacks_is_named() {
+fn cli_errors_name_an_out_of_range_offset_or_unknown_partition() {
     let broker = Broker::start();
     let topic = broker.topic(2);
     let name = topic.as_str();
@@ -84,7 +84,7 @@ fn an_offset_or_partition_that_the_topic_lacks_is_named() {
 }
 
 #[test]
-fn an_address_may_have_a_scheme_and_a_wrong_port_is_recognised() {
+fn the_cli_accepts_a_scheme_in_a_broker_address_and_explains_a_wrong_port() {
     let broker = Broker::start();
     for flag in ["--bootstrap", "--brokers", "--bootstrap-server", "-b"] {
         let args = ["group", "list", flag, &format!("PLAINTEXT://{}", broker.addr())];

@@ -160,7 +160,7 @@ fn sorted(mut ids: Vec<u64>) -> Vec<u64> {
 }
 
 #[test]
-fn nodes_without_ids_join_a_first_node_that_starts_last_and_keep_their_ids() {
+fn nodes_without_ids_join_a_seed_that_starts_last_and_keep_their_ids_across_restarts() {
     let mut nodes = Nodes::new(3);
     for at in [2, 1] {
         nodes.start(at, REDPANDA, &[0]);
@@ -183,7 +183,7 @@ fn nodes_without_ids_join_a_first_node_that_starts_last_and_keep_their_ids() {
 }
 
 #[test]
-fn nodes_with_ids_join_a_first_node() {
+fn nodes_with_configured_ids_join_a_single_seed_and_become_voters() {
     for (command, seeds_of_first) in [(REDPANDA, &[][..]), ("serve", &[]), ("serve", &[0])] {
         let mut nodes = Nodes::new(3);
         nodes.start(1, &format!("{command} --node-id 2"), &[0]);
@@ -194,7 +194,7 @@ fn nodes_with_ids_join_a_first_node() {
 }
 
 #[test]
-fn seed_lists_that_differ_but_lead_to_one_first_node_make_one_cluster() {
+fn different_seed_lists_that_lead_to_the_same_founding_node_form_one_cluster() {
     let mut nodes = Nodes::new(4);
     for (at, seeds) in [(3, &[2][..]), (2, &[0, 1, 2]), (1, &[0, 1]), (0, &[0])] {
         nodes.start(at, "serve", seeds);
@@ -203,7 +203,7 @@ fn seed_lists_that_differ_but_lead_to_one_first_node_make_one_cluster() {
 }
 
 #[test]
-fn founders_without_ids_are_numbered_and_a_later_node_joins_them() {
+fn founding_nodes_without_ids_are_assigned_ids_and_a_later_node_joins_them() {
     let mut nodes = Nodes::new(4);
     for at in [3, 2, 0, 1] {
         nodes.start(at, "serve", &[0, 1, 2]);
@@ -213,7 +213,7 @@ fn founders_without_ids_are_numbered_and_a_later_node_joins_them() {
 }
 
 #[test]
-fn founders_without_ids_leave_the_given_ids_to_their_owners() {
+fn automatic_node_ids_skip_the_ids_configured_on_other_founding_nodes() {
     let mut nodes = Nodes::new(3);
     for (at, words) in ["serve", "serve --node-id 1", "serve"].into_iter().enumerate() {
         nodes.start(at, words, &[0, 1, 2]);
@@ -223,7 +223,7 @@ fn founders_without_ids_leave_the_given_ids_to_their_owners() {
 }
 
 #[test]
-fn a_restart_without_an_id_takes_it_from_the_directory() {
+fn a_node_restarted_without_an_id_reads_it_from_its_data_directory() {
     let mut nodes = Nodes::new(1);
     nodes.start(0, "serve --node-id 7", &[]);
     nodes.await_voters(&[0]);
@@ -236,7 +236,7 @@ fn a_restart_without_an_id_takes_it_from_the_directory() {
 }
 
 #[test]
-fn redpandas_readiness_lines_are_logged_under_any_filter_and_only_after_its_command() {
+fn redpanda_readiness_lines_are_logged_at_any_log_level_but_only_by_redpanda_start() {
     let mut nodes = Nodes::new(5);
     for (at, words) in [REDPANDA, "redpanda start --log off", "serve"].into_iter().enumerate() {
         nodes.start(at, words, &[]);

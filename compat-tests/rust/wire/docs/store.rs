@@ -63,7 +63,7 @@ pub(super) fn await_backup(terminal: &Terminal) {
 }
 
 #[test]
-fn a_deleted_topic_and_a_lost_node_come_back_as_the_page_says() {
+fn the_manuals_commands_restore_a_deleted_topic_and_a_lost_node() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }
@@ -89,7 +89,7 @@ fn a_deleted_topic_and_a_lost_node_come_back_as_the_page_says() {
 }
 
 #[test]
-fn a_topic_is_tiered_as_the_page_says() {
+fn the_manuals_commands_enable_tiered_storage_for_a_topic() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

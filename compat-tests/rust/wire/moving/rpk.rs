@@ -75,7 +75,7 @@ impl Rpk {
 }
 
 #[test]
-fn unsupported_commands_and_flags_fail_with_an_explanation() {
+fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
     let rpk = Rpk::new(&[]);
     for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --dry", "profile edit a"] {
         rpk.fails(line, "is not supported by Katomic's rpk");
@@ -93,7 +93,7 @@ fn unsupported_commands_and_flags_fail_with_an_explanation() {
 }
 
 #[test]
-fn health_has_the_line_and_the_exit_codes_that_probes_test() {
+fn rpk_cluster_health_reports_a_down_node_in_its_output_and_exit_code() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let leader = cluster.await_leader();
     let follower = leader % 3 + 1;
@@ -111,7 +111,7 @@ fn health_has_the_line_and_the_exit_codes_that_probes_test() {
 }
 
 #[test]
-fn flags_win_over_variables_and_variables_over_the_file() {
+fn rpk_flags_override_environment_variables_which_override_the_config_file() {
     let Some((_, broker)) = Rpk::with_node(&[]) else { return };
     let (good, closed) = (broker.addr(), crate::client::port());
     let rpk = Rpk::new(&[("RPK_SASL_MECHANISM", "")]);
@@ -127,7 +127,7 @@ fn flags_win_over_variables_and_variables_over_the_file() {
 }
 
 #[test]
-fn topics_get_a_status_each() {
+fn rpk_topic_commands_print_a_status_per_topic() {
     let Some((rpk, _broker)) = Rpk::with_node(&[]) else { return };
     assert_eq!(rpk.ok("topic create a b -p 2 -r 1 -c retention.ms=5000"), "TOPIC STATUS\na OK\nb OK\n");
     rpk.fails("topic create a ab", "a TOPIC_ALREADY_EXISTS");
@@ -148,7 +148,7 @@ fn topics_get_a_status_each() {
 }
 
 #[test]
-fn records_and_groups_have_the_flags_of_rpk() {
+fn rpk_produce_consume_and_group_commands_accept_redpandas_flags() {
     let Some((rpk, _broker)) = Rpk::with_node(&["auto.create.topics.enable=true"]) else { return };
     let (code, output) = rpk.run("topic produce t -k fixed -H a:1 --allow-auto-topic-creation", "one\ntwo\n");
     assert!(code == 0 && output.contains("\nProduced to partition 0 at offset 1 with timestamp 1"), "{output}");
@@ -177,7 +177,7 @@ fn records_and_groups_have_the_flags_of_rpk() {
 }
 
 #[test]
-fn users_and_acls_are_managed_under_both_names() {
+fn rpk_acl_and_rpk_security_both_manage_users_and_acls() {
     let settings = ["authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS;User:root"];
     let Some((rpk, _broker)) = Rpk::with_node(&settings) else { return };
     assert_eq!(rpk.ok("acl user create 'a/b' --password pw"), "Created user \"a/b\".\n");
@@ -208,7 +208,7 @@ fn users_and_acls_are_managed_under_both_names() {
 }
 
 #[test]
-fn cluster_settings_are_set_exported_and_imported() {
+fn rpk_sets_exports_and_imports_cluster_configs() {
     let Some((rpk, _broker)) = Rpk::with_node(&[]) else { return };
     rpk.shows("cluster config set default_topic_partitions 3", "Successfully updated configuration.");
     rpk.ok("cluster config set log_retention_ms -1");
@@ -229,7 +229,7 @@ fn cluster_settings_are_set_exported_and_imported() {
 }
 
 #[test]
-fn the_file_of_a_node_is_edited_by_keys() {
+fn rpk_redpanda_config_set_edits_the_nodes_yaml_by_key() {
     let rpk = Rpk::new(&[]);
     rpk.write("r.yaml", "\u{feff}redpanda:\r\n  admin: {address: 0.0.0.0, port: 1}\r\n  rack: 'true'\r\n");
     rpk.ok(r#"redpanda config --config r.yaml set 'redpanda.kafka_api[0]' '{"name":"in","address":"h.","port":2}'"#);

@@ -33,7 +33,7 @@ impl Site {
 }
 
 #[test]
-fn the_retention_of_a_bootstrap_file_outlives_the_file() {
+fn retention_set_by_a_bootstrap_file_persists_after_the_file_changes_or_is_removed() {
     let mut site = Site::new();
     for text in
         [Some("log_retention_ms: -1"), None, Some("log_retention_ms: 1000"), Some("default_topic_partitions: 2")]
@@ -46,7 +46,7 @@ fn the_retention_of_a_bootstrap_file_outlives_the_file() {
 }
 
 #[test]
-fn the_login_of_a_bootstrap_file_outlives_the_file_until_a_flag_turns_it_off() {
+fn sasl_enabled_by_a_bootstrap_file_stays_on_until_a_flag_turns_it_off() {
     let mut site = Site::new();
     for text in [Some("enable_sasl: true\nsuperusers: [ann]"), None, Some("enable_sasl: false")] {
         site.with_file(".bootstrap.yaml", text, REDPANDA);
@@ -57,7 +57,7 @@ fn the_login_of_a_bootstrap_file_outlives_the_file_until_a_flag_turns_it_off() {
 }
 
 #[test]
-fn a_retention_that_a_file_no_longer_names_stays_until_another_is_given() {
+fn retention_removed_from_the_config_file_stays_in_effect_until_it_is_set_again() {
     let mut site = Site::new();
     for (text, ms) in
         [("[set]\nlog.retention.hours = 1000", "3600000000"), ("", "3600000000"), ("[set]\nlog.retention.ms = 7", "7")]
@@ -68,7 +68,7 @@ fn a_retention_that_a_file_no_longer_names_stays_until_another_is_given() {
 }
 
 #[test]
-fn a_node_whose_file_has_lost_its_login_does_not_start_and_names_the_flag_that_allows_it() {
+fn removing_sasl_from_the_config_file_fails_startup_and_names_the_override_flag() {
     let (mut site, words) = (Site::new(), "serve --config node.toml");
     site.with_file("node.toml", Some("[set]\nlistener.security.protocol.map = 'SASL_PLAINTEXT'"), words);
     assert!(!site.is_open());

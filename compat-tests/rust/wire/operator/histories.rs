@@ -6,7 +6,7 @@ use super::walk::Cluster;
 use crate::client::until;
 
 #[test]
-fn a_directory_that_was_put_back_leaves_the_store_alone_until_it_is_forked() {
+fn a_rolled_back_data_directory_writes_nothing_to_the_object_store_until_it_is_forked() {
     let mut site = Site::filled(&[0], "");
     site.stop(0, true);
     copy(&site.path("data-0"), &site.path("earlier"));
@@ -77,7 +77,7 @@ fn a_restore_that_finds_two_histories_names_both_and_takes_the_chosen_one() {
 }
 
 #[test]
-fn two_histories_are_found_also_if_one_ends_before_the_others_tenure_begins() {
+fn a_restore_detects_two_diverged_histories_even_if_their_uploads_do_not_overlap() {
     restore_each_of_two_histories(|site| {
         // Without a store, the node begins no tenure.
         site.launch(0, &format!("serve --node-id 0 --seeds {}", site.machines[0].rpc));

@@ -65,7 +65,7 @@ impl Site {
 }
 
 #[test]
-fn turning_tiering_off_deletes_once_and_a_new_node_has_all_later_records_on_its_disk() {
+fn disabling_tiering_deletes_evicted_records_once_and_a_new_node_stores_all_later_ones_locally() {
     let mut site = Site::filled(&[0], TIERED);
     assert!(site.set(Some(ORDERS.0), DELETED_ON_DISABLE));
     until("the evicted records are deleted", || site.log_start(ORDERS) == SEALED);
@@ -78,7 +78,7 @@ fn turning_tiering_off_deletes_once_and_a_new_node_has_all_later_records_on_its_
 }
 
 #[test]
-fn a_replaced_node_hands_over_the_segments_that_the_store_has_lost() {
+fn a_replacement_node_receives_the_segments_that_the_object_store_has_lost() {
     let mut site = Site::filled(&[0], ARCHIVED);
     let oldest = site.objects().into_iter().find(|key| key.contains("/data/")).unwrap();
     site.write_archived();
@@ -89,7 +89,7 @@ fn a_replaced_node_hands_over_the_segments_that_the_store_has_lost() {
 }
 
 #[test]
-fn an_unmounted_store_is_an_outage_also_after_a_restart() {
+fn an_unmounted_store_blocks_backups_across_a_restart_until_it_is_remounted() {
     let mut site = Site::filled(&[0], TIERED);
     site.set_mounted(false);
     site.load.lock().write(15);
@@ -102,7 +102,7 @@ fn an_unmounted_store_is_an_outage_also_after_a_restart() {
 }
 
 #[test]
-fn a_leader_with_another_folder_than_its_peers_does_not_back_up_there() {
+fn a_leader_whose_store_folder_differs_from_its_peers_writes_no_backup() {
     let mut site = Site::new();
     let shared = site.store.clone();
     for (node, store) in [(2, site.path("other")), (0, shared.clone()), (1, shared)] {
@@ -119,7 +119,7 @@ fn a_leader_with_another_folder_than_its_peers_does_not_back_up_there() {
 }
 
 #[test]
-fn a_partly_copied_store_blocks_until_every_bundle_is_there() {
+fn a_partly_copied_object_store_blocks_archiving_until_the_copy_is_complete() {
     let mut site = Site::filled(&[0], TIERED);
     let old = site.prefix().join("data");
     site.copy_store();
@@ -138,7 +138,7 @@ fn a_partly_copied_store_blocks_until_every_bundle_is_there() {
 }
 
 #[test]
-fn an_emptied_store_is_filled_again_by_a_running_cluster() {
+fn a_running_cluster_uploads_its_backup_again_to_an_emptied_object_store() {
     let mut site = Site::filled(&[0, 1, 2], "");
     site.await_restore(0);
     site.lose_all("");
@@ -148,7 +148,7 @@ fn an_emptied_store_is_filled_again_by_a_running_cluster() {
 }
 
 #[test]
-fn health_names_evicted_records_that_a_consumer_cannot_read_until_they_are_deleted() {
+fn health_reports_tiered_records_missing_from_the_store_until_they_are_deleted() {
     let mut site = Site::filled(&[0], TIERED);
     site.lose_all("/data/");
     let missing = found("health names the records", || {

@@ -64,7 +64,7 @@ impl Site {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_with_its_records_settings_and_groups() {
+fn topic_restore_recovers_a_deleted_topics_records_configs_and_group_offsets() {
     let mut site = Site::filled(&[0], "");
     for (topic, settings) in [("plain", "retention.ms=30d"), ("stamped", "message.timestamp.type=LogAppendTime")] {
         site.must(&format!("topic create {topic} -p 3 -c {settings}"));
@@ -83,7 +83,7 @@ fn a_deleted_topic_comes_back_with_its_records_settings_and_groups() {
 }
 
 #[test]
-fn a_tiered_topic_whose_name_is_taken_again_comes_back_under_another_name_only() {
+fn a_deleted_tiered_topic_whose_name_was_reused_restores_only_under_another_name() {
     let mut site = Site::filled(&[0], TIERED);
     let expected = site.expected(0);
     site.delete_topic(ORDERS.0);
@@ -96,7 +96,7 @@ fn a_tiered_topic_whose_name_is_taken_again_comes_back_under_another_name_only()
 }
 
 #[test]
-fn an_interrupted_restore_refuses_other_producers_and_is_finished_by_a_second_run() {
+fn an_interrupted_topic_restore_blocks_other_producers_until_a_second_run_finishes_it() {
     let mut site = Site::filled(&[0], "");
     site.must("topic create large -p 1");
     (0..10).for_each(|number| site.produce("large", format!("{number:060000}\n").as_bytes()));

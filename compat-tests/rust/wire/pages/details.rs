@@ -49,7 +49,7 @@ fn group_of(broker: &Broker, name: &str) -> Value {
 }
 
 #[test]
-fn a_topic_shows_its_partitions_groups_and_settings_but_no_unknown_value() {
+fn the_status_page_shows_topic_details_but_hides_values_of_unknown_settings() {
     let Some(broker) = own_broker(&["log.retention.ms=7200000"]) else { return };
     let topic = broker.topic_with(2, &[("retention.bytes", "5000000"), ("redpanda.token", "hunter2")]);
     let mut client = broker.connect();
@@ -87,7 +87,7 @@ fn a_topic_shows_its_partitions_groups_and_settings_but_no_unknown_value() {
 }
 
 #[test]
-fn a_group_of_either_protocol_shows_its_members_and_its_lag_in_each_partition() {
+fn the_status_page_shows_members_and_partition_lag_for_both_group_protocols() {
     let Some(broker) = own_broker(&["group.initial.rebalance.delay.ms=0"]) else { return };
     let (topic, mut client) = (broker.topic(3), broker.connect().named("reader"));
     let records = vec![(0, batch(NOBODY, -1, &["a", "b"])), (1, batch(NOBODY, -1, &["a", "b", "c"]))];
@@ -117,7 +117,7 @@ fn a_group_of_either_protocol_shows_its_members_and_its_lag_in_each_partition() 
 }
 
 #[test]
-fn a_follower_shows_a_group_even_without_a_leader() {
+fn a_followers_status_page_shows_a_group_even_without_a_leader() {
     let Some(mut cluster) = Cluster::start(&["group.initial.rebalance.delay.ms=0"]) else { return };
     let (leader, group) = cluster.while_led(|leader| {
         let (topic, group) = (cluster.topic_by(leader), members::group());
@@ -142,7 +142,7 @@ fn a_follower_shows_a_group_even_without_a_leader() {
 }
 
 #[test]
-fn hostile_and_long_names_are_found_and_lead_to_their_own_group() {
+fn status_page_search_finds_groups_with_hostile_or_long_names() {
     let Some(broker) = own_broker(&[]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let long = "é".repeat(16_000);
@@ -166,7 +166,7 @@ fn hostile_and_long_names_are_found_and_lead_to_their_own_group() {
 }
 
 #[test]
-fn ten_thousand_partitions_and_groups_give_small_responses() {
+fn status_page_responses_stay_small_with_ten_thousand_partitions_and_groups() {
     let Some(broker) = own_broker(&["katomic.checkpoint.interval.ms=3600000"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let grown = m::create_partitions_request::CreatePartitionsTopic::default().with_name(topic.clone());
@@ -203,7 +203,7 @@ fn ten_thousand_partitions_and_groups_give_small_responses() {
 }
 
 #[test]
-fn every_route_of_the_page_needs_the_admin_login() {
+fn every_status_page_data_route_requires_the_admin_login() {
     if std::env::var("BOOTSTRAP").is_ok() {
         return;
     }

@@ -32,7 +32,7 @@ fn stage_offset(producer: &mut Producer, group: &m::GroupId, topic: &m::TopicNam
 }
 
 #[test]
-fn a_transaction_is_one_entry_with_its_topics_and_offsets_wherever_it_was_staged() {
+fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
     for staging in ["memory", "replicated", "auto"] {
         let Some(broker) = own_broker(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
         let mut topics = [broker.topic(1), broker.topic(1)];
@@ -66,7 +66,7 @@ fn a_transaction_is_one_entry_with_its_topics_and_offsets_wherever_it_was_staged
 }
 
 #[test]
-fn older_pages_list_every_entry_once_and_a_request_reads_a_bounded_number_of_bytes() {
+fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
     let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut producer = Producer::new(&broker, "librdkafka", &transactional_id());
@@ -97,7 +97,7 @@ fn older_pages_list_every_entry_once_and_a_request_reads_a_bounded_number_of_byt
 }
 
 #[test]
-fn offsets_that_have_left_memory_are_null_and_never_wrong() {
+fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
     let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
     let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(100_000));
     let (other, mut producer) = (broker.topic(1), Producer::new(&broker, "librdkafka", &transactional_id()));
@@ -126,7 +126,7 @@ fn offsets_that_have_left_memory_are_null_and_never_wrong() {
 }
 
 #[test]
-fn entries_show_no_users_no_values_of_settings_and_survive_a_deleted_topic() {
+fn status_page_log_entries_hide_users_and_config_values_and_tolerate_deleted_topics() {
     let Some(broker) = own_broker(&[NO_CHECKPOINT]) else { return };
     let (topic, mut client) = (broker.topic_with(1, &[("redpanda.token", "hunter2")]), broker.connect());
     use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};

@@ -23,7 +23,7 @@ fn write(address: &str, user: &str, key: &str, body: &Value) -> Reply {
 }
 
 #[test]
-fn a_listener_of_a_secured_node_needs_a_login_that_is_still_valid() {
+fn an_atomic_write_to_a_secured_node_needs_currently_valid_credentials() {
     let node = Secured::start(&[LISTENER]);
     node.run("topic create t; user create ann; acl create --allow-principal ann --operation write --topic t");
     let body = json!({ "records": [{ "topic": "t" }] }).to_string();
@@ -40,7 +40,7 @@ fn a_listener_of_a_secured_node_needs_a_login_that_is_still_valid() {
 }
 
 #[test]
-fn every_node_checks_the_rights_of_the_user_and_keeps_the_keys_of_users_apart() {
+fn every_node_checks_acls_for_atomic_writes_and_scopes_idempotency_keys_by_user() {
     let mut cluster = Secured::new(3, &[LISTENER]);
     cluster.restart();
     cluster.run(
@@ -84,7 +84,7 @@ fn a_quota_slows_down_atomic_writes_also_on_new_connections() {
 }
 
 #[test]
-fn a_listener_without_a_login_stays_closed_in_production_until_it_is_listed() {
+fn an_unauthenticated_http_listener_stays_closed_in_production_unless_listed_as_unsecured() {
     let mut node = Secured::new(1, &[LISTENER, "listener.name.http-proxy.katomic.http.login=false"]);
     node.variables.push(("KATOMIC_MODE", "production".into()));
     node.restart();

@@ -33,7 +33,7 @@ fn only_api_versions_and_sasl_are_answered_before_a_login() {
 }
 
 #[test]
-fn a_failure_is_slow_and_the_same_for_unknown_users() {
+fn a_failed_login_is_delayed_and_looks_the_same_for_known_and_unknown_users() {
     let node = Secured::start(&[]);
     let [known, unknown] = ["admin", "nobody"].map(|user| {
         let (mut client, began) = (node.connect(), Instant::now());
@@ -46,7 +46,7 @@ fn a_failure_is_slow_and_the_same_for_unknown_users() {
 }
 
 #[test]
-fn a_login_ends_at_its_expiry_with_either_handshake_unless_it_is_renewed() {
+fn a_sasl_session_expires_with_either_handshake_version_unless_reauthenticated() {
     let node = Secured::start(&["connections.max.reauth.ms=3000"]);
     let mut socket = TcpStream::connect(&node.addresses[0][0]).unwrap();
     let mut old = Client::over(socket.try_clone().unwrap());

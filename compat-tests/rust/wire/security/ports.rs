@@ -89,7 +89,7 @@ fn a_client_certificate_names_the_principal() {
 }
 
 #[test]
-fn followers_relay_with_the_clients_principal_over_a_closed_peer_port() {
+fn followers_forward_requests_with_the_clients_principal_over_peer_tls() {
     let mut cluster =
         with_tls(3, &["katomic.rpc.tls=require", "katomic.rpc.principals=User:CN=node", "katomic.proxy=true"]);
     cluster.restart();

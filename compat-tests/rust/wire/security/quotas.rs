@@ -36,7 +36,7 @@ fn a_client_that_ignores_its_throttle_time_is_slowed_down() {
 }
 
 #[test]
-fn fetches_requests_and_new_partitions_are_charged() {
+fn fetch_request_and_controller_mutation_quotas_throttle_their_clients() {
     let node = Secured::start(&[]);
     node.run(
         "topic create t; quota set --client-id-prefix read- consumer_byte_rate=1000; \
@@ -73,7 +73,7 @@ fn an_address_gets_no_more_connections_than_its_limit() {
 }
 
 #[test]
-fn one_fetch_returns_ten_seconds_of_its_quota() {
+fn a_fetch_response_is_capped_at_ten_seconds_of_the_clients_quota() {
     let node = Secured::start(&[]);
     node.run("topic create t -p 20; quota set --client-id slow consumer_byte_rate=10_000");
     let batches = (0..20).map(|partition| (partition, batch(NOBODY, 0, &[&"v".repeat(19_000)])));

@@ -42,7 +42,7 @@ fn a_denied_batch_aborts_its_transaction() {
 }
 
 #[test]
-fn neither_a_stranger_nor_a_revoked_right_undoes_what_was_acknowledged() {
+fn neither_another_principal_nor_a_revoked_acl_aborts_acknowledged_transactional_writes() {
     let node = with_ann(&[]);
     node.run("user create eve; acl create --allow-principal eve --operation write --topic open");
     let mut ann = producer(&node, "ann", "x");
@@ -91,7 +91,7 @@ fn a_fetch_session_is_checked_at_every_fetch_and_belongs_to_its_principal() {
 }
 
 #[test]
-fn a_pattern_matches_what_its_member_may_describe() {
+fn a_regex_subscription_matches_only_topics_that_the_member_may_describe() {
     let node = with_ann(&[]);
     let mut ann = node.log_in("ann");
     let mut beat = m::ConsumerGroupHeartbeatRequest::default()
@@ -132,7 +132,7 @@ fn a_fused_commit_is_denied_as_a_whole() {
 }
 
 #[test]
-fn the_audit_reports_denials_and_serves_them() {
+fn acl_audit_mode_logs_denials_without_enforcing_them() {
     let node = with_ann(&["katomic.acl.audit=true"]);
     node.run("topic produce open --user ann");
     assert!(!node.metrics().contains("katomic_acl_denials_total{"), "the CLI itself asks for nothing more");

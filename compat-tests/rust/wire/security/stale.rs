@@ -11,7 +11,7 @@ fn salt(address: &str, user: &str) -> Option<String> {
 }
 
 #[test]
-fn a_node_without_a_leader_closes_connections_instead_of_deciding() {
+fn a_secured_node_without_a_leader_disconnects_clients_instead_of_using_stale_credentials() {
     let mut cluster = Secured::new(3, &[]);
     cluster.restart();
     cluster.run("user create ann");

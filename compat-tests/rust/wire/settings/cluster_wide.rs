@@ -21,7 +21,7 @@ fn get(admin: &str, query: &str) -> (u16, Value) {
 }
 
 #[test]
-fn a_change_at_a_follower_is_in_effect_at_once_and_under_the_next_leader() {
+fn a_cluster_config_set_at_a_follower_applies_at_once_and_survives_failover() {
     let Some(mut cluster) = Cluster::start(&["auto.create.topics.enable=false"]) else { return };
     let topic = cluster.topic_by(1);
     let upsert = json!({
@@ -49,7 +49,7 @@ fn a_change_at_a_follower_is_in_effect_at_once_and_under_the_next_leader() {
 }
 
 #[test]
-fn both_interfaces_see_each_others_changes_and_a_removal_restores_the_nodes_value() {
+fn kafka_and_admin_apis_share_cluster_configs_and_a_removal_restores_the_nodes_value() {
     if is_foreign() {
         return;
     }
@@ -73,7 +73,7 @@ fn both_interfaces_see_each_others_changes_and_a_removal_restores_the_nodes_valu
 }
 
 #[test]
-fn a_request_with_one_refused_setting_changes_nothing_and_gives_the_reason() {
+fn a_cluster_config_update_with_one_invalid_setting_changes_nothing_and_gives_the_reason() {
     if is_foreign() {
         return;
     }

@@ -18,7 +18,7 @@ fn redpanda(words: &str) -> Broker {
 }
 
 #[test]
-fn redpandas_defaults_for_topics_and_transactions_are_followed() {
+fn topic_and_transaction_defaults_set_by_redpanda_names_take_effect() {
     if is_foreign() {
         return;
     }
@@ -43,7 +43,7 @@ fn redpandas_defaults_for_topics_and_transactions_are_followed() {
 }
 
 #[test]
-fn a_setting_about_keeping_data_that_cannot_be_followed_stops_the_start() {
+fn an_unsupported_or_mistyped_retention_setting_fails_startup() {
     let dir = tempfile::tempdir().unwrap();
     for (settings, reason) in [
         (&["redpanda.retention_local_strict=true"][..], "only log.retention.ms and log.retention.bytes delete"),
@@ -66,7 +66,7 @@ fn a_setting_about_keeping_data_that_cannot_be_followed_stops_the_start() {
 }
 
 #[test]
-fn kafkas_server_properties_are_followed() {
+fn settings_from_a_kafka_server_properties_file_take_effect() {
     if is_foreign() {
         return;
     }
@@ -120,7 +120,7 @@ fn a_reload_changes_a_default_for_existing_topics_with_a_warning() {
 }
 
 #[test]
-fn a_mounted_redpanda_yaml_and_its_bootstrap_file_are_followed() {
+fn settings_from_redpanda_yaml_and_its_bootstrap_file_take_effect() {
     if is_foreign() {
         return;
     }
@@ -136,7 +136,7 @@ fn a_mounted_redpanda_yaml_and_its_bootstrap_file_are_followed() {
 }
 
 #[test]
-fn empty_variables_count_as_unset_and_misnamed_ones_are_reported() {
+fn empty_environment_variables_count_as_unset_and_misnamed_ones_are_reported() {
     if is_foreign() {
         return;
     }

@@ -20,7 +20,7 @@ fn set(cluster: &Cluster, topic: &m::TopicName, name: &str, value: &str) {
 }
 
 #[test]
-fn every_default_of_kafka_and_redpanda_can_be_written_back() {
+fn every_default_topic_config_of_kafka_and_redpanda_is_accepted() {
     if is_foreign() {
         return;
     }
@@ -41,7 +41,7 @@ fn every_default_of_kafka_and_redpanda_can_be_written_back() {
 }
 
 #[test]
-fn units_are_taken_and_typos_are_not() {
+fn topic_configs_accept_units_and_mistyped_names_get_invalid_config() {
     if is_foreign() {
         return;
     }
@@ -57,7 +57,7 @@ fn units_are_taken_and_typos_are_not() {
 }
 
 #[test]
-fn a_record_of_nearly_a_whole_request_is_stored_and_survives_a_crash() {
+fn a_record_near_the_maximum_request_size_is_stored_and_survives_a_crash() {
     if is_foreign() {
         return;
     }
@@ -96,7 +96,7 @@ fn a_record_larger_than_an_entry_is_replicated() {
 }
 
 #[test]
-fn at_feature_level_0_a_batch_stays_within_what_the_first_release_stores() {
+fn a_batch_over_the_first_releases_limit_gets_message_too_large_at_feature_level_0() {
     if is_foreign() {
         return;
     }

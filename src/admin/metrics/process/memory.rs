@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_the_figures_are_the_hosts() {
+    fn memory_metrics_describe_the_host_without_a_cgroup_limit() {
         assert_eq!(figures(&[]), None);
         assert_eq!(figures(&[HOST]), Some((4_096_000, 1_024_000, 9_216_000)));
         let own = ("/proc/self/cgroup", "0::/\n");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tightest_v2_limit_counts_and_file_cache_is_available() {
+    fn memory_metrics_use_the_tightest_cgroup_v2_limit_and_count_file_cache_as_available() {
         let files = [
             HOST,
             V2_MOUNT,
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_v1_limit_is_found_where_a_container_mounts_only_its_own_cgroup() {
+    fn a_cgroup_v1_memory_limit_is_found_when_a_container_mounts_only_its_own_cgroup() {
         let mounts = "1 0 0:1 /docker/c /cg/cpu ro - cgroup cgroup rw,cpu\n\
                       2 0 0:2 /docker/c /cg/memory ro - cgroup cgroup rw,memory\n";
         let files = [

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_started_lately_and_has_memory_and_descriptors() {
+    fn process_metrics_report_start_time_memory_and_file_descriptors() {
         let recorder = PrometheusBuilder::new().build_recorder();
         metrics::with_local_recorder(&recorder, record);
         let page = recorder.handle().render();
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_time_is_a_counter_with_fractions() {
+    fn the_cpu_time_metric_is_a_counter_with_fractional_seconds() {
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut page = record();
         while value(&page, "process_cpu_seconds_total").fract() == 0.0 {

@@ -114,14 +114,14 @@ fn is_released(hold: &mut Hold) -> bool {
 }
 
 #[test]
-fn a_lockstep_consumer_is_held_except_for_probes_at_any_latency() {
+fn a_lockstep_consumers_fetches_wait_for_its_commits_except_for_periodic_probes() {
     let expected: Vec<u64> = (ROUNDS_SHOWN + 1..200).filter(|round| ![17, 81, 145].contains(round)).collect();
     assert_eq!(Worker::new().play(200, IN_LOCKSTEP), expected);
     assert_eq!(Worker::new().play(200, &[Answer(100), Commit(0), Pass(30)]), expected);
 }
 
 #[test]
-fn no_other_client_is_ever_held() {
+fn fetches_of_clients_that_are_not_in_lockstep_never_wait_for_a_commit() {
     let others: [(&str, &[Step]); 7] = [
         ("never commits", &[Await(100), Pass(1)]),
         ("fetches after its commit", &[Await(100), Commit(1)]),
@@ -137,7 +137,7 @@ fn no_other_client_is_ever_held() {
 }
 
 #[test]
-fn a_prefetching_consumer_that_briefly_looks_like_lockstep_is_not_held() {
+fn fetches_of_a_prefetching_consumer_that_briefly_looks_like_lockstep_are_not_held() {
     let mut worker = Worker::new();
     for _ in 0..20 {
         assert_eq!(worker.play(ROUNDS_SHOWN - 1, IN_LOCKSTEP), [0; 0]);
@@ -146,20 +146,20 @@ fn a_prefetching_consumer_that_briefly_looks_like_lockstep_is_not_held() {
 }
 
 #[test]
-fn the_first_probe_detects_a_prefetching_consumer_with_high_latency() {
+fn lockstep_fetch_holds_stop_at_the_first_probe_for_a_high_latency_prefetching_consumer() {
     // Its commit is answered while its next fetch is on the way.
     let held = Worker::new().play(8_000, &[Answer(100), Commit(0), Trip(20)]);
     assert_eq!(held, (9..17).chain(4_104..4_112).collect::<Vec<_>>());
 }
 
 #[test]
-fn holds_that_time_out_back_off_exponentially() {
+fn lockstep_fetch_holds_back_off_exponentially_when_they_time_out() {
     // It waits for each record and commits that record's own offset, not the next.
     assert_eq!(Worker::new().play(10_000, &[Await(100), Commit(0)]), [9, 10, 11, 44, 173, 686, 2735]);
 }
 
 #[test]
-fn a_consumer_that_often_skips_a_commit_is_soon_no_longer_held() {
+fn lockstep_fetch_holds_stop_for_a_consumer_that_often_skips_commits() {
     let mut worker = Worker::known();
     let waits_in_vain = |_: &u64| {
         worker.play(11, IN_LOCKSTEP);
@@ -169,7 +169,7 @@ fn a_consumer_that_often_skips_a_commit_is_soon_no_longer_held() {
 }
 
 #[test]
-fn a_slow_round_now_and_then_ends_nothing_and_makes_no_hold_longer() {
+fn an_occasional_slow_commit_neither_disables_nor_lengthens_lockstep_fetch_holds() {
     let mut worker = Worker::known();
     let slow: &[Step] = &[Await(100), Commit(0), Pass(1)];
     let held: usize = (0..50).map(|_| worker.play(19, IN_LOCKSTEP).len() + usize::from(worker.round(slow))).sum();
@@ -178,7 +178,7 @@ fn a_slow_round_now_and_then_ends_nothing_and_makes_no_hold_longer() {
 }
 
 #[test]
-fn a_fetch_after_an_empty_or_large_answer_is_not_held() {
+fn a_lockstep_fetch_is_not_held_after_an_empty_or_large_response() {
     let mut worker = Worker::known();
     for bytes in [0, ANSWER_BYTES_MAX + 1] {
         assert!(worker.round(&[Answer(bytes), Commit(0)]));
@@ -187,7 +187,7 @@ fn a_fetch_after_an_empty_or_large_answer_is_not_held() {
 }
 
 #[test]
-fn a_hold_lasts_two_rounds_and_no_longer_than_the_fetch_allows() {
+fn a_lockstep_fetch_is_held_for_two_commit_cycles_and_at_most_its_max_wait() {
     for (wait_max, expected) in [(50 * WORK, Some(2 * WORK)), (WORK, Some(WORK)), (Duration::ZERO, None)] {
         let mut worker = Worker::known();
         worker.fetch.wait_max = wait_max;
@@ -196,7 +196,7 @@ fn a_hold_lasts_two_rounds_and_no_longer_than_the_fetch_allows() {
 }
 
 #[test]
-fn the_answer_to_its_own_commit_ends_a_hold_and_nobody_elses() {
+fn only_the_consumers_own_commit_response_releases_its_held_fetch() {
     let worker = Worker::known();
     let mut other = Worker::of(&worker.fetching, "other");
     let mut hold = worker.ask().unwrap();
@@ -209,7 +209,7 @@ fn the_answer_to_its_own_commit_ends_a_hold_and_nobody_elses() {
 }
 
 #[test]
-fn a_request_behind_the_fetch_ends_its_hold() {
+fn a_later_request_on_the_same_connection_releases_a_held_fetch() {
     let worker = Worker::known();
     let mut hold = worker.ask().unwrap();
     worker.fetching.another_request();
@@ -217,7 +217,7 @@ fn a_request_behind_the_fetch_ends_its_hold() {
 }
 
 #[test]
-fn two_connections_with_one_client_identity_are_not_held_until_one_closes() {
+fn lockstep_fetch_holds_pause_while_two_connections_share_a_client_identity() {
     let mut worker = Worker::known();
     let twin = Worker::of(&worker.fetching, "worker");
     assert!(twin.ask().is_none());
@@ -227,7 +227,7 @@ fn two_connections_with_one_client_identity_are_not_held_until_one_closes() {
 }
 
 #[test]
-fn a_consumer_whose_commit_queues_behind_another_request_is_not_held() {
+fn a_fetch_is_not_held_if_the_consumers_commit_queues_behind_another_request() {
     let mut worker = Worker::new();
     worker.committing = worker.fetching.clone();
     assert_eq!(worker.play(20, IN_LOCKSTEP), [0; 0]);

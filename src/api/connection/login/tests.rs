@@ -134,7 +134,7 @@ proptest! {
 }
 
 #[test]
-fn a_second_login_keeps_the_user_and_the_mechanism() {
+fn reauthentication_cannot_change_the_user_or_the_sasl_mechanism() {
     let logged_in = || {
         let connection = Connection::new(Some(Duration::from_secs(60)));
         assert_eq!(connection.log_in("ann", "ann"), Some(Progress::Reply(Bytes::new(), Some(Duration::from_secs(60)))));
@@ -147,7 +147,7 @@ fn a_second_login_keeps_the_user_and_the_mechanism() {
 }
 
 #[test]
-fn a_login_ends_with_its_lifetime_and_with_its_user() {
+fn a_sasl_session_ends_when_it_expires_or_its_user_is_deleted() {
     let expired = Connection::new(Some(Duration::ZERO));
     assert!(expired.log_in("ann", "ann").is_some() && expired.log_in("ann", "ann").is_some(), "it may be renewed");
     let ended = |is_idle| expired.login.ended(&expired.security, is_idle);
@@ -161,14 +161,14 @@ fn a_login_ends_with_its_lifetime_and_with_its_user() {
 }
 
 #[test]
-fn a_node_that_is_behind_refuses_nobody() {
+fn a_lagging_node_leaves_the_login_of_an_unknown_user_undecided() {
     assert_eq!(Connection::new(None).log_in("eve", "eve"), Some(Progress::Refused));
     let behind = Connection { is_current: false, ..Connection::new(None) };
     assert_eq!((behind.log_in("eve", "eve"), behind.principal()), (Some(Progress::Unknown), None));
 }
 
 #[test]
-fn a_node_that_is_behind_admits_nobody() {
+fn a_lagging_node_does_not_accept_even_a_valid_login() {
     let behind = Connection { is_current: false, ..Connection::new(None) };
     assert_eq!((behind.log_in("ann", "ann"), behind.principal()), (Some(Progress::Unknown), None));
 }

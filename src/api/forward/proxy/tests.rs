@@ -58,7 +58,7 @@ fn producing(version: i16, acks: i16, topic: &'static str) -> m::ProduceRequest 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_carries_requests_to_the_leader_and_names_itself_alone() {
+async fn a_proxy_forwards_requests_to_the_leader_and_advertises_only_itself() {
     let (leader, follower) = cluster(proxy()).await;
     let created: m::CreateTopicsResponse = ask(&follower, ApiKey::CreateTopics, &creating("far"), 7).await;
     assert_eq!((created.topics[0].error_code, created.topics[0].num_partitions), (0, 3));
@@ -103,7 +103,7 @@ async fn a_proxy_carries_requests_to_the_leader_and_names_itself_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_names_itself_alone_also_where_a_request_waited_for_a_leader() {
+async fn proxy_metadata_lists_only_the_proxy_even_after_waiting_for_an_election() {
     let (_leader, mut follower) = cluster(proxy()).await;
     let _: m::CreateTopicsResponse = ask(&follower, ApiKey::CreateTopics, &creating("far"), 7).await;
     // This node has just started, so it forwards requests that describe topics. A leader is elected during the wait.
@@ -128,7 +128,7 @@ async fn a_proxy_names_itself_alone_also_where_a_request_waited_for_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_of_the_one_broker_are_told_by_each_node_behind_a_load_balancer() {
+async fn a_proxy_answers_describe_configs_for_the_broker_id_of_any_member() {
     let (_leader, follower) = cluster(proxy()).await;
     for (id, expected) in [("1", 0), ("2", 0), ("3", 0), ("4", 42), ("02", 42)] {
         let broker = m::describe_configs_request::DescribeConfigsResource::default()
@@ -143,7 +143,7 @@ async fn settings_of_the_one_broker_are_told_by_each_node_behind_a_load_balancer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_is_closed_when_another_node_leads_and_nobody_is_answered_twice() {
+async fn a_proxy_closes_client_connections_when_the_leader_changes() {
     let (_leader, mut follower) = cluster(proxy()).await;
     let listing = m::MetadataRequest::default().with_topics(None);
     let _: m::MetadataResponse = ask(&follower, ApiKey::Metadata, &listing, 9).await;
@@ -160,7 +160,7 @@ async fn a_connection_is_closed_when_another_node_leads_and_nobody_is_answered_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_gets_no_batch_behind_one_that_was_refused_here() {
+async fn a_proxy_that_refused_a_produce_disconnects_instead_of_forwarding_the_next() {
     let (_leader, mut follower) = cluster(proxy()).await;
     let led = follower.cluster.pretended.clone();
     follower.cluster.pretended = led.clone().map(|status| LogStatus { leader: None, ..status });
@@ -199,7 +199,7 @@ async fn a_forwarded_request_is_not_forwarded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_asked_for_at_a_follower_is_created_by_the_leader() {
+async fn a_follower_forwards_topic_auto_creation_to_the_leader() {
     let (leader, follower) = cluster(sample::settings()).await;
     use m::metadata_request::MetadataRequestTopic;
     let request = m::MetadataRequest::default()
@@ -255,7 +255,7 @@ proptest! {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_are_told_the_addresses_of_the_listener_they_came_by() {
+async fn clients_get_the_advertised_addresses_of_the_listener_they_connected_to() {
     use m::metadata_request::MetadataRequestTopic;
     let (_leader, mut inside) = cluster(sample::settings()).await;
     for member in &mut inside.cluster.pretended.as_mut().unwrap().members {
@@ -279,7 +279,7 @@ async fn clients_are_told_the_addresses_of_the_listener_they_came_by() {
 }
 
 #[test]
-fn a_produce_without_acknowledgement_is_known_in_every_version() {
+fn the_proxy_detects_acks_0_in_every_produce_version() {
     for version in 3..=13 {
         for acks in [-1, 0, 1] {
             let mut frame = BytesMut::new();

@@ -50,7 +50,7 @@ fn ids(filter: &Filter) -> Vec<(String, String)> {
 }
 
 #[test]
-fn groups_with_members_and_groups_with_offsets_are_listed_once_each() {
+fn list_groups_lists_each_group_once_whether_it_has_members_or_offsets() {
     let pair = |(id, state): (&str, &str)| (id.to_owned(), state.to_owned());
     let classic = [("both", "Stable"), ("joining", "PreparingRebalance"), ("only-offsets", "Empty")].map(pair);
     let newer = pair(("newer", "Assigning"));
@@ -66,7 +66,7 @@ fn groups_with_members_and_groups_with_offsets_are_listed_once_each() {
 }
 
 #[test]
-fn every_version_can_carry_a_list() {
+fn a_list_groups_response_round_trips_in_every_version() {
     for version in 0..=5 {
         let led = vec![group("g", "Stable", "consumer")];
         let groups = listed(led, &offsets(&[]), &filter(&[], &[]), version);
@@ -79,7 +79,7 @@ fn every_version_can_carry_a_list() {
 }
 
 #[test]
-fn every_version_can_carry_a_described_group() {
+fn a_describe_groups_response_round_trips_in_every_version() {
     let member = DescribedMember {
         id: "m".into(),
         instance_id: Some("i".into()),
@@ -108,7 +108,7 @@ fn every_version_can_carry_a_described_group() {
 }
 
 #[test]
-fn an_unknown_group_is_dead_and_from_v6_on_an_error() {
+fn describe_groups_reports_an_unknown_group_as_dead_and_from_v6_as_group_id_not_found() {
     for version in 0..=6 {
         let groups = vec![described(GroupId(wire("g")), None, None, version)];
         let read = read(&DescribeGroupsResponse::default().with_groups(groups), version).groups.remove(0);
@@ -119,7 +119,7 @@ fn an_unknown_group_is_dead_and_from_v6_on_an_error() {
 }
 
 #[test]
-fn a_group_that_is_named_twice_is_answered_once() {
+fn a_duplicate_group_id_in_an_admin_request_is_answered_once() {
     let named = ["b", "a", "b"].map(|id| GroupId(wire(id)));
     assert_eq!(each_once(named.to_vec()), [named[0].clone(), named[1].clone()]);
 }

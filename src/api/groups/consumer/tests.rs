@@ -17,7 +17,7 @@ fn code(request: &ConsumerGroupHeartbeatRequest, version: i16) -> i16 {
 }
 
 #[test]
-fn an_invalid_heartbeat_is_refused_as_in_kafka() {
+fn an_invalid_consumer_group_heartbeat_gets_kafkas_error_code() {
     let (invalid, away) = (42, || joining().with_member_epoch(-2));
     let owned = Owned::default().with_partitions(vec![0]);
     let cases = [
@@ -66,7 +66,7 @@ fn of(topic: u8, partition: i32) -> TopicPartition {
 }
 
 #[test]
-fn an_assignment_is_grouped_by_topic_and_omitted_if_unchanged() {
+fn a_heartbeat_response_groups_the_assignment_by_topic_and_omits_an_unchanged_one() {
     let assignment = Some(vec![of(1, 0), of(1, 2), of(2, 1)]);
     let status =
         ConsumerGroupStatus { member_id: "m".into(), member_epoch: 4, heartbeat_interval_ms: 5_000, assignment };
@@ -84,7 +84,7 @@ fn an_assignment_is_grouped_by_topic_and_omitted_if_unchanged() {
 }
 
 #[test]
-fn every_version_can_carry_a_description() {
+fn a_consumer_group_describe_response_round_trips_in_every_version() {
     let member = DescribedConsumer {
         id: "m".into(),
         instance_id: None,

@@ -78,7 +78,7 @@ fn codes(response: &OffsetCommitResponse) -> Vec<(String, i32, i16)> {
 }
 
 #[test]
-fn known_partitions_are_committed_and_others_get_unknown_topic_or_partition() {
+fn offset_commit_stores_known_partitions_and_gives_others_unknown_topic_or_partition() {
     let topics = commit_topics();
     let found = locate_all(&machine(), &topics);
     let writes = writes(&topics, &found);
@@ -105,7 +105,7 @@ fn known_partitions_are_committed_and_others_get_unknown_topic_or_partition() {
 }
 
 #[test]
-fn a_refused_commit_is_refused_in_every_part() {
+fn a_refused_offset_commit_returns_its_error_for_every_known_partition() {
     let topics = commit_topics();
     let found = locate_all(&machine(), &topics);
     let refused = Response::Refused(Refusal::IllegalGeneration);
@@ -171,7 +171,7 @@ fn fetched_offsets_keep_the_order_of_the_request() {
 }
 
 #[test]
-fn a_refused_group_has_its_code_where_the_version_has_room_for_it() {
+fn offset_fetch_puts_a_group_error_in_the_field_that_its_version_defines() {
     let refused_group = || refused(group("g"), Some(vec![(name("orders"), vec![0, 1])]), 16);
     for version in 1..=7 {
         let response = read(&fetch_response(vec![refused_group()], version), version);
@@ -190,7 +190,7 @@ fn a_refused_group_has_its_code_where_the_version_has_room_for_it() {
 }
 
 #[test]
-fn all_offsets_of_a_group_come_by_topic_name() {
+fn an_offset_fetch_for_all_partitions_groups_offsets_by_topic_name() {
     let offsets = vec![
         (of(1, 0), committed(1)),
         (of(1, 1), Err(Refusal::UnstableOffsetCommit)),
@@ -207,7 +207,7 @@ fn all_offsets_of_a_group_come_by_topic_name() {
 }
 
 #[test]
-fn one_group_or_several_are_asked_for_by_version() {
+fn offset_fetch_reads_one_group_before_v8_and_several_from_v8() {
     let topic = OffsetFetchRequestTopic::default().with_name(name("orders")).with_partition_indexes(vec![1]);
     let one = OffsetFetchRequest::default().with_group_id(group("g")).with_topics(Some(vec![topic]));
     assert_eq!(requested_groups(one.clone(), 7), [(group("g"), Some(vec![(name("orders"), vec![1])]), None)]);

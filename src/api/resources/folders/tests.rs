@@ -27,7 +27,7 @@ const TOPIC: i16 = 17;
 const PARTITIONS: i16 = 37;
 
 #[test]
-fn only_the_longest_name_limits_the_partitions_on_a_common_file_system() {
+fn folder_name_length_limits_the_partition_count_only_for_the_longest_topic_name() {
     let check = |bytes, partitions| Folders::default().check_length(&"x".repeat(bytes), partitions).is_ok();
     assert_eq!(
         [check(249, 100_000), check(249, 100_001), check(248, 200_000), check(1, i32::MAX)],
@@ -47,7 +47,7 @@ async fn names_that_differ_in_case_collide_only_where_the_file_system_ignores_ca
 }
 
 #[test]
-fn a_name_is_reserved_while_its_proposal_is_in_flight() {
+fn a_topic_being_created_blocks_names_that_differ_only_in_case() {
     let (folders, machine) = (Folders::new(NAME_BYTES_MAX, true), sample::machine(&[]));
     let mut first = folders.for_request();
     assert_eq!(first.claim(&machine, "Orders", 1), Ok(()));

@@ -45,7 +45,7 @@ async fn list_transactions_is_empty_on_a_follower_and_retriable_without_a_servin
 }
 
 #[test]
-fn a_pattern_is_bounded_and_cannot_escape_what_is_around_it() {
+fn a_transactional_id_pattern_is_size_limited_and_cannot_escape_its_anchors() {
     let whole = |pattern: &str| whole_match(pattern, Alphabet::Unicode, PATTERN_BYTES_MAX);
     let matches = |pattern: &str, id: &str| whole(pattern).is_ok_and(|pattern| pattern.is_match(id));
     assert!(matches("a|ab", "ab") && !matches("a", "ab") && !matches("b", "ab") && !matches("a", "a\n"));

@@ -32,7 +32,7 @@ fn window(log: &[(u64, i64)], kept: RetentionLimits, committed: i64, now_ms: i64
 const BY_AGE: RetentionLimits = RetentionLimits { ms: 50, bytes: -1 };
 
 #[test]
-fn age_counts_from_the_youngest_segment_up_to_the_one_with_the_record() {
+fn the_retention_window_uses_the_newest_timestamp_up_to_the_committed_offsets_segment() {
     let log = [(100, 300), (100, 200), (100, 900)];
     let at = |committed, now_ms| window(&log, BY_AGE, committed, now_ms);
     let found = at(0, 310);
@@ -46,7 +46,7 @@ fn age_counts_from_the_youngest_segment_up_to_the_one_with_the_record() {
 }
 
 #[test]
-fn size_counts_the_segments_behind_the_one_with_the_record() {
+fn the_retention_window_in_bytes_subtracts_the_segments_after_the_committed_offset() {
     let log = [(100, 300), (70, 200), (40, 900)];
     let at = |committed| window(&log, RetentionLimits { ms: -1, bytes: 150 }, committed, 0);
     assert_eq!((at(0).left_bytes, at(0).left_ms), (Some(40), None));
@@ -56,7 +56,7 @@ fn size_counts_the_segments_behind_the_one_with_the_record() {
 }
 
 #[test]
-fn with_a_size_limit_age_counts_from_the_records_own_segment() {
+fn with_a_size_limit_the_retention_window_uses_the_age_of_the_committed_offsets_segment() {
     let log = [(100, 300), (100, 200), (100, 900)];
     let found = window(&log, RetentionLimits { ms: 50, bytes: 1_000 }, 10, 210);
     assert_eq!((found.newest_ms, found.left_ms), (Some(200), Some(40)));
@@ -64,7 +64,7 @@ fn with_a_size_limit_age_counts_from_the_records_own_segment() {
 }
 
 #[test]
-fn the_window_is_unbounded_without_lag_or_without_retention_limits() {
+fn the_retention_window_is_unbounded_without_lag_or_without_retention_limits() {
     let log = [(100, 300)];
     for (kept, committed) in [(BY_AGE, 10), (BY_AGE, 11), (RetentionLimits::ALL, 0)] {
         let found = window(&log, kept, committed, 99_999);
@@ -75,7 +75,7 @@ fn the_window_is_unbounded_without_lag_or_without_retention_limits() {
 }
 
 #[test]
-fn records_in_front_of_the_logs_start_are_lost() {
+fn unconsumed_records_below_the_log_start_offset_count_as_lost() {
     let partition = partition(20, 30);
     let facts = &segments(&[(100, 300), (100, 200), (100, 900)])[2..];
     for kept in [BY_AGE, RetentionLimits::ALL] {
@@ -87,7 +87,7 @@ fn records_in_front_of_the_logs_start_are_lost() {
 }
 
 #[test]
-fn a_record_that_no_segment_holds_yet_counts_by_its_batch() {
+fn the_retention_window_of_an_unwritten_record_uses_its_batch_timestamp() {
     let partition = partition(0, 12);
     let old = segments(&[(100, 300)]);
     let age = |segments, own_ms| {
@@ -112,7 +112,7 @@ proptest! {
     /// Whatever is written meanwhile, the record stays while time and bytes are left. With only an age limit and no
     /// writes, it is deleted as soon as no time is left.
     #[test]
-    fn the_remaining_window_is_a_lower_bound(
+    fn a_record_is_never_deleted_within_its_reported_retention_window(
         log in prop::collection::vec((1u64..200, 0i64..1_000), 1..6),
         more in prop::collection::vec((1u64..200, 0i64..1_000), 0..4),
         grows in 0u64..100,
@@ -223,7 +223,7 @@ fn unstarted(machine: &Machine, only: &Only) -> (Unstarted, Asked) {
 }
 
 #[test]
-fn segments_are_queried_once_per_partition_and_only_for_offsets_at_risk() {
+fn the_retention_report_queries_segments_once_per_partition_for_offsets_at_risk() {
     let commits =
         [("g", at(1, 0), 3), ("h", at(1, 0), 12), ("g", at(1, 1), 20), ("h", at(1, 1), 4), ("g", at(2, 0), 0)];
     let machine = machine(&commits);
@@ -253,7 +253,7 @@ fn segments_are_queried_once_per_partition_and_only_for_offsets_at_risk() {
 }
 
 #[test]
-fn offsets_beyond_the_query_limit_are_split_across_queries() {
+fn the_retention_report_splits_many_offsets_across_segment_queries() {
     let groups: Vec<String> = (0..2 * RETENTION_LOOK_OFFSETS_MAX + 1).map(|number| format!("g{number}")).collect();
     let commits: Vec<_> = groups.iter().map(|group| (group.as_str(), at(1, 0), 3)).collect();
     let (all, asked) = told(&machine(&commits), &Only::default());
@@ -263,7 +263,7 @@ fn offsets_beyond_the_query_limit_are_split_across_queries() {
 }
 
 #[test]
-fn where_a_group_has_no_offset_the_oldest_record_counts_if_it_has_one_in_the_topic() {
+fn the_retention_window_of_an_uncommitted_partition_starts_at_its_oldest_record() {
     let commits =
         [("g", at(1, 0), 3), ("h", at(1, 1), 20), ("both", at(1, 0), 0), ("both", at(1, 1), 0), ("b", at(2, 0), 0)];
     let machine = machine(&commits);
@@ -281,7 +281,7 @@ fn where_a_group_has_no_offset_the_oldest_record_counts_if_it_has_one_in_the_top
 }
 
 #[test]
-fn empty_partitions_are_reported_without_a_segment_query() {
+fn the_retention_report_lists_empty_partitions_without_a_segment_query() {
     let mut machine = machine(&[("g", at(1, 0), 20)]);
     let more = Command::CreatePartitions(vec![NewPartitions { topic: TopicId([1; 16]), count: 3 }]);
     machine.apply(LogIndex(9), Term(1), &Entry { now_ms: 0, command: more });
@@ -293,7 +293,7 @@ fn empty_partitions_are_reported_without_a_segment_query() {
 
 /// 1,000 groups that started one of 10,000 partitions each are ten million rows.
 #[test]
-fn unstarted_partitions_beyond_the_row_limit_are_only_counted() {
+fn the_retention_report_only_counts_uncommitted_partitions_beyond_its_row_limit() {
     let id = TopicId([1; 16]);
     let configs = vec![("retention.ms".to_owned(), "50".to_owned())];
     let new = NewTopic { id, name: "t".to_owned(), partitions: 10_000, configs };

@@ -28,7 +28,7 @@ fn responses(out: Vec<Action>) -> Vec<Response> {
 }
 
 #[test]
-fn a_full_table_forgets_the_group_that_is_empty_for_longest() {
+fn at_the_group_limit_the_longest_empty_group_is_evicted() {
     let mut groups = Groups::new(settings());
     for number in 0..limits::GROUPS_MAX as u64 {
         let id = format!("g{number}");
@@ -45,7 +45,7 @@ fn a_full_table_forgets_the_group_that_is_empty_for_longest() {
 }
 
 #[test]
-fn ids_that_nobody_uses_are_bounded_and_the_oldest_is_forgotten() {
+fn at_the_pending_member_id_limit_the_oldest_is_evicted() {
     let mut groups = Groups::new(settings());
     let count = limits::GROUP_PENDING_MEMBERS_MAX as u64 + 1;
     for number in 0..count {
@@ -71,7 +71,7 @@ fn ids_that_nobody_uses_are_bounded_and_the_oldest_is_forgotten() {
 }
 
 #[test]
-fn too_much_metadata_is_refused_and_the_group_does_not_come_to_be() {
+fn a_join_group_with_oversized_metadata_is_refused_and_creates_no_group() {
     let mut groups = Groups::new(settings());
     let mut request = join_request("g", "", "m");
     request.protocols = vec![("range".into(), Bytes::from(vec![0; limits::GROUP_METADATA_BYTES_MAX]))];
@@ -104,7 +104,7 @@ fn metadata_of_all_groups_together_is_bounded_and_freed_when_members_go() {
 }
 
 #[test]
-fn names_count_and_empty_groups_make_room() {
+fn group_and_client_ids_count_toward_group_memory_and_empty_groups_are_evicted_for_room() {
     let mut groups = Groups::new(settings());
     let long = Caller { client_id: "c".repeat(30_000).into(), ..caller("") };
     let joined = |groups: &mut Groups, number: u64, group: &str| {
@@ -134,7 +134,7 @@ fn names_count_and_empty_groups_make_room() {
 }
 
 #[test]
-fn ids_that_were_given_out_count_until_they_are_used_or_forgotten() {
+fn pending_member_ids_count_toward_group_memory_until_used_or_expired() {
     let mut groups = Groups::new(settings());
     let mut request = join_request("g", "", "m1");
     request.version = 4;
@@ -153,7 +153,7 @@ fn ids_that_were_given_out_count_until_they_are_used_or_forgotten() {
 }
 
 #[test]
-fn too_large_an_assignment_is_refused_and_the_leader_may_send_another() {
+fn an_oversized_sync_group_assignment_is_refused_and_a_smaller_retry_succeeds() {
     let mut groups = Groups::new(settings());
     join(&mut groups, 1, join_request("g", "", "m"));
     let mut sync = SyncGroup {

@@ -381,7 +381,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn no_partition_has_two_owners_and_each_eventually_has_one(steps in prop::collection::vec(step(), 1..150)) {
+    fn random_consumer_group_histories_never_give_a_partition_two_owners_and_end_with_one(
+        steps in prop::collection::vec(step(), 1..150),
+    ) {
         let mut world = World::new();
         for step in steps {
             world.take(step);

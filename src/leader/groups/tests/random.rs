@@ -218,7 +218,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn whatever_clients_do_each_request_is_answered_once(
+    fn each_group_request_is_answered_exactly_once_in_random_histories(
         delay_ms in prop::sample::select(vec![0, 3_000]),
         steps in prop::collection::vec(step(), 1..120),
         cleared in any::<bool>(),

@@ -273,7 +273,7 @@ fn play_long(world: &mut World) {
 }
 
 #[test]
-fn the_interleavings_reach_commits_losses_and_aborts() {
+fn random_transaction_histories_cover_commits_and_aborts_in_every_staging_mode() {
     for staging in [Staging::Memory, Staging::Log, Staging::Auto, Staging::Either] {
         let mut world = World::new(staging);
         play_long(&mut world);
@@ -287,7 +287,7 @@ fn the_interleavings_reach_commits_losses_and_aborts() {
 }
 
 #[test]
-fn a_change_of_leader_costs_no_transaction_that_the_log_has() {
+fn a_leader_change_loses_no_logged_transaction() {
     let lost = |staging| {
         let mut world = World::new(staging);
         world.hurries = true;
@@ -299,7 +299,7 @@ fn a_change_of_leader_costs_no_transaction_that_the_log_has() {
 }
 
 #[test]
-fn the_interleavings_reach_grants_and_promotions() {
+fn random_transaction_histories_cover_memory_staging_and_promotion_to_the_log() {
     let mut world = World::new(Staging::Auto);
     play_long(&mut world);
     let (committed, stats) = (world.player.leader.stats().committed, world.player.leader.staging_stats());

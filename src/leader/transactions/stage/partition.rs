@@ -146,7 +146,7 @@ mod tests {
     use crate::types::record_batch::sample;
 
     #[test]
-    fn a_batch_that_its_client_stamped_again_is_stored_once_and_other_data_overlaps() {
+    fn a_staged_batch_retried_with_new_timestamps_is_a_duplicate_but_other_data_is_an_overlap() {
         let producer = ProducerIdAndEpoch { producer_id: 7, epoch: 0 };
         let to = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
         let mut partition = StagedPartition::new(&Machine::default(), producer, to);

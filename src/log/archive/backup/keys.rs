@@ -149,7 +149,7 @@ mod tests {
     use crate::types::LogIndex;
 
     #[test]
-    fn keys_are_parsed_as_they_were_written_and_other_keys_are_not() {
+    fn backup_object_keys_round_trip_and_foreign_keys_are_rejected() {
         let tenure = Tenure { index: LogIndex(3), nonce: 0xab };
         let folder = LogFolder { first: 4, tenure };
         let log =

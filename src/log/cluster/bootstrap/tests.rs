@@ -39,14 +39,14 @@ fn waits(verdict: Verdict) -> String {
 }
 
 #[test]
-fn the_lowest_id_founds_once_all_seeds_agree() {
+fn the_lowest_node_id_bootstraps_the_cluster_once_all_seeds_agree() {
     let verdict = seeker(1, &ALL).decide(MINE, vec![empty(3), empty(1), empty(2)]);
     assert_eq!(verdict, Verdict::Found((1..=3).map(|id| (id, node(id))).collect()));
     assert!(waits(seeker(2, &ALL).decide([2; 16], vec![empty(1), empty(2), empty(3)])).contains("node 1 founds"));
 }
 
 #[test]
-fn nothing_is_founded_while_a_seed_is_missing_or_thinks_otherwise() {
+fn no_cluster_is_bootstrapped_while_a_seed_is_unreachable_or_disagrees() {
     let gone = ("n3:1".to_owned(), Err(io::Error::from(io::ErrorKind::ConnectionRefused)));
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), empty(2), gone])).contains("n3:1"));
     let other = says(3, &["n3:1"], ClusterStatus::Empty);
@@ -84,7 +84,7 @@ fn refused(verdict: Verdict) -> String {
 }
 
 #[test]
-fn a_cluster_that_exists_is_joined_unless_it_knows_this_id() {
+fn an_empty_node_joins_an_existing_cluster_unless_its_id_is_already_a_member() {
     let two = || vec![formed(2, 5, &[2, 3]), formed(3, 5, &[2, 3]), silent(1)];
     assert_eq!(seeker(4, &ALL).decide([4; 16], two()), Verdict::Join([8; 16]));
     assert!(refused(seeker(2, &ALL).decide(MINE, two())).contains("remove"));
@@ -95,7 +95,7 @@ fn a_cluster_that_exists_is_joined_unless_it_knows_this_id() {
 }
 
 #[test]
-fn a_voter_that_lost_its_disk_is_refused_whatever_an_older_answer_says() {
+fn a_voter_that_lost_its_disk_is_refused_even_if_an_outdated_membership_omits_it() {
     let lost = seeker(4, &ALL);
     let answers = || vec![formed(1, 5, &[1, 2, 3]), formed(3, 5, &[1, 2, 3]), formed(2, 9, &[2, 3, 4])];
     assert!(refused(lost.decide([4; 16], answers())).contains("node 4 already"));
@@ -104,7 +104,7 @@ fn a_voter_that_lost_its_disk_is_refused_whatever_an_older_answer_says() {
 }
 
 #[test]
-fn a_node_waits_while_only_an_outdated_membership_lists_its_id() {
+fn a_joining_node_waits_while_only_an_outdated_membership_lists_its_id() {
     let decide = |answers| seeker(3, &ALL).decide([3; 16], answers);
     let behind = || formed(2, 5, &[1, 2, 3]);
     for answers in [vec![formed(1, 9, &[1]), behind()], vec![behind(), formed(1, 9, &[1])]] {
@@ -115,7 +115,7 @@ fn a_node_waits_while_only_an_outdated_membership_lists_its_id() {
 }
 
 #[test]
-fn without_a_majority_of_the_newest_voters_nothing_is_joined() {
+fn a_node_joins_only_after_a_majority_of_the_newest_voters_has_answered() {
     let new = seeker(9, &ALL);
     let wait = waits(new.decide([9; 16], vec![formed(1, 5, &[1, 2, 3]), silent(2), silent(3)]));
     assert!(wait.contains("node 2 at n2:1, node 3 at n3:1"), "{wait}");
@@ -138,7 +138,7 @@ fn without_a_majority_of_the_newest_voters_nothing_is_joined() {
 }
 
 #[test]
-fn a_removed_node_says_nothing_about_its_cluster() {
+fn a_removed_seed_blocks_bootstrapping_but_not_joining_through_other_seeds() {
     let removed = says(2, &ALL, ClusterStatus::Removed([8; 16]));
     assert!(waits(seeker(1, &ALL).decide(MINE, vec![empty(1), removed, empty(3)])).contains("was removed"));
     let removed = says(2, &ALL, ClusterStatus::Removed([8; 16]));

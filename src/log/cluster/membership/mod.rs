@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_is_not_heard_does_not_become_a_voter() {
+    fn an_unresponsive_learner_is_not_promoted_to_voter() {
         let promoted = Some(ChangeMembers::AddVoterIds(BTreeSet::from([4])));
         assert_eq!(due(&seen(&[1, 2, 3], &[2, 3, 4])), promoted);
         assert_eq!(due(&seen(&[1, 2, 3], &[2, 3])), None);
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_becomes_a_voter_of_a_cluster_without_a_majority() {
+    fn a_learner_is_not_promoted_unless_the_new_voters_have_a_live_majority() {
         assert_eq!(due(&seen(&[1, 2, 3], &[4])), None, "two of four");
         assert!(due(&seen(&[1, 2, 3], &[2, 4])).is_some(), "three of four");
     }

@@ -241,19 +241,19 @@ mod tests {
     }
 
     #[test]
-    fn overlaps_that_agree_give_each_entry_once() {
+    fn a_restore_reads_each_entry_once_from_overlapping_log_objects_that_agree() {
         let (letters, skipped) = read(&[(FIRST, 1, "Bab"), (FIRST, 1, "Bab"), (NEXT, 3, "bcBd"), (NEXT, 7, "e")]);
         assert_eq!((letters.unwrap().as_str(), skipped), ("abcBde", vec![]));
     }
 
     #[test]
-    fn the_objects_of_a_copy_are_skipped_although_they_reach_further() {
+    fn a_restore_skips_log_objects_of_a_cloned_cluster_even_if_they_reach_further() {
         let (letters, skipped) = read(&[(FIRST, 2, "abcd"), (COPY, 3, "bxByy"), (COPY, 8, "zz"), (FIRST, 6, "e")]);
         assert_eq!((letters.unwrap().as_str(), skipped), ("abcde", vec![COPY]));
     }
 
     #[test]
-    fn two_histories_whose_tenures_do_not_overlap_are_named_and_either_can_be_chosen() {
+    fn a_restore_names_two_diverged_histories_without_overlap_and_can_follow_either() {
         let late = Tenure { index: LogIndex(8), nonce: 4 };
         let objects = [(FIRST, 2, "ab"), (NEXT, 3, "bcBd"), (late, 3, "bxyzzBz")];
         let refusal = read(&objects).0.unwrap_err().to_string();
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disagreement_that_the_log_does_not_settle_is_refused() {
+    fn a_restore_refuses_conflicting_log_objects_that_it_cannot_resolve() {
         for (objects, expected) in [
             (vec![(FIRST, 2, "abc"), (FIRST, 3, "x")], 3),
             (vec![(FIRST, 2, "abc"), (NEXT, 3, "xcBd")], 3),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_decide_where_there_are_some() {
+    fn the_replica_cross_check_compares_log_hashes_where_available() {
         let (mine, peer) = (at(1, 5), at(1, 7));
         assert_eq!(compare(&mine, &peer, &mine, [Some(true), None]), Verdict::Same);
         assert_eq!(compare(&mine, &peer, &mine, [None, None]), Verdict::Unknown);
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn terms_never_go_down_along_one_log() {
+    fn the_replica_cross_check_reports_divergence_if_terms_decrease_with_the_index() {
         assert!(differs(&at(1, 700), &at(2, 610)));
         assert!(differs(&at(1, 610), &at(2, 610)));
         assert!(!differs(&at(1, 609), &at(2, 610)));
     }
 
     #[test]
-    fn a_leader_has_all_that_was_committed_up_to_its_term() {
+    fn the_replica_cross_check_reports_a_current_leader_that_lacks_committed_entries() {
         let leader = Report { leads: Some(2), ..at(2, 610) };
         assert!(differs(&at(2, 700), &leader));
         assert!(!differs(&Report { term: 3, ..at(2, 700) }, &leader), "a deposed leader may lack entries");

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_voter_needs_nobody() {
+    fn a_sole_voter_holds_the_leader_lease_without_acknowledgements() {
         let lease = lease(&[&[1]]);
         assert!(lease.is_valid(TERM) && lease.is_confirmed(TERM, Sent::now()) && !lease.is_lost(TERM, ago(60_000)));
         lease.set_voters(vec![[1, 2, 3].into()]);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_counts_from_when_its_requests_were_sent() {
+    fn the_leader_lease_runs_from_when_the_acknowledged_requests_were_sent() {
         let lease = lease(&[&[1, 2, 3]]);
         assert!(!lease.is_valid(TERM));
         lease.accepted(TERM, 2, ago(LEASE_MS + 1));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn of_five_two_others_must_accept() {
+    fn the_leader_lease_among_five_voters_needs_two_other_voters() {
         let lease = lease(&[&[1, 2, 3, 4, 5]]);
         lease.accepted(TERM, 2, Sent::now());
         assert!(!lease.is_valid(TERM));
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn while_voters_change_both_majorities_count() {
+    fn the_leader_lease_needs_both_majorities_during_joint_consensus() {
         let lease = lease(&[&[1], &[1, 2, 3]]);
         assert!(!lease.is_valid(TERM));
         lease.accepted(TERM, 3, Sent::now());
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_does_not_vote_needs_a_majority_of_others() {
+    fn the_lease_of_a_non_voting_leader_needs_a_majority_of_the_voters() {
         let lease = lease(&[&[2, 3, 4]]);
         lease.accepted(TERM, 2, Sent::now());
         assert!(!lease.is_valid(TERM));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_gives_no_lease_in_another_term() {
+    fn a_follower_acknowledgement_gives_no_leader_lease_in_another_term() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.accepted(Term(2), 2, Sent::now());
         assert!(!lease.is_valid(TERM), "an answer to an earlier term");
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_given_up_comes_back_with_another_term_only() {
+    fn a_revoked_leader_lease_is_valid_again_only_in_a_new_term() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.accepted(TERM, 2, Sent::now());
         lease.revoke(TERM);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_node_keeps_its_promise() {
+    fn a_restarted_node_withholds_its_vote_until_any_leader_lease_has_expired() {
         assert!(Lease::new(1, false).may_vote());
         let restarted = Lease::new(1, true);
         assert!(!restarted.may_vote() && restarted.votes_in_ms() > PROMISE_MS - 100);

@@ -4,7 +4,7 @@ use super::super::moving::copied;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_a_cluster_nor_its_copy_deletes_while_both_use_one_prefix() {
+async fn a_cluster_and_its_clone_delete_no_objects_while_they_share_a_store_prefix() {
     let store = FaultyStore::new();
     let [of_original, of_copy] = [(); 2].map(|()| store.view());
     let patient = |store| {

@@ -77,13 +77,13 @@ async fn idle_segments_leave_the_disk(count: i32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idle_partitions_leave_the_disk_after_segment_ms_in_few_puts() {
+async fn idle_tiered_partitions_are_uploaded_in_few_puts_and_evicted_after_segment_ms() {
     idle_segments_leave_the_disk(PARTITIONS).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the long form of the test above"]
-async fn ten_thousand_idle_partitions_leave_the_disk_in_few_puts() {
+async fn ten_thousand_idle_tiered_partitions_are_uploaded_in_few_puts_and_evicted() {
     idle_segments_leave_the_disk(10_000).await;
 }
 

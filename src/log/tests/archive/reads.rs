@@ -168,7 +168,7 @@ const TIMES: [&[i64]; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lookup_by_time_answers_as_without_tiering_and_downloads_from_two_segments_at_most() {
+async fn a_tiered_timestamp_lookup_is_exact_and_downloads_from_at_most_two_segments() {
     let store = FaultyStore::new();
     let rig = Rig::new(144, 1, &store, Setup::tiered(&store).with(|it| it.cache_bytes = 0)).await;
     rig.create(TOPIC, "t", 1, TIERED).await;

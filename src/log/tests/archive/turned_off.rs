@@ -43,7 +43,7 @@ async fn later_records_reach_every_disk(seed: u64, settings: &str, start: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn delete_on_disable_deletes_no_later_record_when_a_new_or_lagging_node_leads() {
+async fn remote_log_delete_on_disable_spares_later_records_when_a_new_or_lagging_node_leads() {
     later_records_reach_every_disk(181, "remote.storage.enable=false remote.log.delete.on.disable=true", 4).await;
 }
 
@@ -58,7 +58,7 @@ async fn new_and_lagging_nodes_store_what_was_written_with_copying_disabled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn delete_on_disable_is_turned_off_while_an_older_build_may_lead() {
+async fn remote_log_delete_on_disable_is_turned_off_while_an_older_build_may_lead() {
     let store = FaultyStore::new();
     let change = |options: &mut LogOptions| options.feature_level_max = crate::state::command::FeatureLevel::RESTARTS;
     let rig = Rig::new(184, 1, &store, Setup { change, ..Setup::tiered(&store) }).await;

@@ -4,7 +4,7 @@ use super::*;
 use crate::state::archive::{ArchiveChange, BundleId, Row};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deposed_leaders_late_upload_gets_no_row_and_overwrites_nothing() {
+async fn a_deposed_leaders_late_segment_upload_is_not_recorded_and_overwrites_nothing() {
     let rig = Rig::tiered(101, 3).await;
     // The first block of the first bundle lands, and the second hangs.
     let paused = rig.store.add_times(Operation::Put, "0000000000/000001", Fault::Hold, 1);
@@ -34,7 +34,7 @@ async fn a_deposed_leaders_late_upload_gets_no_row_and_overwrites_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sweep_between_an_upload_and_its_entry_leaves_the_bundle() {
+async fn the_orphan_sweep_keeps_an_uploaded_bundle_whose_entry_is_still_in_flight() {
     let mut rig = Rig::tiered(102, 1).await;
     let ended = format!("/tenures/{}", rig.tenure().await);
     rig.sweep().await;
@@ -60,7 +60,7 @@ async fn a_sweep_between_an_upload_and_its_entry_leaves_the_bundle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_whose_answer_is_lost_ends_with_one_row_and_no_orphan() {
+async fn a_segment_upload_whose_response_is_lost_is_recorded_once_and_leaves_no_orphan() {
     let mut rig = Rig::tiered(103, 1).await;
     let lost = rig.store.add_times(Operation::Put, "/000001", Fault::LoseAnswer, 1);
     let deletions = rig.store.add(Operation::Delete, "/data/", Fault::Fail);
@@ -143,7 +143,7 @@ async fn with_damaged_leader(seed: u64, nodes: u64, extension: &str) -> (Rig, us
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_gets_no_row_and_nothing_after_it_is_evicted() {
+async fn a_damaged_segment_is_not_archived_and_no_later_segment_is_evicted() {
     let (rig, _) = with_damaged_leader(106, 1, "log").await;
     rig.until("the upload finds the damage", |rig| rig.node(0).log.damaged_segments() == 1).await;
     rig.create(OTHER.topic, "other", 1, TIERED).await;

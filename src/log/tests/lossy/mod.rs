@@ -428,7 +428,7 @@ fn run_all(seeds: &[u64]) -> Vec<(u64, Result<Summary, String>)> {
 }
 
 #[test]
-fn promises_hold_over_a_network_and_disks_that_fail() {
+fn client_guarantees_hold_under_network_and_disk_faults() {
     let (mut acked, mut committed, mut offsets_read, mut views, mut troubled) = (0, 0, 0, 0, 0);
     for (seed, mut result) in run_all(&[1, 2, 3]) {
         // Where the machine stood still that proves nothing, so it is tried again, alone.
@@ -500,9 +500,9 @@ impl File for LyingFile {
     }
 }
 
-/// The checker is checked: what it is for happens, and it tells.
+/// Tests the checker itself: it must fail a run in which disks lose synced writes.
 #[test]
-fn disks_that_lose_what_they_called_synced_are_found_out() {
+fn the_fault_checker_detects_disks_that_lose_synced_writes() {
     let power = |at_ms| (at_ms, Fault::KillAll { for_ms: 100 });
     let told = run(77, vec![power(700), power(1_700)], Some(|disk| Arc::new(Lying(disk))));
     let told = told.expect_err("acknowledged records are gone, or the nodes know it themselves");
@@ -515,7 +515,7 @@ fn asked(name: &str, default: u64) -> u64 {
 
 #[test]
 #[ignore = "one seed, by SIM_SEED"]
-fn one_seed() {
+fn one_seed_of_network_and_disk_faults_keeps_client_guarantees() {
     let seed = asked("SIM_SEED", 1);
     let result = run(seed, plan(seed), None);
     let summary = result.unwrap_or_else(|text| panic!("{text}"));
@@ -525,7 +525,7 @@ fn one_seed() {
 /// Runs SIM_COUNT seeds from SIM_FROM, SIM_JOBS at a time. Prints them first, because a node can abort the process.
 #[test]
 #[ignore = "many seeds, by scripts/sim.sh --real"]
-fn many_seeds() {
+fn many_seeds_of_network_and_disk_faults_keep_client_guarantees() {
     let (from, count, jobs) = (asked("SIM_FROM", 0), asked("SIM_COUNT", 10), asked("SIM_JOBS", 3).max(1));
     let seeds: Vec<u64> = (from..from + count).collect();
     let (mut failed, mut slow) = (Vec::new(), Vec::new());

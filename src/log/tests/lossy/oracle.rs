@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oracle_reports_each_violation_and_accepts_a_valid_history() {
+    fn the_history_checker_reports_each_violation_and_accepts_a_valid_history() {
         assert_eq!(told(|_, _| ()), "");
         assert!(told(|_, view| drop(view.logs[0].remove(0))).contains("lost w:1"));
         assert!(told(|_, view| view.logs[0].swap(0, 1)).contains("not 0"));

@@ -38,7 +38,7 @@ fn good_records() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn valid_records_are_visited_with_their_timestamps() {
+fn batch_validation_reports_the_timestamp_of_each_valid_record() {
     for codec in 0..=4 {
         let mut records = good_records();
         records.push(record(3, &vec![b'v'; 5 * BUFFER_BYTES], &[("after", Some(b"a long value"))]));
@@ -77,7 +77,7 @@ fn each_malformed_record_is_named_in_every_codec() {
 }
 
 #[test]
-fn a_body_that_is_cut_anywhere_or_followed_by_garbage_is_refused() {
+fn a_batch_body_that_is_truncated_or_followed_by_garbage_is_refused() {
     for codec in 0..=4 {
         let good = batch(codec, &good_records());
         let body = &good.bytes()[HEADER_BYTES..];
@@ -131,7 +131,7 @@ proptest! {
     #![proptest_config(cases(1_000))]
 
     #[test]
-    fn compaction_can_read_whatever_passes(codec in 0..=4i16, damage in damage()) {
+    fn compaction_can_decode_every_batch_that_passes_produce_validation(codec in 0..=4i16, damage in damage()) {
         let (good, records) = (batch(codec, &good_records()), good_records().concat());
         let inner = packed_like(&good, &damaged(&records, &damage)).unwrap();
         for body in [damaged(&good.bytes()[HEADER_BYTES..], &damage), inner] {

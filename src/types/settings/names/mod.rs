@@ -134,7 +134,7 @@ mod tests {
     use crate::types::settings::{broker_setting, topic_setting};
 
     #[test]
-    fn every_name_has_the_meaning_of_its_own_row() {
+    fn no_setting_name_is_shadowed_by_an_earlier_table_row() {
         for table in [BROKER_NAMES, TOPIC_NAMES] {
             for (names, expected) in table {
                 for name in names.split_whitespace() {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_name_settings_that_exist() {
+    fn every_setting_alias_points_to_an_existing_setting() {
         for (names, meaning) in BROKER_NAMES {
             if let Meaning::Alias(own) | Meaning::InSeconds(own) = meaning {
                 assert!(broker_setting(own).is_some() || *own == "max.connection.creation.rate", "{names}");
@@ -157,13 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_rounded_up_to_minutes() {
+    fn group_offset_retention_sec_is_rounded_up_to_minutes() {
         let minutes = |seconds| renamed(BROKER_NAMES, "Group_Offset_Retention_Sec", seconds).1;
         assert_eq!([minutes("61"), minutes("2h"), minutes("null")], ["2", "120", "null"]);
     }
 
     #[test]
-    fn only_near_misses_get_a_suggestion() {
+    fn only_a_nearly_correct_setting_name_gets_a_suggestion() {
         let known = ["num.partitions", "log.retention.ms"];
         assert_eq!(nearest("num.partition", known), Some("num.partitions"));
         assert_eq!(nearest("LOG_RETENTOIN_MS", known), Some("log.retention.ms"));

@@ -7,7 +7,7 @@ use super::*;
 const SECOND_CLUSTER: &str = "this node would be a second cluster";
 
 #[test]
-fn a_first_node_that_lost_its_disk_founds_nothing_and_comes_back_under_a_new_id() {
+fn a_founding_node_that_lost_its_disk_forms_no_second_cluster_and_rejoins_with_a_new_id() {
     let mut nodes = Nodes::formed(3, 0);
     for seeds in [&[][..], &[0]] {
         nodes.wipe(0);
@@ -24,7 +24,7 @@ fn a_first_node_that_lost_its_disk_founds_nothing_and_comes_back_under_a_new_id(
 }
 
 #[test]
-fn a_first_node_that_founded_a_cluster_while_the_others_were_down_stops_when_they_return() {
+fn a_wiped_node_that_formed_a_second_cluster_stops_when_its_old_peers_return() {
     let mut nodes = Nodes::formed(3, 0);
     (1..3).for_each(|at| nodes.kill(at));
     nodes.wipe(0);
@@ -80,7 +80,7 @@ fn a_node_whose_seeds_are_in_two_clusters_joins_neither() {
 }
 
 #[test]
-fn nodes_whose_seed_lists_disagree_found_nothing() {
+fn nodes_with_conflicting_seed_lists_form_no_cluster() {
     let mut nodes = Nodes::new(3);
     for (at, seeds) in [(0, &[0, 1][..]), (1, &[1, 2]), (2, &[0, 2])] {
         nodes.start(at, "serve", seeds);
@@ -107,7 +107,7 @@ fn a_node_that_was_added_and_crashed_before_it_stored_its_id_gets_the_same_one()
 }
 
 #[test]
-fn nodes_that_are_killed_again_and_again_while_they_form_a_cluster_end_up_with_one() {
+fn nodes_killed_repeatedly_during_bootstrap_still_form_one_cluster() {
     for (seeds_of_first, seeds) in [(&[][..], &[0][..]), (&[0, 1, 2], &[0, 1, 2])] {
         let mut nodes = Nodes::new(3);
         let start = |nodes: &mut Nodes, at| nodes.start(at, "serve", if at == 0 { seeds_of_first } else { seeds });
@@ -170,7 +170,7 @@ async fn serve_as_first_release(listener: std::net::TcpListener, node_id: u64) {
 }
 
 #[test]
-fn with_a_member_of_the_first_release_a_node_waits_to_be_added_as_it_did_then() {
+fn a_new_node_waits_to_be_added_manually_if_its_seed_runs_the_first_release() {
     let (mut nodes, runtime) = (Nodes::new(3), tokio::runtime::Runtime::new().unwrap());
     let member = runtime.spawn(serve_as_first_release(std::net::TcpListener::bind(&nodes.all[0].rpc).unwrap(), 1));
     nodes.start(1, "serve", &[0]);

@@ -31,7 +31,7 @@ fn with_tls(step: &str, name: &str) -> String {
 }
 
 #[test]
-fn with_an_open_peer_port_only_an_operator_adds_nodes() {
+fn a_secured_cluster_with_an_unauthenticated_peer_port_adds_nodes_only_manually() {
     let mut nodes = Nodes::new(3);
     nodes.start(0, SASL, &[]);
     nodes.start(1, SASL, &[0]);
@@ -45,7 +45,7 @@ fn with_an_open_peer_port_only_an_operator_adds_nodes() {
 }
 
 #[test]
-fn with_a_closed_peer_port_nodes_join_by_their_certificates() {
+fn with_peer_tls_required_nodes_join_automatically_by_certificate() {
     let mut nodes = Nodes::new(4);
     issue(&nodes);
     nodes.start(0, &with_tls("use", "node"), &[]);

@@ -4,7 +4,7 @@ use super::*;
 use crate::transactions::{Producer, transactional_id};
 
 #[test]
-fn the_current_profile_names_the_cluster_and_a_missing_one_is_an_error() {
+fn rpk_uses_the_current_profile_and_fails_if_it_is_missing() {
     let (Some((a, one)), Some((b, two))) = (Rpk::with_node(&[]), Rpk::with_node(&[])) else { return };
     let rpk = Rpk::new(&[]);
     for (name, broker) in [("a", &one), ("b", &two)] {
@@ -27,7 +27,7 @@ fn the_current_profile_names_the_cluster_and_a_missing_one_is_an_error() {
 }
 
 #[test]
-fn double_quotes_keep_the_commas_of_a_principal() {
+fn rpk_keeps_commas_inside_a_double_quoted_principal() {
     let settings = ["authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS"];
     let Some((rpk, _node)) = Rpk::with_node(&settings) else { return };
     rpk.ok(r#"acl create --deny-principal '"User:O=Acme,CN=svc",ann' --operation read --group '"a,b"'"#);
@@ -38,7 +38,7 @@ fn double_quotes_keep_the_commas_of_a_principal() {
 }
 
 #[test]
-fn offsets_are_copied_deleted_and_trimmed() {
+fn rpk_copies_and_deletes_group_offsets_and_trims_topics() {
     let Some((rpk, _node)) = Rpk::with_node(&[]) else { return };
     rpk.ok("topic create t -p 2");
     assert_eq!(rpk.run("topic produce t -p 0", "a\nb\nc\n").0, 0);
@@ -57,7 +57,7 @@ fn offsets_are_copied_deleted_and_trimmed() {
 }
 
 #[test]
-fn quotas_transactions_and_sizes_are_shown() {
+fn rpk_shows_quotas_transactions_and_partition_sizes() {
     let Some((rpk, node)) = Rpk::with_node(&[]) else { return };
     rpk.shows("cluster quotas alter --name client-id=a --add consumer_byte_rate=2000", "client-id=a OK");
     rpk.write("quotas.yaml", &rpk.ok("cluster quotas describe --format json"));

@@ -90,7 +90,7 @@ fn the_range_assignor_gives_contiguous_partitions_in_the_same_member_order_per_t
 }
 
 #[test]
-fn a_member_that_comes_gets_its_share_and_nothing_else_moves() {
+fn the_uniform_assignor_moves_only_the_partitions_that_a_new_member_needs() {
     let mut sample = Sample::new(&[(1, 7), (2, 5)], &[&[1, 2], &[1, 2]]);
     assert_eq!(sample.assign(Assignor::Uniform), 0);
     assert_eq!(sample.loads(), [6, 6]);

@@ -15,7 +15,7 @@ impl Rig {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_any_part_shows_as_backup_behind_until_the_backup_restores_again() {
+async fn a_lost_backup_object_is_reported_as_backup_behind_until_the_backup_is_restorable_again() {
     let rig = Rig::backed_up(311, 1, |setup| setup).await;
     rig.create(TOPIC, "t", 1, "").await;
     rig.fill(PARTITION, 0..5).await;
@@ -35,7 +35,7 @@ async fn the_loss_of_any_part_shows_as_backup_behind_until_the_backup_restores_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_segment_that_only_a_follower_has_is_uploaded_again() {
+async fn a_segment_lost_from_the_store_is_uploaded_again_if_only_a_follower_has_it() {
     let mut rig = Rig::tiered(312, 3).await;
     let follower = (rig.cluster.leader().await + 1) % 3;
     rig.setup.lock().archive[0].is_tiering = false;
@@ -61,7 +61,7 @@ async fn a_lost_segment_that_only_a_follower_has_is_uploaded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_written_into_a_mount_point_but_a_new_url_is_filled() {
+async fn a_backup_skips_an_unmounted_store_but_fills_a_store_at_a_new_url() {
     let mut rig = Rig::backed_up(313, 1, |setup| setup).await;
     rig.create(TOPIC, "t", 1, "").await;
     rig.full_backup().await;
@@ -95,7 +95,7 @@ async fn with_bases(seed: u64) -> Rig {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shorter_retention_frees_a_store_that_refuses_every_put() {
+async fn a_shorter_backup_retention_frees_space_even_while_every_put_fails() {
     let mut rig = with_bases(314).await;
     rig.store.add(Operation::Put, "", Fault::Fail);
     rig.setup.lock().archive[0].backup_retention = Some(ROUND);
@@ -106,7 +106,7 @@ async fn a_shorter_retention_frees_a_store_that_refuses_every_put() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_with_a_short_retention_deletes_nothing_of_the_running_original() {
+async fn a_cloned_cluster_with_short_backup_retention_deletes_no_objects_of_the_original() {
     let original = with_bases(315).await;
     let (store, bases) = (original.store.view(), original.keys("/bases/"));
     let hasty =
@@ -122,7 +122,7 @@ async fn a_copy_with_a_short_retention_deletes_nothing_of_the_running_original()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_does_not_list_the_log_before_its_base() {
+async fn a_restore_does_not_list_log_objects_older_than_its_base_checkpoint() {
     let rig = with_bases(316).await;
     let backup = rig.backup();
     let first_folder = backup.catalog().await.log[0].key.folder.key();

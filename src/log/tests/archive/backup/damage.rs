@@ -16,7 +16,7 @@ async fn with_records(seed: u64, count: i64) -> (Rig, Vec<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_or_damaged_log_object_is_refused_by_name_and_what_precedes_it_is_restored() {
+async fn a_restore_names_a_missing_or_damaged_log_object_and_can_stop_before_it() {
     let (rig, indexes) = with_records(161, 3).await;
     rig.full_backup().await;
     for is_missing in [true, false] {
@@ -46,7 +46,7 @@ async fn a_missing_or_damaged_log_object_is_refused_by_name_and_what_precedes_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_object_that_was_overtaken_by_later_ones_ends_the_restore_with_a_note() {
+async fn a_restore_stops_with_a_note_at_a_log_object_whose_upload_is_unfinished() {
     let (rig, _) = with_records(162, 1).await;
     rig.full_backup().await;
     let slow = rig.store.add_times(Operation::Put, "/log/", Fault::Hold, 1);
@@ -72,7 +72,7 @@ async fn a_log_object_that_was_overtaken_by_later_ones_ends_the_restore_with_a_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_half_written_or_damaged_base_is_passed_over_or_refused_by_name() {
+async fn a_restore_skips_an_incomplete_or_damaged_base_checkpoint_or_fails_naming_it() {
     let (mut rig, _) = with_records(163, 2).await;
     let first = rig.full_backup().await.range().await.start;
     let descriptor = rig.store.add(Operation::Put, "/bases/", Fault::Hold);

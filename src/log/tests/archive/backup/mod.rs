@@ -165,7 +165,7 @@ async fn the_uncommitted_entries_of_a_deposed_leader_are_never_in_the_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_topic_comes_back_after_older_bases_expired_and_retention_waits_for_the_operator() {
+async fn a_deleted_topic_is_restored_with_retention_paused_after_older_backups_expired() {
     let rig = Rig::backed_up(152, 1, |setup| setup).await;
     // The records are past their retention, as after a week in the backup. The old cluster never gets to check that.
     rig.create(TOPIC, "t", 1, &format!("{TIERED} retention.ms=604800000")).await;
@@ -210,7 +210,7 @@ async fn a_deleted_topic_comes_back_after_older_bases_expired_and_retention_wait
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clock_that_jumps_forward_expires_nothing() {
+async fn a_forward_clock_jump_expires_no_backup() {
     let rig = Rig::backed_up(153, 1, |setup| setup.with(|it| it.backup_retention = Some(3 * DAY))).await;
     let first = rig.backup().range().await.start;
     rig.create(TOPIC, "t", 1, "").await;

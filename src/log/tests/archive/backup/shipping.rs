@@ -8,7 +8,7 @@ fn log_uploads(rig: &Rig) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_idle_cluster_uploads_nothing_and_logs_nothing() {
+async fn backing_up_an_idle_cluster_uploads_nothing_and_appends_no_entries() {
     let daily = |setup: Setup| setup.with(|options| options.times.base_every = ROUND);
     let rig = Rig::backed_up(301, 1, daily).await;
     rig.full_backup().await;
@@ -32,7 +32,7 @@ async fn an_idle_cluster_uploads_nothing_and_logs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_continues_where_the_store_ends_although_no_progress_was_reported() {
+async fn a_new_leader_resumes_the_backup_from_the_last_uploaded_entry_without_a_progress_report() {
     let silent = |setup: Setup| setup.with(|options| options.times.report_every = DAY);
     let rig = Rig::backed_up(302, 3, silent).await;
     rig.create(TOPIC, "t", 1, "").await;
@@ -52,7 +52,7 @@ async fn a_new_leader_continues_where_the_store_ends_although_no_progress_was_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_is_purged_before_its_upload_leaves_a_gap_and_gets_a_new_base() {
+async fn a_log_purged_before_its_upload_leaves_a_backup_gap_and_triggers_a_new_base_checkpoint() {
     let forgetful = |setup| {
         let change = |options: &mut LogOptions| {
             (options.log_retained_bytes, options.log_file_bytes_max) = (64 << 10, 32 << 10);
@@ -91,7 +91,7 @@ async fn a_log_that_is_purged_before_its_upload_leaves_a_gap_and_gets_a_new_base
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_base_that_someone_deleted_is_replaced() {
+async fn a_base_checkpoint_deleted_from_the_backup_is_replaced() {
     let rig = Rig::backed_up(306, 1, |setup| setup).await;
     rig.create(TOPIC, "t", 1, "").await;
     rig.fill(PARTITION, 0..2).await;
@@ -101,7 +101,7 @@ async fn a_base_that_someone_deleted_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_entry_goes_in_blocks_and_a_long_log_gets_a_base() {
+async fn a_backup_uploads_a_large_entry_in_blocks_and_a_new_base_checkpoint_after_a_long_log() {
     let eager = |setup: Setup| setup.with(|options| options.times.base_log_bytes_min = 100_000);
     let rig = Rig::backed_up(304, 1, eager).await;
     rig.create(TOPIC, "t", 1, "segment.bytes=1000000").await;

@@ -169,7 +169,7 @@ async fn a_restore_at_every_index_has_whole_transactions_and_their_offsets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_cannot_commit_a_transaction_that_a_restore_cut_and_no_id_is_given_twice() {
+async fn a_transaction_open_at_the_restore_point_cannot_commit_and_no_producer_id_is_reused() {
     let rig = with_topics(172, 1).await;
     let (mut cuts, mut given) = (Vec::new(), Vec::new());
     for (number, kind) in (0..).zip(KINDS) {
