@@ -22,8 +22,10 @@ use parking_lot::Mutex;
 use super::{Disk, File};
 
 mod content;
+mod names;
 
 use content::{Change, Node, Random};
+use names::{NameChange, Unsynced, moved_path};
 
 /// An in-memory disk with injectable faults. Clones share their state.
 #[derive(Clone, Debug)]
@@ -41,7 +43,7 @@ struct State {
     names: BTreeMap<PathBuf, u64>,
     /// The file names that survive any crash. A crash applies a prefix of `name_changes` to them.
     durable_names: BTreeMap<PathBuf, u64>,
-    name_changes: Vec<NameChange>,
+    name_changes: Unsynced,
     nodes: BTreeMap<u64, Node>,
     next_node: u64,
     capacity_bytes: u64,
@@ -52,15 +54,6 @@ struct State {
     syncs: u64,
     write_back_bytes: u64,
     written_through_bytes: u64,
-}
-
-#[derive(Clone, Debug)]
-enum NameChange {
-    Create(PathBuf, u64),
-    Rename(PathBuf, PathBuf),
-    /// Renames a directory with its contents.
-    RenameDir(PathBuf, PathBuf),
-    Remove(PathBuf),
 }
 
 #[derive(Debug)]
@@ -80,7 +73,7 @@ impl FaultyDisk {
             dirs: BTreeSet::from([PathBuf::from("/")]),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
-            name_changes: Vec::new(),
+            name_changes: Unsynced::default(),
             nodes: BTreeMap::new(),
             next_node: 0,
             capacity_bytes: u64::MAX,
@@ -100,13 +93,13 @@ impl FaultyDisk {
         let mut state = self.state.lock();
         state.dead = true;
         let mut names = state.durable_names.clone();
-        let changes = std::mem::take(&mut state.name_changes);
+        let changes = state.name_changes.take();
         let kept = state.random.up_to(changes.len());
-        changes[..kept].iter().for_each(|change| change.apply(&mut names));
+        changes[..kept].iter().for_each(|(_, change)| change.apply(&mut names));
         let survivors = Self::new(state.random.draw());
         let mut after = survivors.state.lock();
         after.dirs = state.dirs.clone();
-        for lost in changes[kept..].iter().rev() {
+        for (_, lost) in changes[kept..].iter().rev() {
             if let NameChange::RenameDir(from, to) = lost {
                 after.dirs = after.dirs.iter().map(|dir| moved_path(dir, to, from)).collect();
             }
@@ -174,59 +167,6 @@ impl FaultyDisk {
     /// Returns the bytes that were passed to [`File::write_through_at`].
     pub fn written_through_bytes(&self) -> u64 {
         self.state.lock().written_through_bytes
-    }
-}
-
-impl NameChange {
-    fn apply(&self, names: &mut BTreeMap<PathBuf, u64>) {
-        match self {
-            Self::Create(path, id) => {
-                names.insert(path.clone(), *id);
-            }
-            Self::Rename(from, to) => {
-                if let Some(id) = names.remove(from) {
-                    names.insert(to.clone(), id);
-                }
-            }
-            Self::RenameDir(from, to) => {
-                // A directory that had the name before was removed, with all that was in it.
-                names.retain(|name, _| !name.starts_with(to));
-                let moved: Vec<PathBuf> = names.keys().filter(|name| name.starts_with(from)).cloned().collect();
-                for name in moved {
-                    let id = names.remove(&name).expect("just listed");
-                    names.insert(moved_path(&name, from, to), id);
-                }
-            }
-            Self::Remove(path) => {
-                names.remove(path);
-            }
-        }
-    }
-
-    fn dir(&self) -> Option<&Path> {
-        match self {
-            Self::Create(path, _) | Self::Rename(_, path) | Self::RenameDir(_, path) | Self::Remove(path) => {
-                path.parent()
-            }
-        }
-    }
-
-    /// Returns this change with its paths adjusted for a renamed directory.
-    fn moved(self, from: &Path, to: &Path) -> Self {
-        match self {
-            Self::Create(path, id) => Self::Create(moved_path(&path, from, to), id),
-            Self::Rename(a, b) => Self::Rename(moved_path(&a, from, to), moved_path(&b, from, to)),
-            Self::RenameDir(a, b) => Self::RenameDir(moved_path(&a, from, to), moved_path(&b, from, to)),
-            Self::Remove(path) => Self::Remove(moved_path(&path, from, to)),
-        }
-    }
-}
-
-fn moved_path(path: &Path, from: &Path, to: &Path) -> PathBuf {
-    match path.strip_prefix(from) {
-        Ok(rest) if rest.as_os_str().is_empty() => to.to_owned(),
-        Ok(rest) => to.join(rest),
-        Err(_) => path.to_owned(),
     }
 }
 
@@ -348,8 +288,11 @@ impl Disk for FaultyDisk {
         if !state.dirs.contains(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let all = state.names.keys().chain(state.dirs.iter());
-        let mut names: Vec<PathBuf> = all
+        // Paths are ordered by their components, so those below a directory follow it.
+        let is_below = |name: &&PathBuf| name.starts_with(path);
+        let files = state.names.range(path.to_owned()..).map(|(name, _)| name).take_while(is_below);
+        let mut names: Vec<PathBuf> = files
+            .chain(state.dirs.range(path.to_owned()..).take_while(is_below))
             .filter(|name| name.parent() == Some(path))
             .filter_map(|name| name.file_name().map(PathBuf::from))
             .collect();
@@ -368,21 +311,7 @@ impl Disk for FaultyDisk {
             return Err(io::Error::other("injected sync error"));
         }
         state.syncs += 1;
-        let changes = std::mem::take(&mut state.name_changes);
-        for change in changes {
-            if change.dir() != Some(path) {
-                state.name_changes.push(change);
-                continue;
-            }
-            if let NameChange::RenameDir(from, to) = &change {
-                // Earlier unsynced changes inside the directory move with it. Those inside the directory that had the
-                // target name before are dropped.
-                let mut before = std::mem::take(&mut state.name_changes);
-                before.retain(|change| !change.dir().is_some_and(|dir| dir.starts_with(to)));
-                state.name_changes = before.into_iter().map(|change| change.moved(from, to)).collect();
-            }
-            change.apply(&mut state.durable_names);
-        }
+        state.name_changes.sync(path, &mut state.durable_names);
         Ok(())
     }
 
