@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The memory budget of all fetch responses.
 #[derive(Debug)]
 pub(super) struct Memory {
-    max: usize,
+    pub max: AtomicUsize,
     used: AtomicUsize,
 }
 
@@ -21,14 +21,14 @@ pub struct Share {
 
 impl Memory {
     pub(super) fn new(max: usize) -> Arc<Self> {
-        Arc::new(Self { max, used: AtomicUsize::new(0) })
+        Arc::new(Self { max: max.into(), used: AtomicUsize::new(0) })
     }
 
     /// Reserves as much of `wanted` as is left, possibly nothing.
     pub(super) fn take(self: &Arc<Self>, wanted: usize) -> Share {
         let mut bytes = 0;
         let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
-            bytes = wanted.min(self.max.saturating_sub(used));
+            bytes = wanted.min(self.max.load(Ordering::Relaxed).saturating_sub(used));
             Some(used + bytes)
         });
         Share { memory: Arc::clone(self), bytes }

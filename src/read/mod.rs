@@ -106,6 +106,11 @@ impl Reader {
         }
     }
 
+    /// Limits the memory of all fetch responses, to at most the default.
+    pub(crate) fn limit_responses(&self, bytes: usize) {
+        self.memory.max.store(bytes.min(ANSWERS_BYTES_MAX), std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Returns the fetch sessions.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions

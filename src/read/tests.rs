@@ -247,7 +247,7 @@ async fn one_fetch_combines_batches_from_segment_files_and_from_memory() {
 #[tokio::test]
 async fn a_fetch_beyond_the_shared_response_memory_limit_gets_only_one_batch() {
     let mut world = World::new();
-    world.reader.memory = Memory::new(1_000);
+    world.reader.limit_responses(1_000);
     for _ in 0..10 {
         world.append(&[0], 100);
     }

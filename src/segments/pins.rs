@@ -2,7 +2,7 @@
 //!
 //! The high watermark at an index is computed from the tail. A batch may therefore be evicted from the tail only if no
 //! reader has pinned an index below the batch's. A pin lasts for one read, from microseconds to a few file reads. A
-//! waiting fetch holds none, so eviction is never delayed for long.
+//! waiting fetch holds none, and writes wait if a slow read keeps too much in memory (`writer/evict.rs`).
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

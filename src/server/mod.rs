@@ -188,7 +188,7 @@ async fn serve(
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments } = opened;
-    let requests = resources::fit_memory(segments.clone(), &config.settings);
+    let requests = resources::fit_memory(segments.clone(), reader.clone(), &config.settings);
     security.protections.check(&log).map_err(std::io::Error::other)?;
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));

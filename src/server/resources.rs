@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use crate::admin::metrics::process::memory_limit;
 use crate::config::limits::REQUEST_BYTES_MAX;
 use crate::config::settings::{Settings, bytes};
+use crate::read::Reader;
 use crate::segments::Segments;
 
 /// A container's limit can change while it runs.
@@ -30,8 +31,8 @@ pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
 }
 
 /// Returns the budget for unanswered requests, and keeps it within a fifth of the memory. Keeps the records that wait
-/// for the segment writer within an eighth. A slow disk fills both.
-pub(super) fn fit_memory(segments: Segments, settings: &Settings) -> Arc<Semaphore> {
+/// for the segment writer within an eighth, and fetch responses too. Overload fills all three.
+pub(super) fn fit_memory(segments: Segments, reader: Reader, settings: &Settings) -> Arc<Semaphore> {
     let (unwritten_max, requests_max) =
         (bytes(settings.segment_unwritten_bytes_max), bytes(settings.queued_max_request_bytes));
     let budget = Arc::new(Semaphore::new(requests_max));
@@ -45,6 +46,7 @@ pub(super) fn fit_memory(segments: Segments, settings: &Settings) -> Arc<Semapho
                 tracing::info!(settings, limit, unwritten, requests, "fitted these settings to the memory limit");
                 segments.limit_unwritten(unwritten);
             }
+            reader.limit_responses(limit / 8);
             // Permits that are in use are taken in a later round.
             own.add_permits(requests.saturating_sub(permits));
             permits = permits.max(requests) - own.forget_permits(permits.saturating_sub(requests));

@@ -157,6 +157,22 @@ fn written_batches_leave_memory_once_no_reader_needs_them() {
 }
 
 #[test]
+fn writes_wait_while_a_slow_read_keeps_too_many_written_batches_in_memory() {
+    let mut world = World::new(1);
+    world.create(1, "topic", 1);
+    world.segments.limit_unwritten(10_000);
+    let pin = world.segments.pin();
+    for (batches, must_wait) in [(5, false), (15, true)] {
+        (0..batches).for_each(|n| world.append(partition(1, 0), opaque(1, 500, n)));
+        world.flush();
+        assert_eq!(world.segments.is_behind(), must_wait);
+    }
+    drop(pin);
+    world.flush();
+    assert!(!world.segments.is_behind());
+}
+
+#[test]
 fn a_partition_is_readable_only_between_its_creation_and_deletion_indexes() {
     let mut world = World::new(1);
     world.create(1, "first", 1);

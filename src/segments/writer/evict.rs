@@ -19,17 +19,33 @@ impl Writer {
     /// Moves a part of a tail from the unwritten bytes to the evictable bytes.
     pub(super) fn note_written(&mut self, written: Written) {
         self.resident_bytes += written.bytes;
-        self.shared.queue.written(written.bytes);
+        let bytes = written.bytes;
         self.written.push_back(written);
+        // Evict before more is admitted: the writer's next job may be a long sync.
+        self.evict_excess();
+        self.shared.queue.written(bytes);
     }
 
-    /// Evicts written batches, oldest first, until the tails are within their limit or a reader's pin prevents it.
+    /// Evicts all that should leave the tails.
     pub(super) fn trim(&mut self) {
         let Some(least) = self.shared.pins.least() else { return };
         self.evict_compacted(least);
-        if self.resident_bytes <= self.shared.tail_bytes_max {
-            return;
+        self.evict_excess();
+    }
+
+    /// What a reader's pin keeps beyond the tails' limit counts as unwritten. A read that waits for a slow disk would
+    /// otherwise keep everything that is produced meanwhile.
+    fn evict_excess(&mut self) {
+        if self.resident_bytes > self.shared.tail_bytes_max
+            && let Some(least) = self.shared.pins.least()
+        {
+            self.evict_oldest(least);
         }
+        self.shared.queue.set_pinned(self.resident_bytes.saturating_sub(self.shared.tail_bytes_max));
+    }
+
+    /// Evicts written batches, oldest first, until the tails are within their limit or a reader's pin prevents it.
+    fn evict_oldest(&mut self, least: LogIndex) {
         while let Some(oldest) = self.written.front_mut() {
             let excess = self.resident_bytes.saturating_sub(self.shared.tail_bytes_max);
             if excess == 0 {

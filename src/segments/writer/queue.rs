@@ -153,6 +153,8 @@ pub(in crate::segments) struct Queue {
     wake: Condvar,
     /// Bytes pushed and not yet in the files.
     unwritten: AtomicUsize,
+    /// Written bytes that readers' pins keep in the tails beyond their limit. They count against `unwritten_max`.
+    pinned: AtomicUsize,
     pub(in crate::segments) unwritten_max: AtomicUsize,
     /// Whether a write failed because the disk is full. The writer keeps the data and retries.
     no_space: AtomicBool,
@@ -182,6 +184,7 @@ impl Queue {
             waiting: Mutex::default(),
             wake: Condvar::new(),
             unwritten: AtomicUsize::new(0),
+            pinned: AtomicUsize::new(0),
             unwritten_max: unwritten_max.into(),
             no_space: AtomicBool::new(false),
             headroom: AtomicI64::new(i64::MAX),
@@ -269,6 +272,12 @@ impl Queue {
         self.wake_if_not_full();
     }
 
+    pub(super) fn set_pinned(&self, bytes: usize) {
+        if self.pinned.swap(bytes, Ordering::Relaxed) > bytes {
+            self.wake_if_not_full();
+        }
+    }
+
     /// Records whether the last write failed because the disk is full.
     pub(super) fn set_no_space(&self, on: bool) {
         if self.no_space.swap(on, Ordering::Relaxed) != on {
@@ -313,9 +322,9 @@ impl Queue {
         self.headroom.load(Ordering::Relaxed)
     }
 
-    /// Returns whether too many bytes wait to be written.
+    /// Returns whether too many bytes wait to be written or evicted.
     pub(in crate::segments) fn is_behind(&self) -> bool {
-        self.unwritten.load(Ordering::Relaxed) >= self.unwritten_max.load(Ordering::Relaxed)
+        self.unwritten_bytes() + self.pinned.load(Ordering::Relaxed) >= self.unwritten_max.load(Ordering::Relaxed)
     }
 
     /// Returns whether the disk is too full for more records. That may last, so writes are refused and do not wait.
