@@ -13,6 +13,7 @@ use katomic::types::{Offset, TopicId};
 
 use super::clients::atomic::AtomicWriter;
 use super::clients::core::{Protocol, Style};
+use super::clients::pipeline::Worker;
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::faults::{Fault, strike};
@@ -111,6 +112,8 @@ impl Cluster for Simulated {
             world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), tv1)));
             world.add(Box::new(AtomicWriter::new(None)));
             world.add(Box::new(Plain::new()));
+            let worker = world.add(Box::new(Worker::fused("fused", "f".into()).reading_oracle()));
+            world.client_ids.insert(worker, "outbox.f".into());
         }
         world.are_clients_paused = !is_on;
         world.run_ms(300);

@@ -116,6 +116,7 @@ fn operators_walks_on_a_simulated_cluster_match_the_model() {
     let (from, count) = (number("SIM_FROM", 0), number("SIM_WALKS", number("SIM_COUNT", SEEDS) / 2));
     let summaries = must_hold(Kind::Walk(0), from..from + count);
     assert!(summaries.iter().all(|walk| walk.counts.committed > 10 && walk.counts.acked > 10), "a walk had no load");
+    assert!(summaries.iter().all(|walk| walk.counts.fused_commits > 0), "a walk had no fused commit");
 }
 
 #[test]

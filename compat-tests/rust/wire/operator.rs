@@ -6,6 +6,7 @@ mod files;
 mod histories;
 mod load;
 mod losses;
+mod one_round;
 mod real;
 #[path = "../../../src/sim/rng.rs"]
 mod rng;
@@ -24,7 +25,8 @@ fn number(name: &str, otherwise: u64) -> u64 {
 }
 
 fn fails(seed: u64, skipped: u64) -> bool {
-    std::panic::catch_unwind(|| walk::play(&mut site::Site::new(), &Plan::of(seed, skipped))).is_err()
+    std::panic::catch_unwind(|| walk::play(&mut site::Site::new().with_all_writers(), &Plan::of(seed, skipped)))
+        .is_err()
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl Consumer {
 }
 
 /// ConsumerProtocol, version 0: partition 0 of one topic.
-fn assignment_of(topic: &m::TopicName) -> Bytes {
+pub fn assignment_of(topic: &m::TopicName) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
     out.put_i32(1);

@@ -45,6 +45,15 @@ fn read(world: &mut World, membership: &Membership) -> Option<(TopicPartition, i
     Some((at, position, records))
 }
 
+/// Like [`read`], but from the oracle's copy of the log, of which nothing is deleted or lost.
+fn read_oracle(world: &World, membership: &Membership) -> Option<(TopicPartition, i64, Vec<Record>)> {
+    membership.owned.iter().find_map(|(at, position)| {
+        let (log, position) = (world.oracle.logs.get(at)?, (*position)?);
+        let unread = &log[log.partition_point(|record| record.base < position)..];
+        (!unread.is_empty()).then(|| (*at, position, unread.iter().take(READ_MAX).copied().collect()))
+    })
+}
+
 fn outputs(world: &mut World, at: TopicPartition, records: &[Record]) -> Vec<(TopicPartition, (TopicPartition, i64))> {
     let partitions = world.topics["out"].1 as u64;
     let mut out = Vec::new();
@@ -157,6 +166,7 @@ pub struct Worker {
     /// Whether it runs in fused mode. Its client then rejoins in the background, even in the middle of a batch, and
     /// sends the commit with its new member id and generation.
     fused: bool,
+    reads_oracle: bool,
 }
 
 impl Worker {
@@ -171,6 +181,7 @@ impl Worker {
             committing: false,
             stopped: false,
             fused: false,
+            reads_oracle: false,
         }
     }
 
@@ -180,6 +191,11 @@ impl Worker {
         Self { writer: Writer::new(true), fused: true, ..Self::new(group, name) }
     }
 
+    /// Lets the worker go on when the operator deletes records that it has not read.
+    pub fn reading_oracle(self) -> Self {
+        Self { reads_oracle: true, ..self }
+    }
+
     /// Abandons the current batch. The worker will start again from the committed offset.
     fn give_up(&mut self) {
         self.written = None;
@@ -187,7 +203,9 @@ impl Worker {
     }
 
     fn work(&mut self, world: &mut World) {
-        let Some((at, _, records)) = read(world, &self.membership) else { return };
+        let found =
+            if self.reads_oracle { read_oracle(world, &self.membership) } else { read(world, &self.membership) };
+        let Some((at, _, records)) = found else { return };
         let next = records[records.len() - 1].next;
         for (to, (of, offset)) in outputs(world, at, &records) {
             self.unsent.push_back((to, Meaning { group: self.group.clone(), of, offset }));

@@ -10,10 +10,15 @@ use kafka_protocol::protocol::Request;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::one_round::Sessions;
 use super::site::{ask, found, name};
 use super::walk::Partition;
 use crate::client::{Writer, batch};
 use crate::producing;
+
+/// The writers that take turns while the load is on.
+const WRITERS: [fn(&mut State) -> Option<()>; 4] =
+    [State::transact, State::write_atomically, State::write_restartably, State::write_fused];
 
 pub struct Load(Arc<Mutex<State>>);
 
@@ -22,8 +27,13 @@ pub struct State {
     pub is_on: bool,
     /// The numbers of each partition's records, by offset.
     pub written: BTreeMap<Partition, Vec<u64>>,
-    brokers: Vec<String>,
-    number: u64,
+    pub brokers: Vec<String>,
+    /// The machine that answered last.
+    pub leader: usize,
+    /// The machines' HTTP addresses.
+    pub http: Vec<String>,
+    pub number: u64,
+    pub sessions: Sessions,
 }
 
 impl Load {
@@ -32,8 +42,8 @@ impl Load {
         let state = Arc::new(Mutex::new(State { brokers, ..State::default() }));
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || {
-            while let Some(state) = weak.upgrade() {
-                Some(state.lock()).filter(|state| state.is_on).and_then(|mut state| state.transact());
+            for (state, write) in std::iter::from_fn(|| weak.upgrade()).zip(WRITERS.into_iter().cycle()) {
+                Some(state.lock()).filter(|state| state.is_on).and_then(|mut state| write(&mut state));
                 std::thread::sleep(Duration::from_millis(100));
             }
         });
@@ -52,13 +62,24 @@ impl State {
         (0..count).for_each(|_| found("a commit", || self.transact()));
     }
 
+    /// Starts or stops the load. Before it stops, each writer must commit once more.
+    pub fn set_on(&mut self, is_on: bool) {
+        if std::mem::replace(&mut self.is_on, is_on) && !is_on {
+            (0..).zip(WRITERS).for_each(|(at, write)| found(&format!("a commit of writer {at}"), || write(self)));
+        }
+    }
+
+    pub fn note_committed(&mut self) {
+        self.written.values_mut().for_each(|numbers| numbers.push(self.number));
+    }
+
     /// Returns the first response that is not a retriable error.
-    fn ask<R: Request>(&mut self, request: &R, version: i16, code: fn(&R::Response) -> i16) -> Option<R::Response> {
+    pub fn ask<R: Request>(&mut self, request: &R, version: i16, code: fn(&R::Response) -> i16) -> Option<R::Response> {
         let is_final = |error: ResponseError| !error.is_retriable() && error != ResponseError::ConcurrentTransactions;
         (0..self.brokers.len()).find_map(|_| {
-            let response = ask(&self.brokers[0], request, version);
+            let response = ask(&self.brokers[self.leader], request, version);
             let response = response.filter(|it| ResponseError::try_from_code(code(it)).is_none_or(is_final));
-            self.brokers.rotate_left(response.is_none().into());
+            self.leader = (self.leader + usize::from(response.is_none())) % self.brokers.len();
             response
         })
     }
@@ -73,20 +94,21 @@ impl State {
             .filter(|it| it.error_code == 0)?;
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
         for (topic, partition) in self.written.clone().into_keys() {
-            let request = producing::request(&name(topic), vec![(partition, keyed(writer, number))]);
+            let request = producing::request(&name(topic), vec![(partition, keyed(writer, 0, number))]);
             let code = |response: &m::ProduceResponse| response.responses[0].partition_responses[0].error_code;
             self.ask(&request.with_transactional_id(Some(id.clone())), 12, code).filter(|it| code(it) == 0)?;
         }
         let end = m::EndTxnRequest::default().with_transactional_id(id).with_committed(!number.is_multiple_of(7));
         let end = end.with_producer_id(pair.producer_id).with_producer_epoch(pair.producer_epoch);
         let code = found("the outcome of a transaction", || self.ask(&end, 5, |it| it.error_code)).error_code;
-        (code == 0 && end.committed).then(|| self.written.values_mut().for_each(|numbers| numbers.push(number)))
+        (code == 0 && end.committed).then(|| self.note_committed())
     }
 }
 
 /// Returns a batch of one record, with a key of its own.
-fn keyed(writer: Writer, number: u64) -> bytes::Bytes {
-    let mut records = RecordBatchDecoder::decode(&mut batch(writer, 0, &[&format!("{number:0192}")])).unwrap().records;
+pub fn keyed(writer: Writer, sequence: i32, number: u64) -> bytes::Bytes {
+    let mut records =
+        RecordBatchDecoder::decode(&mut batch(writer, sequence, &[&format!("{number:0192}")])).unwrap().records;
     records[0].key = Some(number.to_be_bytes().to_vec().into());
     let (mut out, options) =
         (bytes::BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });

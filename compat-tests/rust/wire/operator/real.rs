@@ -58,7 +58,7 @@ impl Cluster for Site {
     }
 
     fn set_load(&mut self, is_on: bool) {
-        self.load.lock().is_on = is_on;
+        self.load.lock().set_on(is_on);
     }
 
     fn written(&mut self, of: Partition) -> Vec<Batch> {
@@ -75,6 +75,7 @@ impl Cluster for Site {
             self.store.display(),
             settings.is_tiering
         );
+        words.extend(self.http.get(node).map(|at| format!(" --pandaproxy-addr {at} {}", super::one_round::SETTINGS)));
         words.extend(settings.backup_seconds.map(|seconds| format!(" --set katomic.backup.retention.ms={seconds}s")));
         words.extend((!settings.is_upgraded).then_some(" --set katomic.feature.level.max=1"));
         self.launch(node, &words);

@@ -28,6 +28,8 @@ pub struct Site {
     pub dir: tempfile::TempDir,
     pub store: PathBuf,
     pub load: Load,
+    /// The addresses of the HTTP listeners, which an earlier release does not have.
+    pub http: Vec<String>,
     pub notes: Vec<String>,
 }
 
@@ -84,7 +86,14 @@ impl Site {
         let load = Load::start(machines[..SPARE].iter().map(|machine| machine.kafka.clone()).collect());
         std::fs::create_dir(dir.path().join("store")).unwrap();
         let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
-        Self { program, machines, store: dir.path().join("store"), dir, load, notes: Vec::new() }
+        Self { program, machines, store: dir.path().join("store"), dir, load, http: Vec::new(), notes: Vec::new() }
+    }
+
+    /// Sets up the nodes for all writers of the load.
+    pub fn with_all_writers(mut self) -> Self {
+        self.http = (0..SPARE).map(|_| port()).collect();
+        self.load.lock().http = self.http.clone();
+        self
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
