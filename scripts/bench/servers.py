@@ -1,6 +1,7 @@
 """Starts and stops the servers that the benchmark compares. scripts/bench.sh names the programs in the environment."""
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -59,6 +60,7 @@ class Setup:
     binary: str = ""
     sync_micros: int = 0
     round_trip_micros: int = 0
+    has_http: bool = False
     variables: dict[str, str] = field(default_factory=dict)
 
 
@@ -70,13 +72,15 @@ class Katomic(Server):
         super().__init__(",".join(map(local, self.ports(0))), [])
 
     def ports(self, kind: int) -> list[int]:
-        """Returns the nodes' ports: for clients (0), peers (1), the admin API (2), or the relay (3)."""
+        """Returns the nodes' ports: for clients (0), peers (1), the admin API (2), the relay (3), or HTTP (4)."""
         return [KATOMIC_PORT + 20 * self.setup.slot + 4 * kind + node for node in range(self.setup.nodes)]
 
     def command(self, node: int) -> list[str]:
         setup = self.setup
         words = [self.binary, "serve", "--node-id", str(node + 1), "--data-dir", str(self.directory / str(node + 1))]
         words += ["--kafka-addr", local(self.ports(0)[node]), "--admin-addr", local(self.ports(2)[node])]
+        if setup.has_http:
+            words += ["--pandaproxy-addr", local(self.ports(4)[node])]
         if setup.nodes > 1:
             advertised = self.ports(3 if setup.round_trip_micros else 1)
             words += ["--rpc-addr", local(self.ports(1)[node]), "--advertise-rpc-addr", local(advertised[node])]
@@ -111,6 +115,11 @@ class Katomic(Server):
                 return str(response.read().decode())
         except (urllib.error.URLError, ConnectionError):
             return None
+
+    def http_address(self, behind_leader: int) -> str:
+        """Returns the HTTP address of the leader (0), or of a follower (1)."""
+        leader = json.loads(self.get(self.ports(2)[0], "/v1/cluster/health_overview") or "")["controller_id"]
+        return local(self.ports(4)[(leader - 1 + behind_leader) % self.setup.nodes])
 
     def metric_sums(self, *series: str) -> list[float]:
         """Returns, for each pattern, the sum of the matching series over all nodes."""

@@ -148,12 +148,22 @@ def against_floor(stage: Stage) -> None:
         stage.compare(f"floor-txn-{producers}", f"txn --producers {producers}", among, more_warmup=producers // 100)
 
 
+def atomic(stage: Stage) -> None:
+    server = stage.katomic(Setup(3, has_http=True))
+    leader, follower = (f"atomic --http {server.http_address(node)}" for node in (0, 1))
+    stage.warm_up("the driver", server, ["txn --producers 10", leader], stage.form.jvm_warmup / 8)
+    for clients_count, more in ((1, {"follower": follower}), (10, {})):
+        workloads = {"leader": leader, "java": "txn"} | more
+        sides = {label: stage.side(server, f"{work} --producers {clients_count}") for label, work in workloads.items()}
+        stage.measure(f"atomic-{clients_count}", sides)
+
+
 def workers(server: Katomic, records: int) -> dict[str, Side]:
     return {mode: Side(server, functools.partial(clients.librdkafka, server, mode, records)) for mode in MODES}
 
 
 def every_client(stage: Stage, server: Katomic) -> dict[str, Side]:
-    java = {"java": "txn", "java-logged": f"txn {LOGGED}"}
+    java = {"java": "txn", "java-logged": f"txn {LOGGED}", "http": f"atomic --http {server.http_address(0)}"}
     return workers(server, 3) | {label: stage.side(server, workload) for label, workload in java.items()}
 
 
@@ -167,11 +177,11 @@ def librdkafka(stage: Stage) -> None:
 
 
 def realistic(stage: Stage) -> None:
-    setup, form = Setup(3, settings=ALL_MODES, sync_micros=1000, round_trip_micros=1000), stage.form
+    setup, form = Setup(3, settings=ALL_MODES, sync_micros=1000, round_trip_micros=1000, has_http=True), stage.form
     server = stage.katomic(setup)
-    stage.warm_up("the driver", server, ["txn --producers 10"], 2)
+    stage.warm_up("the driver", server, ["txn --producers 10", f"atomic --http {server.http_address(0)}"], 4)
     stage.results.measure("3-realistic", every_client(stage, server), form.rounds, 0.3, form.duration / 2)
-    slow = stage.katomic(Setup(3, slot=1, settings=ALL_MODES, sync_micros=1000 * COUNTING_SYNC_MS))
+    slow = stage.katomic(Setup(3, slot=1, settings=ALL_MODES, sync_micros=1000 * COUNTING_SYNC_MS, has_http=True))
     stage.results.measure("3-rounds", every_client(stage, slow), 1, 0.8, 0.7)
 
 
@@ -237,6 +247,7 @@ def kafka_stage(variant: str) -> Callable[[Stage], None]:
 # By number of nodes and name. The stages of DEFAULT run unless others are named.
 STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "floor"): against_floor,
+    (3, "atomic"): atomic,
     (3, "librdkafka"): librdkafka,
     (3, "realistic"): realistic,
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},

@@ -12,11 +12,13 @@ NAMES = {
     "kafka": "Kafka",
     "ordered": "ordered mode",
     "memory": "in memory",
+    "java": "Java transactions",
     "little": "a nearly empty node",
 }
 CLIENTS = {
     "java": "Java, transaction in memory",
     "java-logged": "Java, logged transaction",
+    "http": "atomic write over HTTP",
     "ordered": "librdkafka, ordered",
     "deduplicated": "librdkafka, deduplicated",
     "fused": "librdkafka, fused",
@@ -87,16 +89,18 @@ def end_to_end(title: str, row: str, ours: str, peer: str, target: float | None 
 
 
 def bulk(row: str) -> Iterator[Figure]:
+    targets = {"3": 1.2, "1": 1.0}
     for size, title in (("100B", "100 B"), ("1KiB", "1 KiB"), ("1MB", "1 MB")):
-        target = 1.2 if (row, size) == ("3", "1MB") else None
+        target = targets.get(row) if row == "3" or size == "100B" else None
         yield Figure(f"produce {title} records, MB/s", f"{row}-produce-{size}", "mb_per_s", target=target)
-    yield Figure("consume 1 KiB records, MB/s", f"{row}-consume", "mb_per_s")
+    yield Figure("consume 1 KiB records, MB/s", f"{row}-consume", "mb_per_s", target=targets.get(row))
     yield Figure("resident memory, MiB", f"{row}-memory", "mib")
 
 
 def three_nodes() -> Iterator[Figure]:
-    yield from transactions("3-tuned", "kafka")
-    yield from transactions("3-floor", "floor", (1.4, 2, 0.75))
+    yield from transactions("3-tuned", "kafka", (0.09, None, 15))
+    yield from transactions("3-floor", "floor", (1.3, 1.5, 0.75))
+    yield Figure("100 producers, transactions/s", "3-floor-txn-100", "tps", "floor")
     yield from end_to_end("transactional worker at 5,000/s", "3-worker-5000", "txn", "ordered", 1.1)
     yield from end_to_end("transactional worker at 1,000/s", "3-worker-1000", "txn", "kafka")
     yield from bulk("3")
@@ -113,14 +117,21 @@ def one_node() -> Iterator[Figure]:
 
 
 def librdkafka() -> Iterator[Figure]:
-    for records, target in ((3, 1.2), (128, 1.0)):
+    for records in (3, 128):
         row = f"3-librdkafka-{records}"
         for mode in MODES[1:]:
             title = f"{records} records, {CLIENTS[mode].removeprefix('librdkafka, ')}, p50, ms"
             if mode == "logged":
                 yield Figure(title, row, P50, "memory", 1.5 if records == 3 else None, mode)
             else:
-                yield Figure(title, row, P50, "ordered", target if mode == "memory" else None, mode)
+                yield Figure(title, row, P50, "ordered", None, mode)
+
+
+def one_round() -> Iterator[Figure]:
+    yield Figure("atomic write at the leader, p50, ms", "3-atomic-1", P50, "java", 1.2, "leader")
+    yield Figure("atomic write at a follower, p50, ms", "3-atomic-1", P50, "java", 1.6, "follower")
+    yield Figure("atomic writes of 10 clients, per second", "3-atomic-10", "tps", "java", 1.0, "leader")
+    yield Figure("restartable id, 1 ms links and syncs, p50, ms", "3-realistic", P50, "ordered", 1.0, "restartable")
 
 
 def other_kafkas() -> Iterator[Figure]:
@@ -187,6 +198,7 @@ def all_tables(results: Results) -> dict[str, str]:
         "three-nodes": comparisons(results, three_nodes()),
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
+        "one-round": comparisons(results, one_round()),
         "one-node": comparisons(results, one_node()),
         "other-kafkas": comparisons(results, other_kafkas()),
         "baseline": comparisons(results, baseline()),

@@ -20,6 +20,8 @@ public final class Main {
                      --offsets (also commit an offset in each)  --abort-share [0]  --verify (always on with aborts)
                      --pause [0] milliseconds between a producer's transactions
           txn-abort  the same with --abort-share [0.3]
+          atomic     Katomic's POST /v1/atomic with three records, an offset and an idempotency key
+                     --http HOST:PORT  --producers [1] --size [512B]
           outbox     consume from a source, produce to targets, commit the source offsets
                      --mode outbox|txn [outbox] --rate [2000] --batch [128] --size [512B] --topics [3] --partitions [3]
                      --client-id [yardstick-outbox] (of the worker's producer and consumer)
@@ -106,6 +108,7 @@ public final class Main {
         return switch (name) {
             case "txn" -> new TxnScenario(options, 0);
             case "txn-abort" -> new TxnScenario(options, 0.3);
+            case "atomic" -> new AtomicScenario(options);
             case "outbox" -> new OutboxScenario(options);
             case "produce" -> new ProduceScenario(options);
             case "consume" -> new ConsumeScenario(options);
