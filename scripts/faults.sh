@@ -23,8 +23,9 @@
 # Load: Java 4.4.0 (transactions v2), Java 3.7.2 and librdkafka (v1), each with a producer of transactions over three
 # topics and a group's offset, a consume-transform-produce pipe in a common group, a plain idempotent producer, a member
 # of a common group, readers of both isolation levels; and one witness that looks at offsets and records together.
+# Katomic also gets a librdkafka producer with a restartable id, and a client of POST /v1/atomic.
 #
-#   FAULTS_CLIENTS="java-4.4 java-3.7 librdkafka"   only these (java-4.4 is needed)
+#   FAULTS_CLIENTS="java-4.4 java-3.7 librdkafka restartable http"   only these (java-4.4 is needed)
 #
 # The last line is `faults: PASS seed=S ...` or `faults: FAIL ...`; the exit code is 1 on failure.
 set -euo pipefail
@@ -69,7 +70,7 @@ python=$(python_venv)
 own_cluster faults "seed $seed, with the nodes' disks"
 
 workloads=()
-clients=" ${FAULTS_CLIENTS:-java-4.4 java-3.7 librdkafka} "
+clients=" ${FAULTS_CLIENTS:-java-4.4 java-3.7 librdkafka restartable http} "
 for profile in 4.4 3.7; do
   [[ $clients = *" java-$profile "* ]] || continue
   build=$COMPAT_CACHE/java-faults-$profile
@@ -84,6 +85,15 @@ for profile in 4.4 3.7; do
 done
 export PACE_MS=$pace
 [[ $clients != *" librdkafka "* ]] || workloads+=(-- librdkafka "$python" -B "$COMPAT/python/faults/librdkafka.py")
+# Restartable ids exist only with the default staging.
+if [[ $target = katomic && $clients = *" restartable "* && ${more[*]:-} != *katomic.txn.staging=* ]]; then
+  more+=(--set katomic.txn.restartable.id.prefixes=restartable-)
+  workloads+=(-- restartable "$python" -B "$COMPAT/python/faults/librdkafka.py")
+fi
+if [[ $target = katomic && $clients = *" http "* && ${more[*]:-} != *katomic.feature.level.max=* ]]; then
+  more+=(--set 'katomic.http.proxy.addr={http}')
+  workloads+=(-- http "$python" -B "$COMPAT/python/faults/atomic.py" "$dir")
+fi
 
 if [ "$target" = kafka ]; then atomic=--no-atomic; else atomic=--atomic; fi
 echo "faults: target $target, $nodes nodes, $seconds s, seed $seed, in $dir"

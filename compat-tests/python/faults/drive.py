@@ -41,6 +41,8 @@ ROLES = {
     "java-4.4": "own pipe plain source member reader:read_committed reader:read_uncommitted:rack-1 witness",
     "java-3.7": "own pipe plain member reader:read_committed:rack-2",
     "librdkafka": "own pipe plain member reader:read_uncommitted:rack-3",
+    "restartable": "own",
+    "http": "own",
 }
 PATIENCE = 120.0
 
