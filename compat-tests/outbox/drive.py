@@ -17,6 +17,7 @@ import time
 
 from confluent_kafka import KafkaException
 
+import protected
 from account import settle, written
 from cells import LANGUAGES, MODES, SINGLE, SOURCE_PARTITIONS, Cell, commands
 from checker import check
@@ -123,8 +124,12 @@ class Run:
         self.began = time.monotonic()
         with self.relay() as relay:
             create_topics(self.relayed, [topic for cell in self.cells for topic in cell.topics()])
+            if self.options.protected:
+                protected.restrict(self.state, self.relayed)
             watcher = Watcher(self.relayed, self.cells)
             self.work(relay, Feeder(self.relayed, self.cells, self.options.rate, self.options.seed), watcher)
+            if self.options.protected:
+                self.problems += protected.problems(self.state, self.relayed)
             return self.verdicts(Reader(self.relayed), watcher)
 
     def work(self, relay, feeder, watcher):
@@ -259,6 +264,7 @@ def parse():
     parser.add_argument("--pace", type=int, default=150)
     parser.add_argument("--calm", type=float, default=8)
     parser.add_argument("--patience", type=float, default=120)
+    parser.add_argument("--protected", action="store_true")
     options = parser.parse_args()
     for given, known in ((options.modes, (*MODES, *SINGLE)), (options.languages, LANGUAGES)):
         if unknown := set(given) - set(known):

@@ -14,6 +14,7 @@
 #   --pace       milliseconds that a worker rests between two batches (default 150)
 #   --patience   seconds within which the rest has to be processed once all is well (default 120)
 #   --flush      outbox.fused.flush.ms (default 30000, longer than a batch takes here: each must be there once; the broker's is 1000)
+#   --acls-and-backup   turns both on, and checks at the end that a write is denied and that the backup restores
 #   --binary     the katomic to run; built if not given
 #   --dir        where the run lives; kept on failure, or with --keep
 #
@@ -23,7 +24,7 @@ set -euo pipefail
 HERE=$COMPAT/outbox
 
 seconds=120 seed=1 binary=${KATOMIC_BIN:-} dir= keep= modes=ordered,transactions,fused,deduplicated,restartable,http languages=rust,java,go
-flush=30000 more=() options=()
+protected= flush=30000 more=() options=()
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
@@ -34,6 +35,7 @@ while [ $# -gt 0 ]; do
     --flush) flush=${2:?}; shift ;;
     --binary) binary=${2:?}; shift ;;
     --dir) dir=${2:?}; shift ;;
+    --acls-and-backup) protected=yes ;;
     --keep) keep=yes ;;
     --) shift; more=("$@"); break ;;
     *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
@@ -78,6 +80,13 @@ own_cluster outbox "seed $seed"
 echo "outbox: $seconds s, seed $seed, modes $modes, languages $languages, in $dir"
 STATE_DIR=$dir
 advertise=$(free_port 3) control=$(free_port)
+if [ -n "$protected" ]; then
+  mkdir "$dir/store"
+  options+=(--protected)
+  more+=(--set authorizer.class.name=StandardAuthorizer --set allow.everyone.if.no.acl.found=true
+    --set listener.name.http-proxy.katomic.http.login=false
+    --set "katomic.store.url=$dir/store" --set katomic.backup.retention.ms=-1)
+fi
 # No mode's settings change anything for the other modes' clients, so all run on one cluster.
 "$cluster" --dir "$dir" up --nodes 3 ${binary:+--binary "$binary"} --advertise "$advertise" --no-clock \
   --set katomic.txn.restartable.id.prefixes=rust-restartable --set 'katomic.http.proxy.addr={http}' \

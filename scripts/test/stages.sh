@@ -79,7 +79,7 @@ stage faults-memory          - on_release scripts/faults.sh --seconds 300 --seed
 stage lasting-faults         - on_release scripts/faults.sh --lasting --seconds 0 --seed 1 --pace 60 --patience 150
 stage lasting-five-nodes     - on_release scripts/faults.sh --lasting --nodes 5 --seconds 0 --seed 2 --pace 60 --patience 150
 stage crashes-long           - on_release scripts/crash.sh --seconds 600 --seed 7
-stage outbox-long            - on_release compat-tests/outbox/run.sh --seconds 1800 --seed 7 --patience 300
+stage outbox-long            - on_release compat-tests/outbox/run.sh --seconds 1800 --seed 7 --patience 300 --acls-and-backup
 stage flink-long             - on_release compat-tests/apps/run.sh flink flink-commit --restarts 10
 stage streams-long           - on_release compat-tests/apps/run.sh streams --restarts 10
 stage debezium               - on_release compat-tests/apps/run.sh debezium --restarts 10
