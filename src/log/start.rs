@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::TypeConfigExt;
 use openraft::{Config, ServerState, SnapshotPolicy};
 
 use super::checkpoint::Checkpoints;
@@ -27,6 +28,7 @@ use super::raft::executor::SoleMember;
 use super::raft::lease::Lease;
 use super::raft::lease::acks::LeaseNetwork;
 use super::raft::log_store::LogStore;
+use super::raft::types::TypeConfig;
 use super::sequencer::state_machine::{StateMachine, Wake};
 use super::sequencer::{Raft, Sequencer};
 use super::{LogError, LogOptions, RaftTiming};
@@ -217,6 +219,10 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let sole_member = parts.store.sole_member().clone();
     tokio::spawn(follow_leadership(raft.clone(), parts.sequencer.clone(), sole_member, parts.fatal.clone()));
     tokio::spawn(parts.sequencer.clone().run_timer());
+    if listener.is_some() {
+        // As one of Raft's tasks, it runs on the thread that has synced.
+        TypeConfig::spawn(parts.sequencer.clone().follow_syncs(parts.store.durable()));
+    }
     tokio::spawn(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
     tokio::spawn(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
     let local = Local {

@@ -21,18 +21,16 @@ use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
-use super::raft::types::{Completer, Proposal, TypeConfig};
-use crate::config::limits::{REQUESTS_WAITING_MAX, proposal_bytes_max};
+use super::raft::types::TypeConfig;
+use crate::config::limits::REQUESTS_WAITING_MAX;
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{Action, Leader, Ticket};
 use crate::os::Instant;
 use crate::state::Machine;
-use crate::state::command::Entry;
 use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
 use in_flight::{Completion, Completions, InFlight, ProposalResult};
 use state_machine::StateMachine;
-use write::write_now;
 
 pub(super) mod aborts;
 mod cluster_settings;
@@ -40,6 +38,7 @@ mod deadlines;
 mod disk_space;
 mod events;
 mod features;
+mod group;
 mod handover;
 pub mod in_flight;
 mod queries;
@@ -121,6 +120,7 @@ struct State {
     handling: Handling,
     /// This term's proposals in flight. True once the result was reported as unknown.
     proposals: BTreeMap<Ticket, bool>,
+    group: group::Group,
     deadlines: Deadlines,
     aborts: aborts::AbortLog,
     events: events::EventLog,
@@ -159,6 +159,7 @@ impl Sequencer {
             lease_requested: false,
             handling: Handling::default(),
             proposals: BTreeMap::new(),
+            group: group::Group::default(),
             deadlines: Deadlines::new(),
             aborts: aborts::AbortLog::default(),
             events: events::EventLog::default(),
@@ -299,6 +300,7 @@ impl Sequencer {
         self.execute(state, &machine, now, actions);
         state.handling = Handling::default();
         drop(machine);
+        self.send_group_if_due(state);
         self.release(state, now);
         state.aborts.write(now.mono_ms, &state.leader.take_aborts());
         state.events.write(now.mono_ms, &state.leader.take_expired_members());
@@ -344,6 +346,7 @@ impl Sequencer {
     }
 
     fn end_term(self: &Arc<Self>, state: &mut State) {
+        self.send_group(state);
         let Some(term) = state.term.take() else { return };
         tracing::info!(term = term.0, "this node no longer leads");
         self.publish_serving(state);
@@ -393,30 +396,6 @@ impl Sequencer {
             // Unsent proposals become new events, which run after all actions of this one.
             events.extend(unsent.into_iter().map(|ticket| state.leader.discarded(machine, now, ticket)));
         }
-    }
-
-    /// Sends an entry to Raft, after all earlier ones. Returns false if it was definitely not sent.
-    fn propose(&self, state: &mut State, machine: &Machine, now: Now, ticket: Ticket, entry: Entry) -> bool {
-        let (Some(running), Some(term)) = (self.running.get(), state.term) else { return false };
-        let proposal = Proposal::new(entry, state.handling.trail.clone());
-        if proposal.bytes() > proposal_bytes_max(machine.batch_bytes_max()) {
-            tracing::error!(bytes = proposal.bytes(), "an entry exceeds the size limit and is not proposed");
-            return false;
-        }
-        let Some(share) = self.in_flight.enter(proposal.bytes()) else { return false };
-        let within = state.handling.within.map_or(self.proposal_timeout, |within| within.min(self.proposal_timeout));
-        let deadline_ms = now.mono_ms + within.as_millis() as u64;
-        state.proposals.insert(ticket, false);
-        state.deadlines.insert((deadline_ms, ticket));
-        let completions = self.completions.clone();
-        let completer = Completer::new(Box::new(move |result| {
-            drop(share);
-            completions.push(Completion { term, ticket, fate: ProposalResult::of(result) });
-        }));
-        if !write_now((&running.raft, &running.runtime), Some(term), proposal, completer) {
-            tracing::warn!(?ticket, "raft did not accept a proposal");
-        }
-        true
     }
 
     /// Records a new client connection.

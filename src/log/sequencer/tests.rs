@@ -4,9 +4,11 @@ use openraft::errors::{ClientWriteError, ForwardToLeader};
 
 use super::*;
 use crate::disk::faulty::FaultyDisk;
-use crate::leader::request::{EndTxn, JoinGroup, MemberRef, OffsetFetch};
+use crate::leader::request::{EndTxn, JoinGroup, MemberRef, OffsetCommit, OffsetFetch};
 use crate::log::tests::gate::GateDisk;
-use crate::log::tests::{TestNode, acked, answer, caller, is_ack, produce, start};
+use crate::log::tests::{PARTITION, TestNode, acked, answer, caller, is_ack, produce, start};
+use crate::state::command::OffsetWrite;
+use crate::types::Offset;
 
 /// Starts a node with a topic, and waits for all election notifications. A late one would undo what a test injects.
 async fn settled(disk: Arc<dyn crate::disk::Disk>) -> TestNode {
@@ -250,4 +252,35 @@ fn only_an_end_txn_that_ended_its_transaction_counts_as_a_commit() {
     });
     let page = page.render();
     assert!(page.contains("katomic_txn_commit_latency_seconds_count{result=\"committed\"} 1\n"), "{page}");
+}
+
+fn offset_commit(offset: i64) -> Request {
+    let member = MemberRef { group: "g".into(), generation: -1, member_id: "".into(), instance_id: None };
+    let write = OffsetWrite { of: PARTITION, offset: Offset(offset), leader_epoch: -1, metadata: String::new() };
+    Request::OffsetCommit(OffsetCommit { member, offsets: vec![write] })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commits_behind_a_running_sync_wait_for_it_or_for_a_produce_or_an_apply() {
+    let gate = GateDisk::new(FaultyDisk::new(61));
+    let node = settled(Arc::new(gate.clone())).await;
+    let (syncs, durable) = tokio::sync::watch::channel(0);
+    node.sequencer().state.lock().group.durable = Some(durable);
+    let mut waiting = Vec::new();
+    let mut held_after = |request| {
+        waiting.push(node.log.submit(caller(), request));
+        node.sequencer().state.lock().group.proposals.len()
+    };
+    gate.close();
+    assert_eq!([1, 2, 3].map(|offset| held_after(offset_commit(offset))), [0, 1, 2], "a lone commit does not wait");
+    syncs.send_replace(1);
+    assert_eq!([4, 5].map(|offset| held_after(offset_commit(offset))), [0, 1]);
+    assert_eq!([produce(b"behind"), offset_commit(6)].map(held_after), [0, 1]);
+    // No further sync is reported, as when the leader's disk stalls and the followers commit.
+    gate.open();
+    assert_eq!(acked(answer(waiting.remove(5)).await), 0);
+    for response in waiting {
+        assert_eq!(answer(response).await, Some(Response::Parts(vec![Ok(())])));
+    }
+    node.log.shutdown().await;
 }

@@ -41,7 +41,7 @@ use gate::GateDisk;
 
 const DIR: &str = "/data";
 const TOPIC: TopicId = TopicId([7; 16]);
-const PARTITION: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
+pub(super) const PARTITION: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
 const LONG: Duration = Duration::from_secs(20);
 
 pub(super) fn settings() -> LeaderSettings {
