@@ -12,7 +12,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 18] = [
+const LATER: [&str; 19] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -31,6 +31,7 @@ const LATER: [&str; 18] = [
     "group.consumer.max.size",
     "katomic.retention.paused",
     "katomic.atomic.receipt.ms",
+    "katomic.registry.authorization",
 ];
 
 /// Returns the settings that can be changed for the whole cluster while it runs.

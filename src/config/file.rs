@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Deserializer};
 
-use super::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED};
+use super::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use super::{Choices, ConfigError, SettingValue, kafka_file};
 use crate::types::settings::names;
 
@@ -13,10 +13,12 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys of a TOML file outside `[set]`.
 const KEYS: &str = "data_dir node_id kafka_addr advertise_kafka_addr rpc_addr advertise_rpc_addr admin_addr seeds rack \
-                    mode unsafe_bypass_fsync log set pandaproxy_addr http_proxy_addr advertise_pandaproxy_addr";
+                    mode unsafe_bypass_fsync log set pandaproxy_addr http_proxy_addr advertise_pandaproxy_addr \
+                    schema_registry_addr";
 
 /// Those that stand for a setting.
-const SETTING_KEYS: [(&str, &str); 3] = [
+const SETTING_KEYS: [(&str, &str); 4] = [
+    ("schema_registry_addr", REGISTRY_ADDR),
     ("pandaproxy_addr", HTTP_PROXY_ADDR),
     ("http_proxy_addr", HTTP_PROXY_ADDR),
     ("advertise_pandaproxy_addr", HTTP_PROXY_ADVERTISED),

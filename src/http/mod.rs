@@ -28,8 +28,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::api::Api;
+use crate::config::address::Address;
 use crate::config::limits::ACCEPT_RETRY_MS;
 use crate::config::log_throttle::LogThrottle;
+use crate::config::security::http::{HttpListener, Service};
 use crate::tls::Tls;
 pub(crate) use login::Logins;
 
@@ -43,6 +45,16 @@ pub(crate) struct Listener {
     pub name: String,
     pub tls: Option<Arc<Tls>>,
     pub logins: Logins,
+    pub service: Service,
+    /// The address that responses name, if one is given.
+    pub advertised: Option<Address>,
+}
+
+impl Listener {
+    pub fn new(settings: &HttpListener, tls: Option<Arc<Tls>>, logins: Logins) -> Self {
+        let (name, service, advertised) = (settings.name.clone(), settings.service, settings.advertised.clone());
+        Self { name, tls, logins, service, advertised }
+    }
 }
 
 /// Serves the listeners until `stop` turns true. `api` is set once the node may serve clients.

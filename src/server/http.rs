@@ -30,9 +30,9 @@ impl Http {
     ) -> Result<Self, ServerError> {
         let (mut sockets, mut http) = (Vec::new(), Self::default());
         for (address, listener) in &security.http {
-            match listen("http-proxy", address).await {
+            match listen(listener.service.name, address).await {
                 Ok(socket) => {
-                    tracing::info!(listener = listener.name, address = %socket.local_addr()?, "serving /v1/atomic");
+                    tracing::info!(listener = listener.name, address = %socket.local_addr()?, "serving HTTP");
                     sockets.push((socket.into_std()?, listener.clone()));
                 }
                 Err(error) if config.is_redpanda_start => tracing::warn!(%error, "an HTTP listener stays closed"),
@@ -41,9 +41,6 @@ impl Http {
         }
         if sockets.is_empty() {
             return Ok(http);
-        }
-        if config.is_redpanda_start {
-            tracing::warn!("the HTTP proxy serves /v1/atomic, but not Redpanda's routes for topics and consumers");
         }
         let runtime = Builder::new_multi_thread().worker_threads(2).thread_name(HTTP_THREAD).enable_all().build()?;
         let task = runtime.spawn(crate::http::serve(sockets, http.api.clone(), stop));

@@ -80,7 +80,7 @@ pub enum ServerError {
     /// An address cannot be listened on.
     #[error("{what} address {address}: {source}")]
     Listen {
-        /// `kafka`, `rpc`, `admin` or `http-proxy`.
+        /// `kafka`, `rpc`, `admin`, `schema-registry` or `http-proxy`.
         what: &'static str,
         /// The address.
         address: String,

@@ -174,7 +174,9 @@ fn open_http(
         let (name, mut own) = (listener.name.clone(), Vec::new());
         let tls = open(listener.security.tls.as_ref(), &mut own);
         match noted(http::Logins::new(&listener.security), &mut own).filter(|_| own.is_empty()) {
-            Some(logins) => listeners.push((listener.address.clone(), Arc::new(http::Listener { name, tls, logins }))),
+            Some(logins) => {
+                listeners.push((listener.address.clone(), Arc::new(http::Listener::new(listener, tls, logins))))
+            }
             None if config.is_redpanda_start => {
                 tracing::warn!(listener = name, error = own.join(" | "), "an HTTP listener stays closed");
             }

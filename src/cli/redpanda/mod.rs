@@ -18,6 +18,8 @@ use std::ffi::OsString;
 
 use clap::CommandFactory;
 
+use crate::config::security::http::SERVICES;
+
 /// A translated command line, and the parts that were ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Line {
@@ -28,7 +30,7 @@ pub struct Line {
 }
 
 /// The sections of Redpanda's `--set` that do not configure the broker.
-const OTHER_SECTIONS: &[&str] = &["rpk.", "pandaproxy", "schema_registry", "audit_log_client."];
+const OTHER_SECTIONS: &[&str] = &["rpk.", "pandaproxy_client", "schema_registry_client", "audit_log_client."];
 
 /// Translates a Redpanda `start` command line. Returns any other command line unchanged.
 pub fn understood(typed: Vec<OsString>) -> Line {
@@ -75,9 +77,9 @@ impl Line {
 
     fn add_setting(&mut self, setting: &str) {
         let (key, rest) = setting.split_at(setting.find(['=', ' ']).unwrap_or(setting.len()));
-        // The proxy's listeners are translated with the files, whose sections stand beside the properties.
-        let key =
-            &if key.starts_with("pandaproxy.pandaproxy_api") { format!("redpanda.{key}") } else { key.to_owned() };
+        // The HTTP listeners are translated with the files, whose sections stand beside the properties.
+        let is_http = SERVICES.iter().any(|service| key.split('.').next() == Some(service.section));
+        let key = &if is_http { format!("redpanda.{key}") } else { key.to_owned() };
         match rest.trim_start() {
             // The value is left out, because it may be a password.
             _ if OTHER_SECTIONS.iter().any(|section| key.starts_with(section)) => self.ignored.push(key.to_owned()),

@@ -7,9 +7,10 @@ use std::path::Path;
 use serde_json::{Map, Value};
 
 use crate::cli::yaml;
-use crate::config::ConfigError;
 use crate::config::cluster::known_names;
+use crate::config::security::http::Service;
 use crate::config::settings::Settings;
+use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 
 /// What reading the sources of a configuration has shown.
@@ -75,6 +76,7 @@ fn belongs_below(parent: &str, name: &str, value: &Value) -> bool {
     match (parent, name) {
         ("rpk", "kafka_api") => !value.is_array() && value.get("address").is_none(),
         ("seed_servers", "node_id") | ("sasl_mechanisms_overrides", "sasl_mechanisms") | (_, "port") => true,
+        (_, "schema_registry_enable_authorization") => boolean::parse(&text(value)) != Some(true),
         _ if name.ends_with("_cipher_suites") => parent.ends_with("_tls"),
         _ => name.contains("pandaproxy") || name.starts_with("schema_registry"),
     }
@@ -158,10 +160,10 @@ impl Properties {
         Ok(())
     }
 
-    /// Drops the addresses of the HTTP proxy.
-    pub fn drop_proxy_listeners(&mut self) {
-        if let Some(Value::Object(section)) = self.0.get_mut("pandaproxy") {
-            section.remove("pandaproxy_api");
+    /// Drops the addresses of an HTTP service.
+    pub fn drop_listeners(&mut self, service: &Service) {
+        if let Some(Value::Object(section)) = self.0.get_mut(service.section) {
+            section.remove(&service.properties()[0]);
         }
     }
 

@@ -44,7 +44,7 @@ fn redpanda_start_accepts_a_flag_and_its_listeners_in_one_argument() {
     assert_eq!(listeners(&config), ["internal 0.0.0.0:9092 redpanda-1:9092", "external 0.0.0.0:19092 localhost:19092"]);
     assert_eq!((config.advertise_rpc_addr.to_string(), config.seeds.len()), ("redpanda-1:33145".into(), 1));
     assert!(!config.unsafe_bypass_fsync, "fsync stays on");
-    assert_eq!(ignored, "--schema-registry-addr --smp --default-log-level");
+    assert_eq!(ignored, "--smp --default-log-level");
 }
 
 #[test]

@@ -11,9 +11,8 @@ use super::sources::{self, FLAGS, Resolved};
 use super::{ServeArgs, start_logging, warn_of_unused};
 use crate::cli::output::{Output, end, warn};
 use crate::cli::redpanda::{self, Line};
-use crate::config::security::http::HttpListener;
+use crate::config::security::http::{HttpListener, REGISTRY};
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
-use crate::config::settings::added::HTTP_PROXY_ADDR;
 use crate::config::{Choices, Config, Mode};
 use crate::types::settings::names::{self, BROKER_NAMES};
 
@@ -109,25 +108,22 @@ fn fields(config: &Config, source: &Choices) -> [(&'static str, String, bool); 1
 /// Returns a row for each value. The defaults come first.
 fn values(args: &ServeArgs, Resolved { config, layers, .. }: &Resolved) -> Vec<Value> {
     let mut origins = BTreeMap::new();
+    let flag = |name: &str| match args.is_by_variable(name) {
+        true => format!("KATOMIC_{}", name.to_ascii_uppercase()),
+        false => format!("--{}", name.replace('_', "-")),
+    };
     for (layer, source) in layers {
         let source = source.with_kafka_names(&mut Vec::new());
         for (name, ..) in fields(config, &source).into_iter().filter(|(.., is_given)| *is_given) {
-            let origin = match layer == FLAGS {
-                true if args.is_by_variable(name) => format!("KATOMIC_{}", name.to_ascii_uppercase()),
-                true => format!("--{}", name.replace('_', "-")),
-                false => layer.clone(),
-            };
-            origins.insert(name.to_owned(), origin);
+            origins.insert(name.to_owned(), if layer == FLAGS { flag(name) } else { layer.clone() });
         }
         for key in source.set.keys() {
             let origin = if layer == FLAGS && sources::is_from_variable(args, key) { "KATOMIC_SET" } else { layer };
             origins.insert(names::renamed(BROKER_NAMES, key.trim_start_matches("redpanda."), "").0, origin.to_owned());
         }
     }
-    if args.pandaproxy_addr.iter().any(|list| !list.trim().is_empty()) {
-        let origin =
-            if args.is_by_variable("pandaproxy_addr") { "KATOMIC_PANDAPROXY_ADDR" } else { "--pandaproxy-addr" };
-        origins.insert(HTTP_PROXY_ADDR.to_owned(), origin.to_owned());
+    for (setting, name, lists) in args.of_http() {
+        origins.extend(lists.iter().any(|list| !list.trim().is_empty()).then(|| (setting.to_owned(), flag(name))));
     }
     let mut settings = config.settings.all();
     settings.extend(config.settings.security.shown().map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -162,11 +158,18 @@ fn ports(config: &Config) -> Vec<Value> {
         let login = login(tls, sasl.as_ref().map(|sasl| joined(sasl.mechanisms.iter().map(|it| it.name()), ",")));
         rows.push(row(&format!("kafka {}", listener.name), &listener.address, tls.is_some(), &login, &rights));
     }
-    for HttpListener { name, address, security: ListenerSettings { tls, sasl, .. }, is_closed } in &security.http {
+    for HttpListener { name, address, security: own, is_closed, service, .. } in &security.http {
+        let ListenerSettings { tls, sasl, .. } = own;
         let login = login(
             tls,
             sasl.as_ref().map(|it| if it.oauth.is_some() { "password or token" } else { "password" }.into()),
         );
+        let rights = match *service == REGISTRY {
+            false => rights.clone(),
+            true if config.settings.others.added.registry_authorization => format!("by topic ACLs; {superusers}"),
+            true if own.authenticates() => format!("all schemas; modes and hard deletes only for {superusers}"),
+            true => "all schemas".to_owned(),
+        };
         let (login, rights) = if *is_closed { ("closed", "nothing") } else { (&*login, &*rights) };
         rows.push(row(name, address, tls.is_some(), login, rights));
     }

@@ -17,7 +17,7 @@ use clap::{ArgMatches, Args};
 use super::redpanda::properties::Findings;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
-use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED};
+use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use sources::Resolved;
@@ -48,10 +48,13 @@ pub struct ServeArgs {
     /// HTTP address for health checks, metrics and the admin API [default: 127.0.0.1:9644]
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", value_name = "HOST:PORT")]
     admin_addr: Option<String>,
-    /// HTTP address for atomic writes, with names as in --kafka-addr [default: none]
+    /// Address of the schema registry, with names as in --kafka-addr [default: none]
+    #[arg(long, env = "KATOMIC_SCHEMA_REGISTRY_ADDR", value_name = "HOST:PORT,…")]
+    schema_registry_addr: Vec<String>,
+    /// Address of the HTTP proxy and of atomic writes, with names as in --kafka-addr [default: none]
     #[arg(long, visible_alias = "http-proxy-addr", env = "KATOMIC_PANDAPROXY_ADDR", value_name = "HOST:PORT,…")]
     pandaproxy_addr: Vec<String>,
-    /// Accepted for Redpanda's command lines, with a warning that it has no effect
+    /// The addresses advertised to the HTTP proxy's consumers, by listener name [default: the request's Host]
     #[arg(long, env = "KATOMIC_ADVERTISE_PANDAPROXY_ADDR", value_name = "HOST:PORT,…")]
     advertise_pandaproxy_addr: Vec<String>,
     /// RPC addresses of all founding nodes, of the first node, or of any member [default: none, start a cluster]
@@ -111,7 +114,8 @@ fn rejoined(pieces: &[String]) -> Vec<String> {
 
 /// Returns whether a setting's value may contain commas.
 fn takes_commas(key: &str) -> bool {
-    let lists = ["katomic.delete.topic.protected", "log.cleanup.policy", HTTP_PROXY_ADDR];
+    let lists =
+        ["katomic.delete.topic.protected", "log.cleanup.policy", HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR];
     let is_foreign = key.starts_with("redpanda.") || names::meaning(BROKER_NAMES, key).is_some();
     lists.contains(&key)
         || key.ends_with(".id.prefixes")
@@ -149,6 +153,15 @@ fn settings(words: &[String], may_be_apart: bool, findings: &mut Findings) -> BT
 }
 
 impl ServeArgs {
+    /// Returns the flags that stand for a setting: its name, the flag's, and the values.
+    fn of_http(&self) -> [(&'static str, &'static str, &[String]); 3] {
+        [
+            (REGISTRY_ADDR, "schema_registry_addr", &self.schema_registry_addr),
+            (HTTP_PROXY_ADDR, "pandaproxy_addr", &self.pandaproxy_addr),
+            (HTTP_PROXY_ADVERTISED, "advertise_pandaproxy_addr", &self.advertise_pandaproxy_addr),
+        ]
+    }
+
     /// Converts the flags to a configuration source.
     fn choices(&self, findings: &mut Findings) -> Choices {
         let mut set = settings(&rejoined(&self.env_set), false, findings);
@@ -156,9 +169,7 @@ impl ServeArgs {
         // An empty value counts as none: compose files and charts pass unset variables on that way.
         let given = |value: &Option<String>| Some(value.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
         let list = |values: &[String]| given(&Some(values.join(",")));
-        let of_http =
-            [(HTTP_PROXY_ADDR, &self.pandaproxy_addr), (HTTP_PROXY_ADVERTISED, &self.advertise_pandaproxy_addr)];
-        for (name, value) in of_http.into_iter().filter_map(|(name, values)| Some((name, list(values)?))) {
+        for (name, value) in self.of_http().into_iter().filter_map(|(name, _, values)| Some((name, list(values)?))) {
             let value = SettingValue::Text(value);
             if set.insert(name.to_owned(), value.clone()).is_some_and(|earlier| earlier != value) {
                 findings.warn(name, sources::REPEATED);
@@ -246,7 +257,7 @@ fn warn_of_unused(flags: &[String], resolved: &Resolved) {
     let (services, others): (Vec<&str>, Vec<&str>) = flags.iter().map(String::as_str).partition(is_service);
     if !services.is_empty() {
         let flags = services.join(" ");
-        tracing::warn!(flags, "Katomic has no schema registry (port 8081), and its HTTP proxy serves only /v1/atomic");
+        tracing::warn!(flags, "ignored: the schema registry and the HTTP proxy have no client and no shared login");
     }
     if !others.is_empty() {
         tracing::warn!(flags = others.join(" "), "accepted and ignored: these flags tune Redpanda's own process");

@@ -8,8 +8,9 @@ use super::{ServeArgs, kafka_images, path, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::properties::{Findings, Properties, text};
 use crate::cli::redpanda::translation::translate;
+use crate::config::address::Address;
 use crate::config::security::Security;
-use crate::config::settings::added::HTTP_PROXY_ADDR;
+use crate::config::security::http::SERVICES;
 use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, file, kafka_file};
 use crate::server::protections::Sources;
 use crate::server::upkeep;
@@ -52,11 +53,13 @@ pub(super) fn resolve(args: &ServeArgs) -> Resolved {
     let mut resolved = Resolved { config, findings, layers, bootstrap, sources, follows_variables, has_new_defaults };
     resolved.add_variables(args, &variables);
     let typed_mode = args.mode.as_ref().filter(|_| !args.is_by_variable("mode")).map(|_| resolved.config.mode);
-    if typed_mode.is_none()
-        && properties.0.get("developer_mode").and_then(|it| boolean::parse(&text(it))) == Some(false)
-    {
+    let developer_mode = properties.0.get("developer_mode").and_then(|it| boolean::parse(&text(it)));
+    let says_production = typed_mode.is_none() && developer_mode == Some(false);
+    if says_production {
         resolved.add("developer_mode", setting("auto.create.topics.enable", "false"));
     }
+    let may_open = args.is_start && !says_production && !variables.contains_key("RP_BOOTSTRAP_USER");
+    resolved.add_http_ports(may_open, &properties, !files.of_node.0.is_empty());
     if resolved.is_new() {
         resolved.add_new_defaults(has_yaml && typed_mode == Some(Mode::DevContainer));
     }
@@ -128,8 +131,8 @@ impl Files {
             findings.note(properties.set(key.trim_start_matches("redpanda."), &value));
         }
         // `serve` opens no HTTP listener by Redpanda's file alone.
-        if !args.is_start && !flags.set.contains_key(HTTP_PROXY_ADDR) {
-            steps.iter_mut().map(|(_, step)| step).chain([&mut properties]).for_each(Properties::drop_proxy_listeners);
+        for service in SERVICES.iter().filter(|it| !args.is_start && !flags.set.contains_key(it.setting)) {
+            steps.iter_mut().map(|(_, step)| step).chain([&mut properties]).for_each(|it| it.drop_listeners(service));
         }
         // The properties are translated together. A value is then credited to the first file that leads to it.
         let mut rest = translate(&properties, &flags, findings);
@@ -210,6 +213,29 @@ impl Resolved {
                 "matched by the node's settings, which lack this protection; give it with --set, or set {CHOICE} to {follow}ignore"
             );
             self.findings.problems.push(ConfigError::bad(&name, "…", &expected));
+        }
+    }
+
+    /// Opens the usual HTTP ports of a development node without security, unless its `redpanda.yaml` lacks their
+    /// sections. Warns of a section that opens nothing.
+    fn add_http_ports(&mut self, may_open: bool, properties: &Properties, has_yaml: bool) {
+        let (security, _) = Security::examine(&self.config);
+        let is_open = self.config.mode != Mode::Production && !security.protects() && security.super_users.is_empty();
+        let host = self.config.listeners.first().map(|it| it.address.host.clone()).filter(|_| may_open && is_open);
+        for service in SERVICES {
+            let mut given = self.layers.iter().flat_map(|(_, it)| &it.set).flat_map(|(key, value)| value.pairs(key));
+            if given.any(|(key, _)| names::normalized(&key) == service.setting) {
+                continue;
+            }
+            let section = properties.0.get(service.section);
+            // Entries without an address may still ask for TLS or a login.
+            let is_wanted = section.map_or(!has_yaml, |it| service.properties().iter().all(|key| it[key].is_null()));
+            if let Some(host) = host.clone().filter(|_| is_wanted) {
+                let address = Address { host, port: service.port };
+                self.add("default of `start`", setting(service.setting, &address.to_string()));
+            } else if section.is_some() {
+                self.findings.warn(service.section, &format!("this section opens no port here; use {}", service.flag));
+            }
         }
     }
 

@@ -16,7 +16,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::address::Address;
 use super::{Config, ConfigError, Mode};
 use crate::types::acl::{Policy, USER_PREFIX};
 use given::Reader;
@@ -112,8 +111,7 @@ impl Security {
         let names: Vec<String> = config.listeners.iter().map(|listener| name(&listener.name)).collect();
         let controller = name(from.text("katomic.rpc.listener.name").unwrap_or("controller"));
         let controller = if names.contains(&controller) { RPC } else { &controller };
-        let of_http = http::addresses(&config.settings.others.added.http_proxy_addr);
-        let of_http = of_http.map_err(|problem| findings.borrow_mut().problems.push(problem)).unwrap_or_default();
+        let of_http = http::named(config, &mut findings.borrow_mut().problems);
         let map = protocol_map(from, &names, controller, &of_http);
         let has_ssl = names.iter().any(|name| protocol(&map, name) == Some((true, false)));
         let inherits = from.flag_or("katomic.sasl.inherits.client.auth", true) || !has_ssl;
@@ -137,10 +135,9 @@ impl Security {
             connections_per_second_max: from.number("max.connection.creation.rate", 1),
             warnings: BTreeSet::new(),
         };
-        let others = [security.admin_requires_auth, security.admin_tls.is_some(), security.peers.is_some()];
-        let around =
-            http::Surroundings { config, map: &map, is_secured: security.is_on() || others.contains(&true), inherits };
+        let around = http::Surroundings { config, map: &map, is_secured: security.protects(), inherits };
         security.http = of_http.iter().map(|listener| http::read(from, listener, &around)).collect();
+        http::advertise(from, config, &mut security.http);
         security.check_superusers(from);
         security.check_ports(config, from);
         let all = names.iter().map(String::as_str).chain([controller].into_iter().filter(|it| map.contains_key(*it)));
@@ -150,7 +147,7 @@ impl Security {
         if expected != (false, false) && names.iter().all(|name| protocol(&map, name) != Some(expected)) {
             from.refuse("security.protocol", &format!("given in {PROTOCOL_MAP}"));
         }
-        let of_http = security.http.iter().filter(|it| it.security.is_on()).flat_map(|it| [&it.name, http::PROXY]);
+        let of_http = security.http.iter().filter(|it| it.security.is_on()).flat_map(|it| [&it.name, it.service.name]);
         from.check_all_used(&secured.chain(of_http).collect::<Vec<_>>());
         let findings = findings.take();
         security.warnings = findings.warnings;
@@ -182,6 +179,11 @@ impl Security {
         self.policy.is_some() || listeners.any(ListenerSettings::is_on)
     }
 
+    /// Returns whether any port has TLS, a login or ACLs.
+    pub fn protects(&self) -> bool {
+        self.is_on() || self.admin_requires_auth || self.admin_tls.is_some() || self.peers.is_some()
+    }
+
     /// Returns the admin and peer ports that strangers can use from other machines, with their addresses.
     fn open_ports(&self, config: &Config) -> Vec<(&'static str, String)> {
         let by_certificate = self.admin_tls.as_ref().is_some_and(TlsSettings::needs_certificate);
@@ -196,7 +198,8 @@ impl Security {
 
     /// Refuses ACLs in production while another port lets strangers bypass them.
     fn check_ports(&self, config: &Config, from: Reader<'_>) {
-        let ports = [ADMIN, RPC, http::PROXY].into_iter().chain(self.http.iter().map(|it| it.name.as_str()));
+        let ports = [ADMIN, RPC, http::PROXY.name, http::REGISTRY.name].into_iter();
+        let ports = ports.chain(self.http.iter().map(|it| it.name.as_str()));
         let ports: Vec<_> = ports.collect::<BTreeSet<_>>().into_iter().map(|port| (port, port)).collect();
         let named = from.list(UNSECURED_PORTS, ',').filter_map(|word| from.choose(UNSECURED_PORTS, word, &ports));
         let named: Vec<_> = named.collect();
@@ -249,7 +252,7 @@ impl Given {
 /// Whether TLS and SASL are used, by listener name. The empty name stands for all other Kafka listeners.
 type ProtocolMap = BTreeMap<String, (bool, bool)>;
 
-fn protocol_map(from: Reader<'_>, names: &[String], controller: &str, of_http: &[(String, Address)]) -> ProtocolMap {
+fn protocol_map(from: Reader<'_>, names: &[String], controller: &str, of_http: &[http::Named]) -> ProtocolMap {
     let mut map = ProtocolMap::new();
     for entry in from.list(PROTOCOL_MAP, ',') {
         let (name, protocol) = entry.split_once(':').unwrap_or(("", entry));
@@ -257,11 +260,11 @@ fn protocol_map(from: Reader<'_>, names: &[String], controller: &str, of_http: &
         let name = name.trim().to_ascii_lowercase();
         // Kafka's files also map each protocol to itself, and list listeners without security that they do not have.
         let is_idle = name.eq_ignore_ascii_case(protocol.trim()) || uses == (false, false);
-        let is_http = of_http.iter().any(|(own, _)| *own == name || name == http::PROXY);
+        let is_http = of_http.iter().any(|(service, own, _)| *own == name || name == service.name);
         if !(["", ADMIN, controller].contains(&name.as_str()) || names.contains(&name) || is_http || is_idle) {
             let expected = format!("about the listeners of --kafka-addr ({}) or admin, not {name}", names.join(", "));
-            let of_http = format!("without {name}, unless --pandaproxy-addr gives that listener");
-            from.refuse(PROTOCOL_MAP, if http::is_name(&name) { &of_http } else { &expected });
+            let of_http = |it: http::Service| format!("without {name}, unless {} gives that listener", it.flag);
+            from.refuse(PROTOCOL_MAP, &http::Service::of(&name).map_or(expected, of_http));
         }
         if map.insert(name, uses).is_some_and(|earlier| earlier != uses) {
             from.refuse(PROTOCOL_MAP, "a list with one protocol for each listener");
@@ -273,7 +276,7 @@ fn protocol_map(from: Reader<'_>, names: &[String], controller: &str, of_http: &
 /// Returns whether a Kafka listener uses TLS and SASL. As in Kafka, one that is named after a protocol uses it.
 fn protocol(map: &ProtocolMap, listener: &str) -> Option<(bool, bool)> {
     let by_name = PROTOCOLS.iter().find(|(name, _)| name.eq_ignore_ascii_case(listener)).map(|(_, uses)| uses);
-    let unlisted = map.keys().all(|name| name == ADMIN || http::is_name(name)).then_some(&(false, false));
+    let unlisted = map.keys().all(|name| name == ADMIN || http::Service::of(name).is_some()).then_some(&(false, false));
     map.get(listener).or(map.get("")).or(by_name).or(unlisted).copied()
 }
 

@@ -3,19 +3,26 @@
 //! Their descriptions are in `BROKER_SETTINGS`.
 
 use super::Row;
-use super::text::Place::{Long, Text};
+use super::text::Place::{Flag, Long, Text};
 use crate::config::limits::RECEIPT_MS_DEFAULT;
 
 /// The setting behind `--pandaproxy-addr`.
 pub(crate) const HTTP_PROXY_ADDR: &str = "katomic.http.proxy.addr";
-/// The name under which `--advertise-pandaproxy-addr` is accepted.
-pub(crate) const HTTP_PROXY_ADVERTISED: &str = "advertised_pandaproxy_api";
+/// The setting behind `--advertise-pandaproxy-addr`.
+pub(crate) const HTTP_PROXY_ADVERTISED: &str = "katomic.http.proxy.advertised.addr";
+/// The setting behind `--schema-registry-addr`.
+pub(crate) const REGISTRY_ADDR: &str = "katomic.registry.addr";
+/// Whether topic ACLs decide the rights in the schema registry.
+pub(crate) const REGISTRY_AUTHORIZATION: &str = "katomic.registry.authorization";
 
 /// The settings of this file, as in the table of all others.
 pub(super) const TABLE: &[Row] = &[
     // A node repeats a request with a key by itself, which a shorter time would make unsafe.
     ("katomic.atomic.receipt.ms", |s| Long(&mut s.others.added.receipt_ms, 60_000..=i64::MAX)),
     (HTTP_PROXY_ADDR, |s| Text(&mut s.others.added.http_proxy_addr, 0..=4_096)),
+    (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
+    (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
+    (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
     ("katomic.txn.restartable.id.prefixes", |s| Text(&mut s.others.added.restartable_id_prefixes, 0..=32_768)),
 ];
 
@@ -24,11 +31,21 @@ pub(super) const TABLE: &[Row] = &[
 pub(crate) struct Added {
     pub receipt_ms: i64,
     pub http_proxy_addr: String,
+    pub http_proxy_advertised: String,
+    pub registry_addr: String,
+    pub registry_authorization: bool,
     pub restartable_id_prefixes: String,
 }
 
 impl Default for Added {
     fn default() -> Self {
-        Self { receipt_ms: RECEIPT_MS_DEFAULT, http_proxy_addr: String::new(), restartable_id_prefixes: String::new() }
+        Self {
+            receipt_ms: RECEIPT_MS_DEFAULT,
+            http_proxy_addr: String::new(),
+            http_proxy_advertised: String::new(),
+            registry_addr: String::new(),
+            registry_authorization: false,
+            restartable_id_prefixes: String::new(),
+        }
     }
 }

@@ -128,7 +128,7 @@ mod tests {
             ("redpanda.remote.wirte", "true", "Did you mean redpanda.remote.write?"),
             ("retention.ms", "1GB", "Not a number of type LONG"),
             ("max.message.bytes", "1GB", "no more than 104857600"),
-            ("confluent.value.schema.validation", "true", "no schema registry"),
+            ("confluent.value.schema.validation", "true", "not validated"),
             ("redpanda.iceberg.mode", "key_value", "Iceberg"),
         ] {
             let refused = read(name, value).expect_err(name);

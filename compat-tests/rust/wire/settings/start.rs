@@ -26,7 +26,7 @@ fn topic_and_transaction_defaults_set_by_redpanda_names_take_effect() {
         "--set redpanda.log_cleanup_policy=compact --set redpanda.delete_retention_ms=-1 --mode prod \
          --set redpanda.log_message_timestamp_type=LogAppendTime --set redpanda.transaction_max_timeout_ms 1h \
          --set redpanda.retention_bytes=null --set redpanda.raft_heartbeat_interval_ms=100 --smp 1 \
-         --schema-registry-addr 0.0.0.0:8081 --set redpanda.default_topic_partition=2",
+         --set schema_registry_client.retries=3 --set redpanda.default_topic_partition=2",
     );
     let (compacted, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(produced(&mut client, &compacted, "no key").error_code, E::InvalidRecord.code());
@@ -36,8 +36,7 @@ fn topic_and_transaction_defaults_set_by_redpanda_names_take_effect() {
     assert!(stamped.error_code == 0 && stamped.log_append_time_ms > 0, "{stamped:?}");
     assert_eq!([3_600_000, 3_600_001].map(|ms| init(&mut client, ms)), [0, E::InvalidTransactionTimeout.code()]);
     let log = broker.log();
-    for named in ["raft_heartbeat_interval_ms", "--smp", "no schema registry", "did you mean default_topic_partitions"]
-    {
+    for named in ["raft_heartbeat_interval_ms", "--smp", "no shared login", "did you mean default_topic_partitions"] {
         assert!(log.contains(named), "{named}: {log}");
     }
 }

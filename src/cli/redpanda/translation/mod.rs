@@ -3,7 +3,7 @@
 //! Those about security, listeners and the node's identity are translated. The others are passed on as settings
 //! (`types::settings::names`).
 
-mod proxy;
+mod http;
 mod security;
 
 use std::collections::BTreeMap;
@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::properties::{Findings, Properties, as_setting, items, text};
+use crate::config::security::http::SERVICES;
 use crate::config::settings::Settings;
 use crate::config::{Choices, ConfigError, SettingValue, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
@@ -41,7 +42,7 @@ fn is_critical(name: &str, value: &Value) -> bool {
 /// Translates the properties. An address may be incomplete if `flags` replace it.
 pub(in crate::cli) fn translate(properties: &Properties, flags: &Choices, findings: &mut Findings) -> Choices {
     let mut to = Translation { from: properties.0.clone(), set: BTreeMap::new(), findings };
-    to.proxy(flags);
+    SERVICES.iter().for_each(|service| to.http(service, flags));
     to.security();
     let further = to.from.get("admin").and_then(Value::as_array).into_iter().flatten().skip(1);
     let further: Vec<String> = further.filter_map(endpoint_address).collect();
@@ -56,13 +57,7 @@ pub(in crate::cli) fn translate(properties: &Properties, flags: &Choices, findin
     };
     for (given, value) in std::mem::take(&mut to.from) {
         let name = names::normalized(&given);
-        if ["pandaproxy", "schema_registry"].contains(&name.as_str()) {
-            // Even an empty section turns the service on.
-            to.put(&name, "on");
-        } else if !Settings::is_known(&name)
-            && names::meaning(BROKER_NAMES, &name).is_none()
-            && !is_critical(&name, &value)
-        {
+        if !Settings::is_known(&name) && names::meaning(BROKER_NAMES, &name).is_none() && !is_critical(&name, &value) {
             to.findings.unknown.push(name);
         } else if to.set.insert(name, as_setting(&value)).is_some_and(|other| other != as_setting(&value)) {
             to.findings.warn(&given, "it replaces the value that another property gives this setting");

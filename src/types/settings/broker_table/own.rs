@@ -57,7 +57,14 @@ pub(super) const OWN: &[Setting] = &[
         String,
         Some(""),
         Any,
-        "The HTTP listeners for atomic writes, as --pandaproxy-addr gives them.",
+        "The listeners of the HTTP proxy and of atomic writes, as --pandaproxy-addr gives them.",
+    ),
+    setting(
+        "katomic.http.proxy.advertised.addr",
+        String,
+        Some(""),
+        Any,
+        "The addresses that the HTTP proxy names to its consumers, as --advertise-pandaproxy-addr gives them.",
     ),
     setting(
         "katomic.log.cache.bytes",
@@ -96,6 +103,20 @@ pub(super) const OWN: &[Setting] = &[
         Some("104857600"),
         Any,
         "Rate limit of catch-up traffic: for what this node receives, and for the total that it sends.",
+    ),
+    setting(
+        "katomic.registry.addr",
+        String,
+        Some(""),
+        Any,
+        "The listeners of the schema registry, as --schema-registry-addr gives them.",
+    ),
+    setting(
+        "katomic.registry.authorization",
+        Boolean,
+        Some("false"),
+        Any,
+        "Whether a topic's ACLs decide who may use its subjects in the schema registry.",
     ),
     setting(
         "katomic.retention.paused",

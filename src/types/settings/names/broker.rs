@@ -7,8 +7,8 @@ use super::{OFF, Row};
 const ONLY_S3: &str = "the store is a folder or S3; Azure and Google Cloud Storage are not supported";
 const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 const NO_PLUGINS: &str = "Katomic loads no Java classes";
-const NO_REGISTRY: &str = "Katomic has no schema registry (port 8081)";
-const NO_PROXY: &str = "the HTTP proxy has only the listeners of pandaproxy_api, and serves only /v1/atomic";
+const NO_VALIDATION: &str = "records are not validated against the schema registry";
+const NO_CLIENT: &str = "the schema registry and the HTTP proxy have no client and no shared login";
 
 /// What each of those names means.
 pub(crate) const BROKER_NAMES: &[Row] = &[
@@ -17,6 +17,8 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("default_topic_partitions", Alias("num.partitions")),
     ("delete_topic_enable", Alias("delete.topic.enable")),
     ("kafka_nodelete_topics", Alias("katomic.delete.topic.protected")),
+    ("schema_registry_enable_authorization", Alias("katomic.registry.authorization")),
+    ("advertised_pandaproxy_api", Alias("katomic.http.proxy.advertised.addr")),
     ("log_retention_ms delete_retention_ms", Alias("log.retention.ms")),
     ("retention_bytes", Alias("log.retention.bytes")),
     ("log_cleanup_policy", Alias("log.cleanup.policy")),
@@ -86,7 +88,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("node_id_overrides", Needs("", "a data directory keeps its node id")),
     ("iceberg_enabled", Needs(OFF, "topics are not written to Iceberg tables")),
     ("enable_shadow_linking", Needs(OFF, "clusters are mirrored with MirrorMaker 2")),
-    ("enable_schema_id_validation schema_registry_enable_authorization", Needs(OFF, NO_REGISTRY)),
+    ("enable_schema_id_validation", Needs(OFF, NO_VALIDATION)),
     (
         "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*
          security.providers ssl.engine.factory.class",
@@ -217,9 +219,11 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Security,
     ),
     // What is not provided, but puts no data at risk.
-    ("pandaproxy*", Prefers("", NO_PROXY)),
-    ("advertised_pandaproxy_api", Prefers("", "no response of the HTTP proxy names an address")),
-    ("schema_registry* kafka_schema_id_* pp_sr_*", Prefers("", NO_REGISTRY)),
+    ("pandaproxy_client* schema_registry_client*", Prefers("", NO_CLIENT)),
+    ("schema_registry_always_normalize", Prefers(OFF, "set `normalize` with the registry's PUT /config")),
+    ("schema_registry_enable_qualified_subjects", Prefers(OFF, "the schema registry has no contexts")),
+    ("kafka_schema_id_*", Prefers("", NO_VALIDATION)),
+    ("pandaproxy* schema_registry* pp_sr_*", Prefers("", "the HTTP listeners have no such setting")),
     ("admin_further_listeners", Prefers("", "a node has one admin port, the first of Redpanda's `admin` list")),
     ("data_transforms_enabled", Prefers(OFF, "Katomic runs no data transforms")),
     ("enable_idempotence enable_transactions", Prefers("true", "idempotence and transactions are always available")),

@@ -33,7 +33,7 @@ pub(crate) const TOPIC_NAMES: &[Row] = &[
     (
         "redpanda.key.schema.id.validation redpanda.value.schema.id.validation confluent.key.schema.validation
          confluent.value.schema.validation",
-        Needs(OFF, "there is no schema registry to validate records against"),
+        Needs(OFF, "records are not validated against the schema registry"),
     ),
     (
         "redpanda.key.subject.name.strategy redpanda.value.subject.name.strategy confluent.key.subject.name.strategy
