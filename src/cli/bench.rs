@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::client::{Client, check, topic_name};
 use super::output::{Output, end};
-use super::records::batch::{Builder, Content, Origin};
 use super::{Broker, topic};
+use crate::types::records::writer::{Builder, Content, Origin};
 
 /// What to write, and for how long.
 #[derive(Debug, Args)]

@@ -7,12 +7,12 @@ use clap::Args;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
-use super::batch::{Record, each_record, take_batch};
 use super::format::{Format, print};
 use super::position::{Position, Range};
 use crate::cli::client::{Client, RETRY_AFTER, check, is_transient, topic_name};
 use crate::cli::group::{self, Committed};
 use crate::cli::output::{Output, distinct, warn};
+use crate::types::records::reader::{RECORD_BYTES_MAX, Record, read_from};
 
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;
@@ -240,28 +240,21 @@ impl Printer<'_, '_> {
         &mut self,
         place: &(String, i32),
         cursor: &mut Cursor,
-        mut records: Bytes,
+        records: Bytes,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
-        while self.wants_more()
-            && cursor.next < cursor.end
-            && let Some(batch) = take_batch(&mut records)?
-        {
-            if !batch.is_control() && batch.record_count() > 0 {
-                each_record((&place.0, place.1), &batch, batch.base_offset(), |record| {
-                    // A batch is returned whole, so it may start before the requested offset.
-                    if self.wants_more() && (cursor.next..cursor.end).contains(&record.offset) {
-                        (self.count, cursor.next) = (self.count + 1, record.offset + 1);
-                        (self.render)(record, self.count, out);
-                    }
-                })?;
+        let (end, mut is_at_end) = (cursor.end, false);
+        let read = read_from((&place.0, place.1), records, &mut cursor.next, RECORD_BYTES_MAX, |record| {
+            is_at_end = record.offset >= end;
+            let is_wanted = self.wants_more() && !is_at_end;
+            if is_wanted {
+                self.count += 1;
+                (self.render)(record, self.count, out);
             }
-            if self.wants_more() {
-                // Compaction may have removed the last records of the batch.
-                let end = batch.base_offset().saturating_add(i64::from(batch.last_offset_delta()) + 1);
-                cursor.next = cursor.next.max(end.min(cursor.end));
-            }
-        }
-        Ok(())
+            is_wanted
+        });
+        cursor.next = if is_at_end { end } else { cursor.next.min(end) };
+        // Damage behind the last wanted record is no error.
+        if self.wants_more() && cursor.next < end { read } else { Ok(()) }
     }
 }

@@ -8,10 +8,11 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD as BASE64_RAW};
 use serde_json::{Map, Value, json};
 
-use super::batch::{Content, Record};
 use super::position::date;
 use crate::cli::output::write_stdout;
 use crate::config::escape;
+use crate::types::records::reader::Record;
+use crate::types::records::writer::Content;
 
 /// How records are printed.
 #[derive(Clone, Debug)]

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use memchr::memmem::Finder;
 
-use super::batch::{Content, each_record, encode_headers};
 use super::format::{Format, print, unescape};
 use super::input::{Lines, looks_like_utf16, read_stdin};
 use super::sender::Sender;
@@ -17,6 +16,8 @@ use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn};
 use crate::config::limits::REQUEST_BYTES_MAX;
 use crate::types::records::partitioner::partition_of;
+use crate::types::records::reader::{Record, each_record};
+use crate::types::records::writer::{Content, encode_headers};
 
 /// How long a record waits for further input that could share its batch.
 const LINGER: Duration = Duration::from_millis(2);
@@ -290,7 +291,7 @@ impl Producer<'_> {
             each_record((&self.args.name, batch.partition), &batch.encoded, base_offset, |record| {
                 self.printed += 1;
                 let offset = if base_offset < 0 { -1 } else { record.offset };
-                format.write(&super::batch::Record { offset, ..*record }, self.printed, &mut out);
+                format.write(&Record { offset, ..*record }, self.printed, &mut out);
             })?;
         }
         // The input is written to its end even if the reader of the output has left.

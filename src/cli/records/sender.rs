@@ -13,11 +13,12 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
-use super::batch::{Builder, Content, Origin, each_record};
 use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER, Sent, is_transient, refusal, topic_name};
 use crate::cli::output::warn;
 use crate::types::RecordBatch;
 use crate::types::record_batch::sequence_plus;
+use crate::types::records::reader::each_record;
+use crate::types::records::writer::{Builder, Content, Origin};
 
 /// How long to ask for a producer id. A new leader needs a moment before it gives one out.
 const PRODUCER_ID_WITHIN: Duration = Duration::from_secs(2);

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::topic;
 use crate::cli::client::{Client, topic_name};
-use crate::cli::records::batch::Record;
 use crate::cli::records::{consume, produce};
+use crate::types::records::reader::Record;
 
 #[derive(Args)]
 pub(super) struct Produce {

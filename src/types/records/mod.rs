@@ -4,6 +4,7 @@
 //! codec libraries.
 
 pub(crate) mod partitioner;
+pub(crate) mod reader;
 pub(crate) mod validate;
 pub(crate) mod writer;
 
