@@ -22,10 +22,50 @@ const SMALL_BYTES: usize = 16 << 10;
 const COPIES: usize = 3;
 
 /// The memory of all larger requests and their responses.
-static MEMORY: Semaphore = Semaphore::const_new(128 << 20);
+static MEMORY: Semaphore = Semaphore::const_new(MEMORY_BYTES);
+const MEMORY_BYTES: usize = 128 << 20;
 
 /// A request's part of [`MEMORY`].
 pub(super) type Share = Option<SemaphorePermit<'static>>;
+
+/// Returns the error for a request that has got no memory.
+pub(super) fn busy() -> Failure {
+    Failure::unavailable("too many large requests are in progress")
+}
+
+/// Raises a share to this size, or to all the memory, if that needs no wait.
+pub(super) fn try_reserve(share: &mut Share, bytes: usize) -> bool {
+    let missing = bytes.min(MEMORY_BYTES).saturating_sub(share.as_ref().map_or(0, SemaphorePermit::num_permits));
+    if missing == 0 || bytes <= SMALL_BYTES * COPIES {
+        return true;
+    }
+    let Ok(mut more) = MEMORY.try_acquire_many(missing as u32) else { return false };
+    if let Some(held) = share.take() {
+        more.merge(held);
+    }
+    *share = Some(more);
+    true
+}
+
+/// Raises a share to this size. Only a request without a share waits, so that no two wait for each other.
+pub(super) async fn reserve(share: &mut Share, bytes: usize) -> Result<(), Failure> {
+    if try_reserve(share, bytes) {
+        return Ok(());
+    }
+    if share.is_some() {
+        return Err(busy());
+    }
+    let taken = timeout_at(Instant::now() + BODY_WITHIN, MEMORY.acquire_many(bytes.min(MEMORY_BYTES) as u32)).await;
+    *share = taken.map_err(|_| busy())?.ok();
+    Ok(())
+}
+
+/// Gives back what a share has beyond this size.
+pub(super) fn reduce(share: &mut Share, bytes: usize) {
+    if let Some(share) = share {
+        drop(share.split(share.num_permits().saturating_sub(bytes)));
+    }
+}
 
 /// Returns the bytes of a response, which hold the share until they are sent.
 pub(super) fn holding(bytes: Bytes, share: Share) -> Bytes {
@@ -67,7 +107,7 @@ pub(super) async fn read(headers: &HeaderMap, mut body: Incoming, share: &mut Sh
         if least > SMALL_BYTES && share.is_none() {
             let most = declared.unwrap_or(BODY_BYTES_MAX);
             let taken = timeout_at(deadline, MEMORY.acquire_many((most * COPIES) as u32)).await;
-            *share = taken.map_err(|_| Failure::unavailable("too many large requests are in progress"))?.ok();
+            *share = taken.map_err(|_| busy())?.ok();
             bytes.reserve_exact(declared.unwrap_or(0));
         }
         bytes.extend_from_slice(&next);
@@ -76,9 +116,7 @@ pub(super) async fn read(headers: &HeaderMap, mut body: Incoming, share: &mut Sh
         let frame = frame.map_err(|error| Failure::invalid(format!("the body cannot be read: {error}")))?;
         next = frame.into_data().unwrap_or_default();
     }
-    if let Some(share) = share {
-        drop(share.split(share.num_permits().saturating_sub(bytes.len() * COPIES)));
-    }
+    reduce(share, bytes.len() * COPIES);
     Ok(bytes)
 }
 

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::Listener;
+use super::proxy::{Instances, Peer};
 use super::routes::{self, Client};
 use crate::api::Api;
 
@@ -76,11 +77,12 @@ pub(super) async fn serve(
     (socket, peer): (TcpStream, SocketAddr),
     listener: Arc<Listener>,
     api: Arc<OnceLock<Api>>,
+    instances: Arc<Instances>,
     stop: watch::Receiver<bool>,
 ) {
     // It fails only if the client is gone already.
     let _ = socket.set_nodelay(true);
-    let client = |certificate| Arc::new(Client::new(listener.clone(), api, peer, certificate));
+    let client = |certificate| Arc::new(Client::new(listener.clone(), api, instances, peer, certificate));
     let Some(tls) = &listener.tls else { return exchange(socket, client(None), stop).await };
     match timeout(HEAD_WITHIN, tls.accept(socket)).await {
         Ok(Ok((stream, principal))) => exchange(stream, client(principal), stop).await,
@@ -89,15 +91,20 @@ pub(super) async fn serve(
     }
 }
 
-async fn exchange(stream: impl AsyncRead + AsyncWrite + Send, client: Arc<Client>, mut stop: watch::Receiver<bool>) {
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send + 'static,
+    client: Arc<Client>,
+    mut stop: watch::Receiver<bool>,
+) {
     let phase = Arc::new(Mutex::new(Phase::Idle(Instant::now())));
     let (reader, writer) = tokio::io::split(stream);
-    let mut stream = tokio::io::join(Watched(reader, phase.clone()), writer);
+    let peer = Peer::new(reader);
+    let mut stream = tokio::io::join(Watched(peer.clone(), phase.clone()), writer);
     let service = service_fn(|request| {
-        let (client, phase) = (client.clone(), phase.clone());
+        let (client, peer, phase) = (client.clone(), peer.clone(), phase.clone());
         async move {
             *phase.lock() = Phase::Serving;
-            let response = routes::respond(&client, request).await;
+            let response = routes::respond(&client, &peer, request).await;
             *phase.lock() = Phase::Idle(Instant::now());
             Ok::<_, Infallible>(response)
         }

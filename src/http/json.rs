@@ -16,13 +16,13 @@ use crate::types::atomic::{AtMost, Blob, PARTS_MAX, RECORDS_MAX, TOO_MANY};
 use crate::types::atomic::{WireCondition, WireOffset, WireRecord, WireRequest};
 use crate::types::varint::{put_signed, put_sized};
 
-const BASE64: GeneralPurpose = GeneralPurpose::new(
+pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
 /// A struct that must be written as an object. serde's derived code would also take a list of its values.
-struct Object<T>(T);
+pub(super) struct Object<T>(pub T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -45,7 +45,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
 /// A string, which is copied only if it has escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Text<'a>(#[serde(borrow)] pub Cow<'a, str>);
 
 /// Keeps `null` as the JSON value that it is.
 fn raw<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, D::Error> {
@@ -173,21 +173,21 @@ fn items<T, const MAX: usize>(list: Option<AtMost<Object<T>, MAX>>) -> impl Iter
 }
 
 /// Parses a body. Tracking the path costs time, so only a body that has failed is parsed again for it.
-fn request(body: &[u8]) -> Result<Request<'_>, Failure> {
+pub(super) fn object<'a, T: Deserialize<'a>>(body: &'a [u8], invalid: fn(String) -> Failure) -> Result<T, Failure> {
+    // Windows' tools write a byte order mark.
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     serde_json::from_slice(body).map(|Object(request)| request).map_err(|error| {
-        let again =
-            serde_path_to_error::deserialize::<_, Object<Request<'_>>>(&mut serde_json::Deserializer::from_slice(body));
+        let again = serde_path_to_error::deserialize::<_, Object<T>>(&mut serde_json::Deserializer::from_slice(body));
         let path = again.err().filter(|again| again.path().iter().len() > 0).map(|again| again.path().to_string());
         let message = format!("{}: {error}", path.as_deref().unwrap_or("the body"));
         let is_too_long = error.to_string().starts_with("at most") && message.contains(TOO_MANY);
-        if is_too_long { Failure::too_large(message) } else { Failure::invalid(message) }
+        if is_too_long { Failure::too_large(message) } else { invalid(message) }
     })
 }
 
 /// Returns the request in a body, with its idempotency key.
 pub(super) fn parse(body: &[u8], key: Option<String>) -> Result<WireRequest<'_>, Failure> {
-    // Windows' tools write a byte order mark.
-    let given = request(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))?;
+    let given: Request<'_> = object(body, Failure::invalid)?;
     let record = |(at, record): (usize, _)| {
         Record::into_wire(record).map_err(|why| Failure::invalid(format!("records[{at}]: {why}")))
     };

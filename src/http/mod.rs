@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `POST /v1/atomic` | writes records and offsets as one entry, if its conditions hold |
 //! | `GET /v1/groups/{group}/offsets` | returns a group's committed offsets |
+//! | `/brokers`, `/topics`, `/consumers` | the [`proxy`] with Redpanda's routes |
 //! | `GET /status/ready` | 200 once this node has caught up and knows a leader; it needs no login |
 //!
 //! This module is a Kafka client inside the node ([`Session`](crate::api::Session)), with the principal of its user. So
@@ -16,6 +17,7 @@ mod json;
 mod leader;
 mod login;
 mod offsets;
+mod proxy;
 mod reply;
 mod routes;
 
@@ -67,6 +69,7 @@ pub(crate) async fn serve(
     let register = |(socket, listener)| (TcpListener::from_std(socket).expect("it was bound by tokio"), listener);
     let sockets: Vec<(TcpListener, Arc<Listener>)> = sockets.into_iter().map(register).collect();
     let (mut connections, of_connections) = (JoinSet::new(), stop.clone());
+    let instances = Arc::new(proxy::Instances::default());
     loop {
         gauge!("katomic_http_connections").set(connections.len() as f64);
         let accept = futures_util::future::select_all(sockets.iter().map(|(socket, _)| Box::pin(socket.accept())));
@@ -77,7 +80,8 @@ pub(crate) async fn serve(
             Some(_) = connections.join_next() => {}
             (accepted, at, _) = accept => match accepted {
                 Ok(client) if connections.len() < CONNECTIONS_MAX => {
-                    connections.spawn(connection::serve(client, sockets[at].1.clone(), api.clone(), of_connections.clone()));
+                    let (listener, stop) = (sockets[at].1.clone(), of_connections.clone());
+                    connections.spawn(connection::serve(client, listener, api.clone(), instances.clone(), stop));
                 }
                 Ok((_, peer)) => if let Some(left_out) = THROTTLE.allow() {
                     tracing::warn!(%peer, limit = CONNECTIONS_MAX, left_out, "HTTP connection refused: too many are open");
@@ -91,6 +95,7 @@ pub(crate) async fn serve(
     }
     drop(sockets);
     let finished = async { while connections.join_next().await.is_some() {} };
+    let finished = futures_util::future::join(instances.close(), finished);
     if tokio::time::timeout(CLOSE_WITHIN, finished).await.is_err() {
         tracing::info!("HTTP connections are closed with responses outstanding");
     }
@@ -98,6 +103,7 @@ pub(crate) async fn serve(
 
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
+    proxy::describe_metrics();
     describe_gauge!("katomic_http_connections", "Open connections to the HTTP listeners");
     describe_counter!("katomic_http_requests_total", "Requests to the HTTP listeners, by route and status");
     describe_histogram!(

@@ -15,18 +15,20 @@ use serde_json::json;
 
 use super::body::{self, Share};
 use super::leader::Tries;
+use super::proxy::{self, Call, Instances, Peer};
 use super::reply::{self, Failure, Reply};
 use super::{Listener, atomic, offsets};
 use crate::api::{Api, Session};
 
 /// The other end of one connection.
 pub(super) struct Client {
-    listener: Arc<Listener>,
-    api: Arc<OnceLock<Api>>,
+    pub listener: Arc<Listener>,
+    pub api: Arc<OnceLock<Api>>,
+    instances: Arc<Instances>,
     /// Its address, as Kafka shows it.
-    host: Arc<str>,
+    pub host: Arc<str>,
     /// The principal of its certificate.
-    certificate: Option<String>,
+    pub certificate: Option<String>,
     /// That of its last request's principal.
     session: tokio::sync::Mutex<Option<Session>>,
 }
@@ -35,15 +37,16 @@ impl Client {
     pub fn new(
         listener: Arc<Listener>,
         api: Arc<OnceLock<Api>>,
+        instances: Arc<Instances>,
         peer: SocketAddr,
         certificate: Option<String>,
     ) -> Self {
         let host = format!("/{}", peer.ip()).into();
-        Self { listener, api, host, certificate, session: None.into() }
+        Self { listener, api, instances, host, certificate, session: None.into() }
     }
 
     /// Waits until this node knows the cluster's users and logins.
-    async fn current_api(&self) -> Result<&Api, Failure> {
+    pub async fn current_api(&self) -> Result<&Api, Failure> {
         let tries = Tries::new();
         loop {
             match self.api.get().filter(|api| api.log.is_current()) {
@@ -59,6 +62,7 @@ impl Client {
 enum Route<'a> {
     Atomic,
     Offsets(&'a str),
+    Proxy(proxy::Route<'a>),
     Ready,
     Unknown,
 }
@@ -71,7 +75,7 @@ impl<'a> Route<'a> {
             ("/v1/atomic", _) => Self::Atomic,
             ("/status/ready", _) => Self::Ready,
             (_, Some(group)) => Self::Offsets(group),
-            (_, None) => Self::Unknown,
+            (_, None) => proxy::Route::of(path).map_or(Self::Unknown, Self::Proxy),
         }
     }
 
@@ -79,6 +83,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Atomic => "atomic",
             Self::Offsets(_) => "offsets",
+            Self::Proxy(route) => route.label(),
             Self::Ready => "ready",
             Self::Unknown => "unknown",
         }
@@ -88,8 +93,10 @@ impl<'a> Route<'a> {
         let allowed = match self {
             Self::Atomic => "POST",
             Self::Offsets(_) | Self::Ready => "GET, HEAD",
+            Self::Proxy(route) => route.methods(),
             Self::Unknown => {
-                let message = "the routes are POST /v1/atomic, GET /v1/groups/{group}/offsets and GET /status/ready";
+                let message = "no such route; see /brokers, /topics, /topics/{topic}/partitions/{partition}/records, \
+                               /consumers/{group}, /v1/atomic, /v1/groups/{group}/offsets and /status/ready";
                 return Err(Failure::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
             }
         };
@@ -102,10 +109,10 @@ impl<'a> Route<'a> {
 }
 
 /// Answers one request, and counts it.
-pub(super) async fn respond(client: &Client, request: Request<Incoming>) -> Response<Full<Bytes>> {
+pub(super) async fn respond(client: &Client, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (began, (head, content), mut share) = (Instant::now(), request.into_parts(), None);
     let route = Route::of(head.uri.path());
-    let reply = serve(client, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from);
+    let reply = serve(client, peer, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from);
     let status = reply.status().as_str().to_owned();
     counter!("katomic_http_requests_total", "route" => route.label(), "status" => status).increment(1);
     histogram!("katomic_http_request_latency_seconds", "route" => route.label()).record(began.elapsed());
@@ -114,6 +121,7 @@ pub(super) async fn respond(client: &Client, request: Request<Incoming>) -> Resp
 
 async fn serve(
     client: &Client,
+    peer: &Peer,
     route: Route<'_>,
     (head, content): (&Parts, Incoming),
     share: &mut Share,
@@ -135,6 +143,11 @@ async fn serve(
     let session = session.get_or_insert_with(|| Session::new(api, principal, client.host.clone()));
     match route {
         Route::Offsets(group) => offsets::list(session, group).await,
+        Route::Proxy(route) => {
+            let (listener, instances, content) = (&*client.listener, &client.instances, Some(content));
+            proxy::serve(route, &mut Call { api, session, listener, instances, peer, proof, head, content, share })
+                .await
+        }
         _ => atomic::write(session, &head.headers, &body::read(&head.headers, content, share).await?).await,
     }
 }

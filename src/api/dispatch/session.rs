@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::api::connection::link::Link;
 use crate::api::reply::joined;
-use crate::api::{Api, Caller, Frame, Reply, upstream};
+use crate::api::{Api, Caller, Encoded, Frame, ReadPiece, Reply, upstream};
 use crate::types::Term;
 
 /// The client id that quotas and logs see.
@@ -30,6 +30,33 @@ pub(crate) enum Unanswered {
     NotSent,
     /// A leader may have executed it.
     Unknown,
+}
+
+/// A response before it is decoded.
+pub(crate) struct Answer {
+    pieces: Encoded,
+    version: i16,
+    /// A relayed response still begins with the tagged fields of the leader's header.
+    has_tags: bool,
+}
+
+impl Answer {
+    pub fn size_bytes(&self) -> usize {
+        self.pieces.iter().map(ReadPiece::len).sum()
+    }
+
+    /// Returns whether decoding it waits for the disk.
+    pub fn reads_files(&self) -> bool {
+        self.pieces.iter().any(|piece| matches!(piece, ReadPiece::File(_)))
+    }
+
+    pub fn decode<R: Request>(self) -> Result<R::Response, Unanswered> {
+        let mut body = joined(self.pieces).ok_or(Unanswered::Unknown)?;
+        if self.has_tags && body.try_get_u8() != Ok(0) {
+            return Err(Unanswered::Unknown);
+        }
+        R::Response::decode(&mut body, self.version).map_err(|_| Unanswered::Unknown)
+    }
 }
 
 /// The requests of one principal on one HTTP connection, one at a time.
@@ -69,9 +96,16 @@ impl Session {
 
     /// Sends the frame of an `R` to the leader, which may be this node, and returns the response.
     pub async fn ask<R: Request>(&mut self, frame: &Bytes) -> Result<R::Response, Unanswered> {
-        timeout(ADMITTED_WITHIN, self.api.log.admitted()).await.map_err(|_| Unanswered::NotSent)?;
-        let term = self.reach_leader().await.ok_or(Unanswered::NotSent)?;
+        self.exchange(frame).await?.decode::<R>().inspect_err(|_| self.answered = None)
+    }
+
+    /// Sends a frame like [`ask`](Self::ask), but leaves the response where it is, so that its size can be counted first.
+    pub async fn exchange(&mut self, frame: &Bytes) -> Result<Answer, Unanswered> {
         let frame = Frame::parse(frame.clone()).map_err(|_| Unanswered::NotSent)?;
+        if frame.waits_for_admission() {
+            timeout(ADMITTED_WITHIN, self.api.log.admitted()).await.map_err(|_| Unanswered::NotSent)?;
+        }
+        let term = self.reach_leader().await.ok_or(Unanswered::NotSent)?;
         let (version, key) = (frame.version, crate::api::APIS[frame.row].key);
         let called = self.api.call(&mut self.caller, frame).map_err(|_| Unanswered::NotSent)?;
         let encoded = match called.reply {
@@ -79,13 +113,9 @@ impl Session {
             Reply::Later(response) => timeout(ANSWERED_WITHIN, response).await.ok().flatten(),
             Reply::Silent(_) => None,
         };
-        let mut body = encoded.and_then(joined).ok_or(Unanswered::Unknown)?;
-        // A relayed response still begins with the tagged fields of the leader's header.
-        if called.header_version < key.response_header_version(version) && body.try_get_u8() != Ok(0) {
-            return Err(Unanswered::Unknown);
-        }
+        let pieces = encoded.ok_or(Unanswered::Unknown)?;
         self.answered = Some((term, Instant::now()));
-        R::Response::decode(&mut body, version).map_err(|_| Unanswered::Unknown)
+        Ok(Answer { pieces, version, has_tags: called.header_version < key.response_header_version(version) })
     }
 
     /// Returns the term if this node serves as the leader, or is connected to the node that does.

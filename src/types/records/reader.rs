@@ -33,11 +33,7 @@ pub(crate) struct Record<'a> {
 /// # Errors
 /// If the batch is damaged or has an old format.
 pub(crate) fn take_batch(bytes: &mut Bytes) -> Result<Option<RecordBatch>, String> {
-    let Some(&[.., a, b, c, d]) = bytes.first_chunk::<LENGTH_PREFIX_BYTES>() else { return Ok(None) };
-    let size = LENGTH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
-    if size > bytes.len() {
-        return Ok(None);
-    }
+    let Some(size) = first_size(bytes) else { return Ok(None) };
     if size < HEADER_BYTES || bytes[16] != 2 {
         return Err("a batch does not have Kafka's format 2".to_owned());
     }
@@ -46,6 +42,23 @@ pub(crate) fn take_batch(bytes: &mut Bytes) -> Result<Option<RecordBatch>, Strin
         return Err("the checksum of a batch does not match".to_owned());
     }
     Ok(Some(batch))
+}
+
+/// Returns whether any batch of a fetch is compressed. It reads only their headers.
+pub(crate) fn any_compressed(batches: &Bytes) -> bool {
+    let mut rest = batches.clone();
+    while let Some(size) = first_size(&rest).filter(|size| *size >= HEADER_BYTES) {
+        if RecordBatch::stored(rest.split_to(size)).codec() != 0 {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the size of the first batch, if it is whole.
+fn first_size(batches: &[u8]) -> Option<usize> {
+    let &[.., a, b, c, d] = batches.first_chunk::<LENGTH_PREFIX_BYTES>()?;
+    Some(LENGTH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize).filter(|size| *size <= batches.len())
 }
 
 /// Passes the records of one partition's fetch to `take`, from the offset `next` on, until it returns false. `next`
