@@ -1,5 +1,5 @@
-//! Sends requests to the first admin port that answers. Init jobs often start together with the node, so a request
-//! is repeated for a while if no node listens or the cluster is still starting.
+//! Sends requests to the first admin port, or registry, that answers. Init jobs often start together with the node, so
+//! a request is repeated for a while if no node listens or the cluster is still starting.
 
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
@@ -14,18 +14,31 @@ const LISTENS_WITHIN: Duration = Duration::from_secs(3);
 const SERVES_WITHIN: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-pub(super) struct Admin(Vec<String>);
+const ADMIN: &str = "admin";
+
+/// The addresses of a port, and its name in messages.
+pub(super) struct Admin(Vec<String>, &'static str);
+
+/// The body of a success, or the status and the reason of a refusal.
+type Response = Result<Value, (u16, String)>;
 
 impl Admin {
     pub fn new(flags: &Flags) -> Result<Self, String> {
-        flags.admin().map(Self)
+        Ok(Self(flags.admin()?, ADMIN))
+    }
+
+    pub fn of_registry(flags: &Flags) -> Result<Self, String> {
+        Ok(Self(flags.registry()?, "schema registry; see -X registry.hosts and registry.tls.ca"))
     }
 
     /// Narrows the addresses to one, which is given as an address or by its place in the list.
     pub fn only(self, host: Option<String>) -> Result<Self, String> {
         let Some(host) = host else { return Ok(self) };
         let found = host.parse().map_or(Some(&host), |at: usize| self.0.get(at));
-        Ok(Self(vec![found.ok_or(format!("--host {host}: there are {} admin addresses", self.0.len()))?.clone()]))
+        Ok(Self(
+            vec![found.ok_or(format!("--host {host}: there are {} admin addresses", self.0.len()))?.clone()],
+            self.1,
+        ))
     }
 
     pub fn get(&self, path: &str) -> Result<Value, String> {
@@ -38,18 +51,26 @@ impl Admin {
 
     /// Returns the body of a successful response. Every request of rpk's commands may safely be repeated.
     pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
+        self.exchange(method, path, body)?.map_err(|(_, reason)| reason)
+    }
+
+    /// Sends a request like [`request`](Self::request), and tells a refusal from a failure to get any response.
+    pub fn exchange(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response, String> {
         let began = Instant::now();
         loop {
             let (mut error, mut within) = (String::new(), Duration::ZERO);
             for host in &self.0 {
                 match http::ask(host, method, path, body) {
-                    Ok((200..300, response)) => return Ok(response),
+                    Ok((200..300, response)) => return Ok(Ok(response)),
                     Ok((503, response)) => (error, within) = (reason(&response), SERVES_WITHIN),
-                    Ok((_, response)) => return Err(reason(&response)),
+                    Ok((status, response)) => return Ok(Err((status, reason(&response)))),
                     Err(_) if within == SERVES_WITHIN => {}
                     Err(failure) => {
                         within = if failure.kind() == ErrorKind::InvalidData { within } else { LISTENS_WITHIN };
-                        error = format!("the node at {host} (admin): {failure}");
+                        let failure = failure.to_string();
+                        // The advice after the cause is about the admin port.
+                        let cause = failure.split("; ").next().filter(|_| self.1 != ADMIN).unwrap_or(&failure);
+                        error = format!("the node at {host} ({}): {cause}", self.1);
                     }
                 }
             }

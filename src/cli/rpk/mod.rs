@@ -17,6 +17,7 @@ mod profile;
 mod profiles;
 mod quotas;
 mod records;
+mod registry;
 mod topic;
 mod txn;
 mod user;
@@ -58,6 +59,14 @@ enum Command {
     /// Shows and deletes consumer groups, and moves their offsets.
     #[command(subcommand, alias = "g")]
     Group(group::Command),
+    /// Manages the subjects and schemas of the schema registry.
+    #[command(alias = "sr", mut_arg("format", |flag| flag.global(true)))]
+    Registry {
+        #[command(flatten)]
+        format: print::Format,
+        #[command(subcommand)]
+        command: registry::Command,
+    },
     /// Manages users and ACLs.
     #[command(subcommand, alias = "sec")]
     Security(Security),
@@ -122,6 +131,7 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
         Command::Security(Security::Acl(command)) | Command::Acl(OlderSecurity::Acl(command)) => {
             acl::run(&flags, command)
         }
+        Command::Registry { format, command } => registry::run(&flags, format, command),
         Command::Profile(command) => profiles::run(&flags.profiles(), command).map(Into::into),
         Command::Version => Ok(format!("rpk (Katomic) {}\n", env!("CARGO_PKG_VERSION")).into()),
     };
@@ -151,8 +161,8 @@ fn refuse(error: &clap::Error) -> ExitCode {
         _ => None,
     };
     if let Some(word) = unknown.map(ToString::to_string) {
-        let is_for_registry = matches!(&*word, "registry" | "sr") || word.starts_with("--") && word.contains("schema");
-        let why = if is_for_registry { ": Katomic has no schema registry" } else { "" };
+        let is_for_records = matches!(&*word, "--use-schema-registry" | "--schema-id" | "--schema-key-id");
+        let why = if is_for_records { ": it does not encode or decode records with schemas" } else { "" };
         let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
         write_stderr(&format!(
             "katomic: `{word}` is not supported by Katomic's rpk{why}\n\n{usage}\n\n--help lists what is supported.\n"

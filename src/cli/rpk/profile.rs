@@ -20,8 +20,8 @@ use crate::config::address::Address;
 use crate::config::boolean;
 
 const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
-/// Holds the `--kafka-addr` of the node in this container. Only the image has the directory.
-const LISTENERS_NOTE: &str = "/run/redpanda/kafka-addr";
+/// Holds the listeners of the node in this container, in a file for each flag. Only the image has the directory.
+const NOTES: &str = "/run/redpanda";
 
 /// Each option, its places in the `rpk` section, and its variables besides `RPK_…`. Later ones win.
 const OPTIONS: &[(&str, &str, &str)] = &[
@@ -52,6 +52,12 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("admin.tls.cert", "admin_api/tls/cert_file", "REDPANDA_ADMIN_TLS_CERT"),
     ("admin.tls.key", "admin_api/tls/key_file", "REDPANDA_ADMIN_TLS_KEY"),
     ("admin.tls.insecure_skip_verify", "admin_api/tls/insecure_skip_verify", ""),
+    ("registry.hosts", "schema_registry/addresses", ""),
+    ("registry.tls.enabled", "schema_registry/tls schema_registry/tls/enabled", ""),
+    ("registry.tls.ca", "schema_registry/tls/truststore_file schema_registry/tls/ca_file", ""),
+    ("registry.tls.cert", "schema_registry/tls/cert_file", ""),
+    ("registry.tls.key", "schema_registry/tls/key_file", ""),
+    ("registry.tls.insecure_skip_verify", "schema_registry/tls/insecure_skip_verify", ""),
 ];
 
 // A doc comment here would replace the help text of the command.
@@ -113,14 +119,16 @@ pub(super) struct Flags {
 
 type Options = BTreeMap<String, String>;
 
-/// One of a node's two ports for clients.
+/// One of a node's ports for clients.
 struct Port {
-    /// The option with its addresses, and the one with the other port's.
+    /// The option with its addresses, and the one whose host it takes without them.
     options: [&'static str; 2],
     /// What its TLS options begin with.
     tls: &'static str,
-    /// Its listeners in the `redpanda` section.
-    listeners: &'static str,
+    /// The section and the key of its listeners in `redpanda.yaml`.
+    listeners: [&'static str; 2],
+    /// The flag of `start` that is noted for it in [`NOTES`].
+    noted: Option<&'static str>,
     default: u16,
     /// A Katomic command that uses it.
     command: &'static [&'static str],
@@ -129,29 +137,41 @@ struct Port {
 const KAFKA: Port = Port {
     options: ["brokers", "admin.hosts"],
     tls: "tls.",
-    listeners: "kafka_api",
+    listeners: ["redpanda", "kafka_api"],
+    noted: Some("kafka-addr"),
     default: 9092,
     command: &["user", "list"],
 };
 const ADMIN: Port = Port {
     options: ["admin.hosts", "brokers"],
     tls: "admin.tls.",
-    listeners: "admin",
+    listeners: ["redpanda", "admin"],
+    noted: None,
     default: 9644,
     command: &["health"],
 };
+const REGISTRY: Port = Port {
+    options: ["registry.hosts", "brokers"],
+    tls: "registry.tls.",
+    listeners: ["schema_registry", "schema_registry_api"],
+    noted: Some("schema-registry-addr"),
+    default: 8081,
+    command: ADMIN.command,
+};
 
-/// Records the `--kafka-addr` of `start`, so that later rpk commands in the same container find the node.
+/// Records the listeners of `start`, so that later rpk commands in the same container find the node.
 pub(in crate::cli) fn note_listeners(words: &[OsString]) {
-    let listeners = words.iter().find_map(|word| word.to_str()?.strip_prefix("--kafka-addr="));
-    // This fails outside the image. The commands then use `redpanda.yaml` or the default port.
-    let _ = std::fs::write(LISTENERS_NOTE, listeners.unwrap_or_default());
+    for flag in [KAFKA, REGISTRY].iter().filter_map(|port| port.noted) {
+        let listeners = words.iter().find_map(|word| word.to_str()?.strip_prefix(&format!("--{flag}=")));
+        // This fails outside the image. The commands then use `redpanda.yaml` or the default port.
+        let _ = std::fs::write(Path::new(NOTES).join(flag), listeners.unwrap_or_default());
+    }
 }
 
 /// Adds `-X` to a command and to all below it. A global flag would keep only the values after the last subcommand.
 pub(super) fn with_options(command: clap::Command) -> clap::Command {
-    let help =
-        "brokers, admin.hosts, user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, tls.key or admin.tls.…";
+    let help = "brokers, admin.hosts, registry.hosts, user, pass, sasl.mechanism, tls.enabled, tls.ca, tls.cert, \
+                tls.key, admin.tls.… or registry.tls.…";
     let flag = Arg::new("options").short('X').long("config-opt").value_name("KEY=VALUE").help(help);
     command.arg(flag.action(ArgAction::Append).value_parser(key_and_value)).mut_subcommands(with_options)
 }
@@ -183,6 +203,11 @@ impl Flags {
         self.install(&ADMIN)
     }
 
+    /// Installs the login for the schema registry, and returns its addresses.
+    pub fn registry(&self) -> Result<Vec<String>, String> {
+        self.install(&REGISTRY)
+    }
+
     fn install(&self, port: &Port) -> Result<Vec<String>, String> {
         let file = Value::from(match (yaml::read(self.file())?, &self.config) {
             (None, Some(path)) => return Err(format!("{}: no such file", path.display())),
@@ -192,7 +217,7 @@ impl Flags {
         if self.profiles().needs_address()? && port.options.iter().all(|key| !options.contains_key(*key)) {
             return Err("no address is given, and rpk.yaml has globals.no_default_cluster".to_owned());
         }
-        let addresses = port.addresses(&options, &file["redpanda"])?;
+        let addresses = port.addresses(&options, &file)?;
         if self.verbose {
             write_stderr(&format!("katomic: {}={}\n", port.options[0], addresses.join(",")));
         }
@@ -207,7 +232,8 @@ impl Flags {
         let is_login = |key: &str| matches!(key, "user" | "pass" | "sasl.mechanism") && options.contains_key("user");
         let used = options.iter().filter(|(key, _)| key.starts_with(port.tls) || is_login(key));
         let line = ["katomic"].iter().chain(port.command).map(ToString::to_string);
-        let line = line.chain(used.map(|(key, value)| format!("-X{key}={value}")));
+        // The registry is reached by the HTTP client of the admin port.
+        let line = line.chain(used.map(|(key, value)| format!("-X{}={value}", key.replace(REGISTRY.tls, ADMIN.tls))));
         login::install(&crate::cli::command_line().try_get_matches_from(line).map_err(|error| error.to_string())?)?;
         Ok(addresses)
     }
@@ -240,7 +266,7 @@ impl Flags {
         for (key, value) in &self.options {
             match OPTIONS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(key)) {
                 Some((key, ..)) => all.push((key, value.clone())),
-                None if key.starts_with("globals.") || key.starts_with("registry.") => {
+                None if key.starts_with("globals.") => {
                     write_stderr(&format!("katomic: -X {key} has no effect here\n"));
                 }
                 None => return Err(format!("-X {key} is not supported; see --help")),
@@ -262,12 +288,12 @@ fn option_value(value: &Value) -> String {
 
 impl Port {
     /// Returns the given addresses. Without any, it takes the host of the other port, or else this machine.
-    fn addresses(&self, options: &Options, node: &Value) -> Result<Vec<String>, String> {
+    fn addresses(&self, options: &Options, file: &Value) -> Result<Vec<String>, String> {
         let [own, other] = self.options.map(|key| options.get(key).map(|list| self.parse(list)).transpose());
         if let Some(given) = own?.filter(|given| !given.is_empty()) {
             return Ok(given.iter().map(Address::to_string).collect());
         }
-        let mut address = self.local_listener(node);
+        let mut address = self.local_listener(file);
         if let Some(other) = other?.into_iter().flatten().next() {
             address.host = other.host;
         }
@@ -285,10 +311,11 @@ impl Port {
         list.split(',').map(str::trim).filter(|text| !text.is_empty()).map(parse).collect()
     }
 
-    fn local_listener(&self, node: &Value) -> Address {
-        let noted = (self.listeners == KAFKA.listeners).then(|| std::fs::read_to_string(LISTENERS_NOTE).ok());
-        let noted = noted.flatten().and_then(|list| self.parse(&list).ok()?.into_iter().next());
-        let first = node[self.listeners].get(0).unwrap_or(&node[self.listeners]);
+    fn local_listener(&self, file: &Value) -> Address {
+        let noted = self.noted.and_then(|flag| std::fs::read_to_string(Path::new(NOTES).join(flag)).ok());
+        let noted = noted.and_then(|list| self.parse(&list).ok()?.into_iter().next());
+        let listed = &file[self.listeners[0]][self.listeners[1]];
+        let first = listed.get(0).unwrap_or(listed);
         noted.unwrap_or_else(|| Address {
             host: first["address"].as_str().unwrap_or("127.0.0.1").to_owned(),
             port: plain(&first["port"]).parse().unwrap_or(self.default),

@@ -12,10 +12,11 @@ use crate::config::boolean;
 
 /// The format of a new file. rpk reads every version up to its own.
 const VERSION: u8 = 1;
-/// The options of `-X`, and their places in a profile. Those for TLS also exist with `admin.` and `admin_api`.
-const PLACES: [(&str, &str); 9] = [
+/// The options of `-X`, and their places in a profile. Those for TLS also exist for the other two ports.
+const PLACES: [(&str, &str); 10] = [
     ("brokers", "kafka_api.brokers"),
     ("admin.hosts", "admin_api.addresses"),
+    ("registry.hosts", "schema_registry.addresses"),
     ("user", "kafka_api.sasl.user"),
     ("pass", "kafka_api.sasl.password"),
     ("sasl.mechanism", "kafka_api.sasl.mechanism"),
@@ -118,7 +119,7 @@ impl Selection<'_> {
             ));
         }
         let is_set = |port: &&str| profile[port].as_object().is_some_and(|fields| !fields.is_empty());
-        Ok(if ["kafka_api", "admin_api"].iter().any(is_set) { profile } else { section }.clone())
+        Ok(if ["kafka_api", "admin_api", "schema_registry"].iter().any(is_set) { profile } else { section }.clone())
     }
 
     /// Returns whether this machine's own node must not be used by default.
@@ -148,11 +149,13 @@ impl Profiles {
 }
 
 fn set(profile: &mut Value, key: &str, value: &str) -> Result<(), String> {
-    let of_admin = PLACES.iter().filter(|(option, _)| option.starts_with("tls."));
-    let of_admin = of_admin.map(|(option, place)| (format!("admin.{option}"), place.replace("kafka_api", "admin_api")));
+    let of_others = PLACES.iter().filter(|(option, _)| option.starts_with("tls.")).flat_map(|(option, place)| {
+        [("admin", "admin_api"), ("registry", "schema_registry")]
+            .map(|(port, section)| (format!("{port}.{option}"), place.replace("kafka_api", section)))
+    });
     let all =
         PLACES.into_iter().chain([("description", "description")]).map(|(it, place)| (it.to_owned(), place.to_owned()));
-    let found = all.chain(of_admin).find(|(option, place)| option == key || place == key);
+    let found = all.chain(of_others).find(|(option, place)| option == key || place == key);
     let (_, place) = found.ok_or(format!("{key} is not supported in a profile; --help lists the options of -X"))?;
     let old = yaml::place(profile, place.trim_end_matches(".enabled"))?;
     *old = match place.rsplit('.').next() {
