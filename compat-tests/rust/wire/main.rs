@@ -33,6 +33,7 @@ mod group_offsets;
 mod group_restarts;
 mod group_states;
 mod groups;
+mod http_proxy;
 mod inspecting;
 mod lockstep;
 mod maintenance;

@@ -26,7 +26,7 @@ fn the_http_listener_refuses_browser_writes_and_unknown_routes_with_json_errors(
         ("POST /v1/atomic", &[], 415),
         ("POST /v1/atomic", &["Content-Type: application/json", "Origin: http://page.example"], 403),
         ("OPTIONS /v1/atomic", &[], 405),
-        ("GET /topics", &[], 404),
+        ("GET /v3/clusters", &[], 404),
     ] {
         let reply = send(&node.http, line, headers, &body).unwrap();
         assert!(reply.status == status && reply.body["error_code"] == status, "{line} {headers:?}: {reply:?}");
