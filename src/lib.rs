@@ -42,6 +42,9 @@ pub mod state;
 
 pub mod leader;
 
+#[cfg(not(feature = "simulation"))]
+mod schemas;
+
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod segments;
 
