@@ -791,8 +791,63 @@ def clients():
                 ("{{group}}", "bottomk(10, min by (group) (katomic_group_retention_min_ratio{@}) <= 1)"),
                 max=1,
             ),
+            *http_panels(),
         ],
     )
+
+
+def http_panels() -> list[dict]:
+    rate = "sum by (%s) (rate(katomic_http_requests_total{@%s}[$__rate_interval]))"
+    return [
+        row("Schema registry and HTTP proxy"),
+        graph(
+            "HTTP requests, by route",
+            "reqps",
+            "The routes of the schema registry begin with registry_. Serializers cache their schemas: as many "
+            "requests as records means that an application creates a client for each.",
+            ("{{route}}", rate % ("route", "")),
+        ),
+        graph(
+            "HTTP errors, by status",
+            "reqps",
+            "404 is normal while serializers start. 409 is an incompatible schema or a failed condition, 422 an "
+            "invalid schema or record, and 503 means no leader or no room.",
+            ("{{status}}", rate % ("status", ',status=~"[45].."')),
+        ),
+        graph(
+            "HTTP latency, p99",
+            "s",
+            "From the headers of a request to its response. The proxy's fetch and poll are left out, because they "
+            "wait for records.",
+            ("{{route}}", quantile(0.99, "katomic_http_request_latency_seconds", "route", '@,route!~"fetch|poll"')),
+        ),
+        graph(
+            "Schemas",
+            "short",
+            "With the soft-deleted ones. The registry holds 100,000 versions. Skipped records and id conflicts come "
+            "from another writer of the topic _schemas; the node's log has their offsets.",
+            ("subjects", "max(katomic_registry_subjects{@})"),
+            ("versions", "max(katomic_registry_versions{@})"),
+            ("skipped records", "max(katomic_registry_skipped_records_total{@})"),
+            ("id conflicts", "max(katomic_registry_id_conflicts_total{@})"),
+            steps=True,
+        ),
+        graph(
+            "Records through the proxy",
+            "cps",
+            "Records per second that the HTTP proxy has produced and fetched.",
+            ("{{direction}}", "sum by (direction) (rate(katomic_http_proxy_records_total{@}[$__rate_interval]))"),
+        ),
+        graph(
+            "HTTP connections and consumers",
+            "short",
+            "On the node that has most. A node takes 1,024 connections and 1,000 consumer instances. Instances that "
+            "only rise are not deleted by their clients.",
+            ("connections", "max(katomic_http_connections{@})"),
+            ("consumer instances", "max(katomic_http_proxy_consumers{@})"),
+            steps=True,
+        ),
+    ]
 
 
 def main():

@@ -98,12 +98,16 @@ start_nodes() {
   python=$(python_venv)
   program=$(katomic_bin)
   bootstrap=$(KATOMIC_BIN=$program "$cluster" --dir "$dir" up --no-clock --set katomic.checkpoint.interval.ms=2000 \
-    --set outbox.fused.enabled=true --set "katomic.store.url=file://$dir/store" --set katomic.backup.retention.ms=3600000 "$@")
+    --set outbox.fused.enabled=true --set "katomic.store.url=file://$dir/store" --set katomic.backup.retention.ms=3600000 \
+    --set 'katomic.http.proxy.addr={http}' --set 'katomic.registry.addr={registry}' "$@")
   start_prometheus
 }
 
 # work SECONDS [healthy]: runs the clients.
-work() { "$python" -B tests/load.py "$bootstrap" "$@" 2>"$dir/load.log" || die "the load has failed: $(tail -3 "$dir/load.log")"; }
+work() {
+  HTTP_PORTS=$(. "$dir/node-1/ports" && echo "$HOST:$REGISTRY $HOST:$HTTP") \
+    "$python" -B tests/load.py "$bootstrap" "$@" 2>"$dir/load.log" || die "the load has failed: $(tail -3 "$dir/load.log")"
+}
 
 # The nodes share the disk of $dir, because their own small ones would be nearly full. The pictures leave out the first
 # seconds, in which the cluster and its clients start.

@@ -18,7 +18,7 @@
 #
 # --advertise: clients are told to come to this machine, node N at PORT + N - 1, where a relay leads them on; `advertised`
 # prints these addresses as `bootstrap` prints the nodes' own.
-# --set: `{http}` in a value stands for a free address of each node.
+# --set: `{http}` and `{registry}` in a value stand for free addresses of each node.
 # DIR (default ./katomic-cluster) holds pids, outputs and disks. Every node has a network namespace, joined to the others
 # and to this machine by a bridge, a disk of its own (ext4 in a file) and a clock that can be moved. What the machine
 # cannot give is said loudly and left out; what needs it then exits with 3.

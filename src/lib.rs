@@ -45,6 +45,9 @@ pub mod leader;
 #[cfg(not(feature = "simulation"))]
 mod schemas;
 
+#[cfg(not(feature = "simulation"))]
+mod registry;
+
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 pub mod segments;
 

@@ -1,12 +1,16 @@
 """Clients for every panel to show something: load.py BOOTSTRAP SECONDS [healthy]. Small rates, so that a busy machine keeps up.
 
-With `healthy`, no group is left behind, and the producers pause for longer.
+With `healthy`, no group is left behind, and the producers pause for longer. HTTP_PORTS has the addresses of a node's
+schema registry and HTTP proxy.
 """
 
+import json
+import os
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -95,6 +99,21 @@ def outbox(bootstrap, over):
         consumer.close()
 
 
+def over_http(_bootstrap: str, over: threading.Event) -> None:
+    """Registers a schema, asks for a level that is not set, and writes through the proxy, which has one consumer."""
+    registry, proxy = (HTTPConnection(address, timeout=60) for address in os.environ["HTTP_PORTS"].split())
+
+    def send(to: HTTPConnection, method: str, path: str, body: object = None, kind: str = "json") -> None:
+        to.request(method, path, json.dumps(body) if body else None, {"Content-Type": f"application/{kind}"})
+        to.getresponse().read()
+
+    send(proxy, "POST", "/consumers/web", {"format": "json"}, "vnd.kafka.v2+json")
+    while not over.wait(0.2):
+        send(registry, "POST", "/subjects/orders-value/versions", {"schema": '"string"'})
+        send(registry, "GET", "/config/orders-value")
+        send(proxy, "POST", "/topics/orders", {"records": [{"value": 1}]}, "vnd.kafka.json.v2+json")
+
+
 def main():
     bootstrap, seconds = sys.argv[1], float(sys.argv[2])
     admin = AdminClient({"bootstrap.servers": bootstrap})
@@ -107,8 +126,8 @@ def main():
         stopped.commit(offsets=[TopicPartition("orders", partition, 0) for partition in (0, 1)], asynchronous=False)
         stopped.close()
     over = threading.Event()
-    with ThreadPoolExecutor(4) as threads:
-        clients = [threads.submit(work, bootstrap, over) for work in (transactions, produce, consume, outbox)]
+    with ThreadPoolExecutor(5) as threads:
+        clients = [threads.submit(work, bootstrap, over) for work in (transactions, produce, consume, outbox, over_http)]
         time.sleep(seconds)
         over.set()
     for client in clients:

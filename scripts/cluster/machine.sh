@@ -14,7 +14,8 @@ set_up_network() {
   [ -z "$1" ] || loud "NO NETWORK NAMESPACES HERE (root, ip and nft are needed): loopback only, NOTHING CAN BE PARTITIONED"
   remember NET loopback
   for n in $(seq "$nodes"); do
-    printf 'HOST=127.0.0.1\nPORT=%s\nRPC=%s\nADMIN=%s\nHTTP=%s\n' "$(free_port)" "$(free_port)" "$(free_port)" "$(free_port)" >"$dir/node-$n/ports"
+    printf 'HOST=127.0.0.1\nPORT=%s\nRPC=%s\nADMIN=%s\nHTTP=%s\nREGISTRY=%s\n' \
+      "$(free_port)" "$(free_port)" "$(free_port)" "$(free_port)" "$(free_port)" >"$dir/node-$n/ports"
   done
 }
 
@@ -52,7 +53,7 @@ table inet faults {
   chain input { type filter hook input priority 0; ip saddr @unheard drop; }
 }
 END
-  printf 'HOST=%s\nPORT=9092\nRPC=33145\nADMIN=9644\nHTTP=8082\n' "$SUBNET.$n" >"$dir/node-$n/ports"
+  printf 'HOST=%s\nPORT=9092\nRPC=33145\nADMIN=9644\nHTTP=8082\nREGISTRY=8081\n' "$SUBNET.$n" >"$dir/node-$n/ports"
 }
 
 take_down_network() {

@@ -63,7 +63,10 @@ launch_katomic() {
     settings=(--seeds "$seeds")
   fi
   . "$at/ports"
-  while read -r m; do [ -z "$m" ] || settings+=(--set "${m//\{http\}/$HOST:$HTTP}"); done <"$dir/settings"
+  while read -r m; do
+    m=${m//\{registry\}/$HOST:$REGISTRY}
+    [ -z "$m" ] || settings+=(--set "${m//\{http\}/$HOST:$HTTP}")
+  done <"$dir/settings"
   # shellcheck disable=SC2046
   exec $(inside "$n") env $(clock_environment "$n") RUST_BACKTRACE=1 setsid "$PROGRAM" serve --data-dir "$at/data/katomic" \
     --node-id "$n" --rack "rack-$n" --mode dev --kafka-addr "$HOST:$PORT" \

@@ -9,7 +9,7 @@
 //! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership` | see [`cluster`] |
 //! | `/v1/brokers/{id}/decommission`, `/v1/brokers/{id}/maintenance` | see [`cluster`] |
 //! | `/` | a status page: nodes, topics, groups, open transactions and the latest entries; see [`page`] |
-//! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,entries}` | that page's data as JSON |
+//! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,subject,entries}` | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
 //! | `/v1/maintenance` | whether this node is in maintenance, as in Redpanda |
@@ -87,14 +87,14 @@ pub async fn serve(
     state: AdminState,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    serve_secured(listener, state, AdminSecurity::default(), stop).await
+    serve_secured(listener, state, (AdminSecurity::default(), tokio::sync::watch::channel(None).1), stop).await
 }
 
-/// Does what [`serve`] does, with TLS and logins as `security` says.
+/// Does what [`serve`] does, with TLS and logins as `security` says, and with the registry's subjects.
 pub(crate) async fn serve_secured(
     listener: tokio::net::TcpListener,
     state: AdminState,
-    security: AdminSecurity,
+    (security, schemas): (AdminSecurity, page::Schemas),
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
     let router = Router::new()
@@ -123,7 +123,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/cluster/partitions/{ns}/{topic}", get(partitions::of_topic))
         .route("/v1/partitions/{ns}/{topic}", get(partitions::of_topic))
         .route("/v1/partitions/{ns}/{topic}/{id}", get(partitions::one))
-        .merge(page::routes())
+        .merge(page::routes().layer(axum::Extension(schemas)))
         .merge(reload::routes())
         .fallback(limits::no_such_route)
         .layer(axum::extract::DefaultBodyLimit::max(limits::BODY_BYTES_MAX))

@@ -45,14 +45,19 @@ fn key(headers: &HeaderMap) -> Result<Option<String>, Failure> {
     }
 }
 
+/// Builds the frame of a write that has about this size.
+pub(super) fn frame(session: &Session, request: &WireRequest<'_>, bytes: usize) -> Bytes {
+    let payload = postcard::to_extend(request, Vec::with_capacity(bytes));
+    let payload = payload.expect("the request can be encoded into memory");
+    session.frame(&ProduceRequest::default().with_acks(-1).with_unknown_tagged_field(TAG, payload.into()), VERSION)
+}
+
 /// Answers a request with this body.
 pub(super) async fn write(session: &mut Session, headers: &HeaderMap, body: &[u8]) -> Result<Reply, Failure> {
     let (request, frame) = body::compute(body.len(), || {
         let request = json::parse(body, key(headers)?)?;
-        let payload = postcard::to_extend(&request, Vec::with_capacity(body.len()));
-        let payload = payload.expect("the request can be encoded into memory");
-        let produce = ProduceRequest::default().with_acks(-1).with_unknown_tagged_field(TAG, payload.into());
-        Ok::<_, Failure>((request, session.frame(&produce, VERSION)))
+        let frame = frame(session, &request, body.len());
+        Ok::<_, Failure>((request, frame))
     })?;
     match decide(session, &frame, request.key.is_some()).await {
         WireResponse::Written { index, is_replayed, records } => Ok(success(&request, index, records, is_replayed)),
@@ -87,7 +92,7 @@ async fn try_once(session: &mut Session, frame: &Bytes) -> WireResponse {
 }
 
 /// Tries until there is a response for the client.
-async fn decide(session: &mut Session, frame: &Bytes, has_key: bool) -> WireResponse {
+pub(super) async fn decide(session: &mut Session, frame: &Bytes, has_key: bool) -> WireResponse {
     let (tries, mut is_in_doubt) = (Tries::new(), false);
     loop {
         match judge(try_once(session, frame).await, has_key, &mut is_in_doubt) {

@@ -17,7 +17,7 @@ use crate::types::atomic::BODY_BYTES_MAX;
 const BODY_WITHIN: Duration = Duration::from_secs(60);
 /// Bodies up to this size take nothing from [`MEMORY`], so that slow senders of large ones block no ordinary request.
 /// The number of connections bounds them.
-const SMALL_BYTES: usize = 16 << 10;
+pub(super) const SMALL_BYTES: usize = 16 << 10;
 /// How many times a body counts: as JSON, as a request to the leader, and as batches or a response.
 const COPIES: usize = 3;
 

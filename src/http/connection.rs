@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -18,9 +18,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::Listener;
-use super::proxy::{Instances, Peer};
-use super::routes::{self, Client};
-use crate::api::Api;
+use super::proxy::Peer;
+use super::routes::{self, Client, Shared};
 
 /// The time for a TLS handshake, and for a request's headers from their first byte on.
 const HEAD_WITHIN: Duration = Duration::from_secs(10);
@@ -76,13 +75,12 @@ async fn overdue(phase: &Mutex<Phase>) {
 pub(super) async fn serve(
     (socket, peer): (TcpStream, SocketAddr),
     listener: Arc<Listener>,
-    api: Arc<OnceLock<Api>>,
-    instances: Arc<Instances>,
+    node: Arc<Shared>,
     stop: watch::Receiver<bool>,
 ) {
     // It fails only if the client is gone already.
     let _ = socket.set_nodelay(true);
-    let client = |certificate| Arc::new(Client::new(listener.clone(), api, instances, peer, certificate));
+    let client = |certificate| Arc::new(Client::new(listener.clone(), node, peer, certificate));
     let Some(tls) = &listener.tls else { return exchange(socket, client(None), stop).await };
     match timeout(HEAD_WITHIN, tls.accept(socket)).await {
         Ok(Ok((stream, principal))) => exchange(stream, client(principal), stop).await,

@@ -50,6 +50,10 @@ impl Logins {
         })
     }
 
+    pub(super) fn are_needed(&self, api: &Api) -> bool {
+        self.is_required || (!self.is_exempt && api.are_logins_on())
+    }
+
     /// Returns the principal. As on a Kafka port, a certificate names it only where no login is needed.
     pub(super) async fn principal(
         &self,
@@ -57,7 +61,7 @@ impl Logins {
         headers: &HeaderMap,
         (host, certificate): (&str, Option<&str>),
     ) -> Result<Arc<str>, Failure> {
-        if !self.is_required && (self.is_exempt || !api.are_logins_on()) {
+        if !self.are_needed(api) {
             // By DNS rebinding, any web page could reach an open port as its own origin.
             if certificate.is_none() && headers.contains_key(ORIGIN) {
                 return Err(Failure::new(

@@ -7,6 +7,8 @@
 //! | `/brokers`, `/topics`, `/consumers` | the [`proxy`] with Redpanda's routes |
 //! | `GET /status/ready` | 200 once this node has caught up and knows a leader; it needs no login |
 //!
+//! Those are on the proxy's port. The schema [`registry`] has a port of its own.
+//!
 //! This module is a Kafka client inside the node ([`Session`](crate::api::Session)), with the principal of its user. So
 //! every node serves every route, and `api` checks all rights and quotas.
 
@@ -18,6 +20,7 @@ mod leader;
 mod login;
 mod offsets;
 mod proxy;
+mod registry;
 mod reply;
 mod routes;
 
@@ -36,6 +39,7 @@ use crate::config::log_throttle::LogThrottle;
 use crate::config::security::http::{HttpListener, Service};
 use crate::tls::Tls;
 pub(crate) use login::Logins;
+pub(crate) use registry::{Registry, THREAD as PARSER_THREAD, Views};
 
 /// The most open connections of all listeners. Any further one is closed at once.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -63,13 +67,17 @@ impl Listener {
 pub(crate) async fn serve(
     sockets: Vec<(std::net::TcpListener, Arc<Listener>)>,
     api: Arc<OnceLock<Api>>,
+    registry: Option<Arc<Registry>>,
     mut stop: watch::Receiver<bool>,
 ) {
     static THROTTLE: LogThrottle = LogThrottle::new();
     let register = |(socket, listener)| (TcpListener::from_std(socket).expect("it was bound by tokio"), listener);
     let sockets: Vec<(TcpListener, Arc<Listener>)> = sockets.into_iter().map(register).collect();
     let (mut connections, of_connections) = (JoinSet::new(), stop.clone());
-    let instances = Arc::new(proxy::Instances::default());
+    if let Some(registry) = &registry {
+        tokio::spawn(registry::follow(registry.clone(), api.clone(), stop.clone()));
+    }
+    let node = Arc::new(routes::Shared { api, instances: Arc::default(), registry });
     loop {
         gauge!("katomic_http_connections").set(connections.len() as f64);
         let accept = futures_util::future::select_all(sockets.iter().map(|(socket, _)| Box::pin(socket.accept())));
@@ -81,7 +89,7 @@ pub(crate) async fn serve(
             (accepted, at, _) = accept => match accepted {
                 Ok(client) if connections.len() < CONNECTIONS_MAX => {
                     let (listener, stop) = (sockets[at].1.clone(), of_connections.clone());
-                    connections.spawn(connection::serve(client, listener, api.clone(), instances.clone(), stop));
+                    connections.spawn(connection::serve(client, listener, node.clone(), stop));
                 }
                 Ok((_, peer)) => if let Some(left_out) = THROTTLE.allow() {
                     tracing::warn!(%peer, limit = CONNECTIONS_MAX, left_out, "HTTP connection refused: too many are open");
@@ -95,7 +103,7 @@ pub(crate) async fn serve(
     }
     drop(sockets);
     let finished = async { while connections.join_next().await.is_some() {} };
-    let finished = futures_util::future::join(instances.close(), finished);
+    let finished = futures_util::future::join(node.instances.close(), finished);
     if tokio::time::timeout(CLOSE_WITHIN, finished).await.is_err() {
         tracing::info!("HTTP connections are closed with responses outstanding");
     }
@@ -104,6 +112,7 @@ pub(crate) async fn serve(
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
     proxy::describe_metrics();
+    registry::describe_metrics();
     describe_gauge!("katomic_http_connections", "Open connections to the HTTP listeners");
     describe_counter!("katomic_http_requests_total", "Requests to the HTTP listeners, by route and status");
     describe_histogram!(

@@ -67,6 +67,10 @@ impl Failure {
         Self::new(status, name, message)
     }
 
+    pub fn into_parts(self) -> (StatusCode, Value, HeaderMap) {
+        *self.0
+    }
+
     pub fn with_header(mut self, name: HeaderName, value: &'static str) -> Self {
         self.0.2.append(name, HeaderValue::from_static(value));
         self
@@ -80,7 +84,7 @@ impl Failure {
 
 impl From<Failure> for Reply {
     fn from(failure: Failure) -> Self {
-        let (status, body, headers) = *failure.0;
+        let (status, body, headers) = failure.into_parts();
         let mut reply = json(status, &body);
         reply.headers_mut().extend(headers);
         reply

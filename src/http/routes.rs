@@ -16,40 +16,52 @@ use serde_json::json;
 use super::body::{self, Share};
 use super::leader::Tries;
 use super::proxy::{self, Call, Instances, Peer};
+use super::registry::{self, Registry};
 use super::reply::{self, Failure, Reply};
 use super::{Listener, atomic, offsets};
 use crate::api::{Api, Session};
+use crate::config::security::http::REGISTRY;
+
+/// What all connections of a node share.
+pub(super) struct Shared {
+    /// It is set once the node may serve clients.
+    pub api: Arc<OnceLock<Api>>,
+    pub instances: Arc<Instances>,
+    pub registry: Option<Arc<Registry>>,
+}
+
+impl Shared {
+    fn ready(&self) -> Result<Reply, Failure> {
+        let is_led = self.api.get().is_some_and(|api| api.log.is_caught_up() && api.log.is_led());
+        let is_ready = is_led && self.registry.as_deref().is_none_or(Registry::is_loaded);
+        let ready = is_ready.then(|| reply::json(StatusCode::OK, &json!({ "status": "ready" })));
+        ready.ok_or_else(|| Failure::unavailable("this node is starting, catches up or has no leader"))
+    }
+}
 
 /// The other end of one connection.
 pub(super) struct Client {
-    pub listener: Arc<Listener>,
-    pub api: Arc<OnceLock<Api>>,
-    instances: Arc<Instances>,
+    listener: Arc<Listener>,
+    node: Arc<Shared>,
     /// Its address, as Kafka shows it.
-    pub host: Arc<str>,
+    host: Arc<str>,
     /// The principal of its certificate.
-    pub certificate: Option<String>,
+    certificate: Option<String>,
     /// That of its last request's principal.
     session: tokio::sync::Mutex<Option<Session>>,
 }
 
 impl Client {
-    pub fn new(
-        listener: Arc<Listener>,
-        api: Arc<OnceLock<Api>>,
-        instances: Arc<Instances>,
-        peer: SocketAddr,
-        certificate: Option<String>,
-    ) -> Self {
+    pub fn new(listener: Arc<Listener>, node: Arc<Shared>, peer: SocketAddr, certificate: Option<String>) -> Self {
         let host = format!("/{}", peer.ip()).into();
-        Self { listener, api, instances, host, certificate, session: None.into() }
+        Self { listener, node, host, certificate, session: None.into() }
     }
 
     /// Waits until this node knows the cluster's users and logins.
-    pub async fn current_api(&self) -> Result<&Api, Failure> {
+    async fn current_api(&self) -> Result<&Api, Failure> {
         let tries = Tries::new();
         loop {
-            match self.api.get().filter(|api| api.log.is_current()) {
+            match self.node.api.get().filter(|api| api.log.is_current()) {
                 Some(api) => return Ok(api),
                 None if tries.again().await => {}
                 None => return Err(Failure::unavailable("this node is starting, lags or has no leader; try another")),
@@ -111,12 +123,41 @@ impl<'a> Route<'a> {
 /// Answers one request, and counts it.
 pub(super) async fn respond(client: &Client, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (began, (head, content), mut share) = (Instant::now(), request.into_parts(), None);
-    let route = Route::of(head.uri.path());
-    let reply = serve(client, peer, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from);
+    let (label, reply) = match client.node.registry.as_ref().filter(|_| client.listener.service == REGISTRY) {
+        Some(schemas) => {
+            let route = registry::Route::of(&head.method, head.uri.path());
+            let label = route.as_ref().map_or("registry_unknown", registry::Route::label);
+            let served = async { serve_registry(client, schemas, route?, (&head, content), &mut share).await };
+            (label, registry::typed(served.await.unwrap_or_else(Reply::from), &head.headers))
+        }
+        None => {
+            let route = Route::of(head.uri.path());
+            (route.label(), serve(client, peer, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from))
+        }
+    };
     let status = reply.status().as_str().to_owned();
-    counter!("katomic_http_requests_total", "route" => route.label(), "status" => status).increment(1);
-    histogram!("katomic_http_request_latency_seconds", "route" => route.label()).record(began.elapsed());
+    counter!("katomic_http_requests_total", "route" => label, "status" => status).increment(1);
+    histogram!("katomic_http_request_latency_seconds", "route" => label).record(began.elapsed());
     reply.map(|bytes| Full::new(body::holding(bytes, share)))
+}
+
+async fn serve_registry(
+    client: &Client,
+    registry: &Registry,
+    route: registry::Route,
+    (head, content): (&Parts, Incoming),
+    share: &mut Share,
+) -> Result<Reply, registry::Refusal> {
+    let logins = &client.listener.logins;
+    // Without logins and ACLs there is nothing outdated to decide by, so reads by id outlast the leader.
+    let is_open = |api: &&Api| api.log.is_caught_up() && !logins.are_needed(api) && !api.authorizes_subjects();
+    let api = match (&route, client.node.api.get().filter(is_open)) {
+        (registry::Route::Ready, _) => return Ok(client.node.ready()?),
+        (_, Some(api)) => api,
+        (_, None) => client.current_api().await?,
+    };
+    let principal = logins.principal(api, &head.headers, (&client.host, client.certificate.as_deref())).await?;
+    registry.serve((api, api.registry_access(principal, client.host.clone())), route, (head, content), share).await
 }
 
 async fn serve(
@@ -128,9 +169,7 @@ async fn serve(
 ) -> Result<Reply, Failure> {
     route.check_method(&head.method)?;
     if route == Route::Ready {
-        let is_ready = client.api.get().is_some_and(|api| api.log.is_caught_up() && api.log.is_led());
-        let ready = is_ready.then(|| reply::json(StatusCode::OK, &json!({ "status": "ready" })));
-        return ready.ok_or_else(|| Failure::unavailable("this node is starting, catches up or has no leader"));
+        return client.node.ready();
     }
     let mut session = client.session.lock().await;
     if let Some(until) = session.as_ref().and_then(Session::muted_until) {
@@ -144,7 +183,7 @@ async fn serve(
     match route {
         Route::Offsets(group) => offsets::list(session, group).await,
         Route::Proxy(route) => {
-            let (listener, instances, content) = (&*client.listener, &client.instances, Some(content));
+            let (listener, instances, content) = (&*client.listener, &client.node.instances, Some(content));
             proxy::serve(route, &mut Call { api, session, listener, instances, peer, proof, head, content, share })
                 .await
         }

@@ -9,6 +9,8 @@ use tokio::task::JoinHandle;
 use super::{ServerError, listen, security};
 use crate::api::Api;
 use crate::config::Config;
+use crate::config::security::http::REGISTRY;
+use crate::http::{Registry, Views};
 
 /// The name of the threads.
 pub(super) const HTTP_THREAD: &str = "http";
@@ -26,6 +28,7 @@ impl Http {
     pub async fn start(
         config: &Config,
         security: &security::Opened,
+        views: Views,
         stop: watch::Receiver<bool>,
     ) -> Result<Self, ServerError> {
         let (mut sockets, mut http) = (Vec::new(), Self::default());
@@ -42,8 +45,10 @@ impl Http {
         if sockets.is_empty() {
             return Ok(http);
         }
+        let has_registry = sockets.iter().any(|(_, listener)| listener.service == REGISTRY);
+        let registry = has_registry.then(|| Registry::start(views).map(Arc::new)).transpose()?;
         let runtime = Builder::new_multi_thread().worker_threads(2).thread_name(HTTP_THREAD).enable_all().build()?;
-        let task = runtime.spawn(crate::http::serve(sockets, http.api.clone(), stop));
+        let task = runtime.spawn(crate::http::serve(sockets, http.api.clone(), registry, stop));
         http.running = Some((runtime, task));
         Ok(http)
     }

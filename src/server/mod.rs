@@ -30,6 +30,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::admin::metrics::Exporter;
+use crate::admin::page::Schemas;
 use crate::admin::{AdminState, Modules};
 use crate::api::Api;
 use crate::config::Config;
@@ -148,7 +149,7 @@ fn end_on_panic() {
         let (thread, place) = (thread.name().unwrap_or("unnamed"), panic.location().map(tracing::field::display));
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
-        let ends = ![KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD].contains(&thread);
+        let ends = ![KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD, crate::http::PARSER_THREAD].contains(&thread);
         let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
@@ -168,15 +169,14 @@ async fn serve(
     let (security, reload) = secure(given, &data_dir)?;
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
-    let rooms = Arc::new(OnceLock::new());
-    let admin =
-        start_admin(&config, (rooms.clone(), exporter, reload.clone()), &security, (admin_runtime, stopping.clone()))
-            .await?;
+    let (rooms, (views, schemas)) = (Arc::new(OnceLock::new()), watch::channel(None));
+    let shown = (rooms.clone(), exporter, reload.clone(), schemas);
+    let admin = start_admin(&config, shown, &security, (admin_runtime, stopping.clone())).await?;
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
     let sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
-    let mut http = http::Http::start(&config, &security, stopping.clone()).await?;
+    let mut http = http::Http::start(&config, &security, views, stopping.clone()).await?;
 
     let opening = {
         let (config, path, transport) = (config.clone(), data_dir.clone(), Transport(security.peers.clone()));
@@ -223,13 +223,14 @@ async fn serve(
 
 async fn start_admin(
     config: &Config,
-    (rooms, metrics, reload): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>),
+    (rooms, metrics, reload, schemas): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>, Schemas),
     security: &security::Opened,
     (runtime, stopping): (&tokio::runtime::Handle, watch::Receiver<bool>),
 ) -> Result<JoinHandle<std::io::Result<()>>, ServerError> {
     let (connections, topics_page) = (crate::net::connections, crate::api::metrics::topics_page);
     let state = AdminState { rooms, metrics, reload, connections, topics_page };
-    let (socket, of_admin) = (listen("admin", &config.admin_addr).await?.into_std()?, security.admin.clone());
+    let (socket, of_admin) =
+        (listen("admin", &config.admin_addr).await?.into_std()?, (security.admin.clone(), schemas));
     Ok(runtime.spawn(async move {
         crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
     }))

@@ -24,6 +24,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("config", &["types"]),
     ("state", &["types"]),
     ("leader", &["types", "config", "state"]),
+    ("schemas", &[]),
+    ("registry", &["types", "schemas"]),
     ("disk", &[]),
     ("os", &[]),
     ("wal", &["types", "disk", "os"]),
@@ -38,8 +40,8 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("read", &["types", "config", "state", "segments"]),
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
-    ("admin", &["types", "config", "log", "state", "leader", "read", "sasl", "tls"]),
-    ("http", &["types", "config", "state", "api", "sasl", "tls"]),
+    ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls"]),
+    ("http", &["types", "config", "state", "api", "read", "registry", "sasl", "tls"]),
     ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store"]),
 ];
 
@@ -51,6 +53,8 @@ const CRATES: &[(&str, &[&str])] = &[
         "tokio",
         &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store", "http"],
     ),
+    ("prost_reflect", &["schemas"]),
+    ("protox_parse", &["schemas"]),
     ("object_store", &["store"]),
     ("dashmap", &["segments", "read", "log", "net"]),
     ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store", "http"]),

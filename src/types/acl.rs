@@ -17,6 +17,10 @@ pub const ANY_USER: &str = "User:*";
 pub const WILDCARD: &str = "*";
 /// The name of the cluster as a resource.
 pub const CLUSTER: &str = "kafka-cluster";
+/// The principal of the built-in schema registry. No client can have it, because it lacks [`USER_PREFIX`].
+pub(crate) const REGISTRY_PRINCIPAL: &str = "Katomic:schema-registry";
+/// The registry's topic. Its principal has all rights there, and none elsewhere.
+pub(crate) const REGISTRY_TOPIC: &str = "_schemas";
 
 /// Stands between the two names of a certificate: as Kafka or Redpanda spells it, and as Katomic 0.1 did. No name
 /// contains it.

@@ -89,6 +89,13 @@ impl Cluster {
         }
     }
 
+    /// Kills a node and starts it again. These further settings hold for every later start.
+    pub fn restart(&mut self, node: usize, settings: &[&str]) {
+        self.kill(node);
+        self.settings.extend(settings.iter().map(ToString::to_string));
+        self.nodes[node - 1] = self.launch(node);
+    }
+
     /// Kills a node and starts it with an empty directory.
     pub fn empty(&mut self, node: usize) {
         self.kill(node);
@@ -192,7 +199,7 @@ impl Cluster {
         name
     }
 
-    fn signal(&self, node: usize, signal: &str) {
+    pub fn signal(&self, node: usize, signal: &str) {
         let pid = self.nodes[node - 1].id().to_string();
         assert!(Command::new("sh").args(["-c", "kill $0 $1", signal, &pid]).status().unwrap().success());
     }

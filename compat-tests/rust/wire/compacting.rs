@@ -12,7 +12,7 @@ use super::offsets::list;
 use super::producing::produce;
 
 /// A batch of these records: key, value.
-fn keyed(time: i64, compression: Compression, records: &[(Option<&str>, Option<&str>)]) -> Bytes {
+pub fn keyed(time: i64, compression: Compression, records: &[(Option<&str>, Option<&str>)]) -> Bytes {
     let one = |(at, (key, value)): (usize, &(Option<&str>, Option<&str>))| Record {
         transactional: false,
         control: false,

@@ -24,6 +24,7 @@ const SECURED: &str = "Set up a secured node";
 const NOT_RUN: &[(&str, &str)] = &[
     ("katomic serve", "takes the default ports; the other commands run against such a node"),
     ("katomic serve --pandaproxy-addr 127.0.0.1:8082", "likewise"),
+    ("katomic serve --schema-registry-addr 127.0.0.1:8081", "likewise"),
     ("systemctl restart katomic", "a service of the reader's machine"),
     ("systemctl reload katomic", "likewise; `reloading.rs` sends what it sends"),
     (
@@ -110,13 +111,21 @@ struct Terminal {
     kafka: String,
     admin: String,
     http: String,
+    registry: String,
     running: Vec<Child>,
 }
 
 impl Terminal {
     fn new(kafka: &str, admin: &str) -> Self {
         let dir = tempfile::tempdir().expect("there is room");
-        Self { dir, kafka: kafka.to_owned(), admin: admin.to_owned(), http: port(), running: Vec::new() }
+        Self {
+            dir,
+            kafka: kafka.to_owned(),
+            admin: admin.to_owned(),
+            http: port(),
+            registry: port(),
+            running: Vec::new(),
+        }
     }
 
     /// Starts a command in its own process group. Its output goes to a file, which background processes may keep open.
@@ -125,7 +134,7 @@ impl Terminal {
         for default in ["127.0.0.1:9644", "localhost:9644"] {
             command = command.replace(default, &self.admin);
         }
-        command = command.replace("127.0.0.1:8082", &self.http);
+        command = command.replace("127.0.0.1:8082", &self.http).replace("127.0.0.1:8081", &self.registry);
         for (written, typed) in TYPED_AS {
             command = command.replace(written, typed);
         }
@@ -210,11 +219,12 @@ fn the_shell_commands_in_the_manual_succeed_against_a_running_node() {
         return;
     }
     let settings = tempfile::NamedTempFile::new().expect("there is room");
-    let http = port();
-    std::fs::write(&settings, format!("pandaproxy_addr = {http:?}")).expect("there is room");
+    let (http, registry) = (port(), port());
+    std::fs::write(&settings, format!("pandaproxy_addr = {http:?}\nschema_registry_addr = {registry:?}"))
+        .expect("there is room");
     let mut broker = Broker::start_with_file(settings.path());
     let mut terminal = Terminal::new(broker.addr(), broker.admin().expect("ours"));
-    terminal.http = http;
+    (terminal.http, terminal.registry) = (http, registry);
     // The README's Python example has created these.
     terminal.must_work("katomic topic create orders && katomic topic create payments", Path::new("README.md"));
     let data = broker.data_dir().expect("ours");

@@ -47,6 +47,7 @@ mod outbox;
 mod pages;
 mod producing;
 mod public_paths;
+mod registry;
 mod reloading;
 mod retention;
 mod retention_window;

@@ -10,6 +10,7 @@ mod one_round;
 mod real;
 #[path = "../../../src/sim/rng.rs"]
 mod rng;
+mod schemas;
 mod site;
 mod topic_restore;
 #[path = "../../../src/sim/walk/mod.rs"]
@@ -25,8 +26,10 @@ fn number(name: &str, otherwise: u64) -> u64 {
 }
 
 fn fails(seed: u64, skipped: u64) -> bool {
-    std::panic::catch_unwind(|| walk::play(&mut site::Site::new().with_all_writers(), &Plan::of(seed, skipped)))
-        .is_err()
+    std::panic::catch_unwind(|| {
+        walk::play(&mut site::Site::with_registry().with_all_writers(), &Plan::of(seed, skipped))
+    })
+    .is_err()
 }
 
 #[test]

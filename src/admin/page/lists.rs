@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::names::{Search, short};
-use super::{Params, Reply, list, params, read_blocking};
+use super::{Params, Reply, Schemas, list, params, read_blocking, subjects};
 use crate::admin::cluster::starting;
 use crate::admin::metrics::{bytes_by_topic, lag};
 use crate::admin::{AdminState, Modules};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Log;
+use crate::registry::View;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::transactions::Phase;
@@ -39,6 +40,8 @@ pub(super) struct SearchParams {
 pub(super) struct Selection {
     search: Search,
     shortens: bool,
+    /// The registry whose subjects are listed too.
+    registry: Option<Arc<View>>,
 }
 
 impl Selection {
@@ -48,9 +51,14 @@ impl Selection {
 }
 
 /// `GET /v1/overview/search`
-pub(super) async fn search(State(state): State<AdminState>, query: Params<SearchParams>) -> Result<Reply, Reply> {
+pub(super) async fn search(
+    State(state): State<AdminState>,
+    Extension(schemas): Extension<Schemas>,
+    query: Params<SearchParams>,
+) -> Result<Reply, Reply> {
     let Query(SearchParams { q }) = params(query)?;
-    Ok(lists(state, Selection { search: q, shortens: true }).await)
+    let registry = schemas.borrow().clone();
+    Ok(lists(state, Selection { search: q, shortens: true, registry }).await)
 }
 
 /// Returns the selected topics, groups and open transactions.
@@ -61,7 +69,11 @@ pub(super) async fn lists(state: AdminState, selection: Selection) -> Reply {
         let machine = modules.log.read(Clone::clone);
         let topics = topics(&machine, &bytes_by_topic(&modules.reader), &selection);
         let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), &selection);
-        (StatusCode::OK, Json(json!({ "topics": topics, "groups": groups, "transactions": transactions })))
+        let mut body = json!({ "topics": topics, "groups": groups, "transactions": transactions });
+        if let Some(view) = &selection.registry {
+            body["subjects"] = subjects::search(view, &selection.search);
+        }
+        (StatusCode::OK, Json(body))
     })
     .await
 }

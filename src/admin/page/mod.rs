@@ -3,10 +3,11 @@
 //! | path | returns |
 //! |---|---|
 //! | `/v1/overview/nodes` | this node, and the cluster's members with their disks |
-//! | `/v1/overview/search?q=TEXT` | the topics, groups and open transactions whose names contain the text |
-//! | `/v1/overview` | both of these for all names, which it does not shorten |
+//! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects and open transactions whose names contain the text |
+//! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
 //! | `/v1/overview/group?name=NAME&skip=N` | a group's members, and its lag in each partition |
+//! | `/v1/overview/subject?name=NAME&skip=N` | a subject's versions in the schema registry |
 //! | `/v1/overview/entries?q=TEXT&before=INDEX` | the latest entries of the Raft log |
 //!
 //! A list is `{"count": N, "rows": [...]}`, with a bounded number of rows. Names are query parameters, because a group
@@ -16,6 +17,7 @@ mod entries;
 mod group;
 mod lists;
 mod names;
+mod subjects;
 mod topic;
 
 use axum::extract::rejection::QueryRejection;
@@ -30,6 +32,7 @@ use tokio::sync::Semaphore;
 
 use super::cluster::{self, refused, starting};
 use super::{AdminState, Modules};
+pub(crate) use subjects::Schemas;
 
 /// The number of rows in each list.
 const ROWS_MAX: usize = 100;
@@ -64,6 +67,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/v1/overview/search", get(lists::search))
         .route("/v1/overview/topic", get(topic::topic))
         .route("/v1/overview/group", get(group::group))
+        .route("/v1/overview/subject", get(subjects::subject))
         .route("/v1/overview/entries", get(entries::entries))
 }
 

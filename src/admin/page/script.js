@@ -131,7 +131,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused }) => 
 
 // ---- views ----
 
-const overview = ({ topics, groups, transactions }) => [
+const overview = ({ topics, groups, subjects, transactions }) => [
   table('Topics', topics, [
     ['topic', one => topicLink(one.topic), 'text'],
     ['partitions', one => count(one.partitions), 'number'],
@@ -143,6 +143,13 @@ const overview = ({ topics, groups, transactions }) => [
     ['members', one => count(one.members), 'number'],
     ['lag', one => count(one.lag), 'number'],
   ], quiet('Those with the most lag. Search to find others.')),
+  subjects && table('Subjects', subjects, [
+    ['subject', one => link({ view: 'subject', name: one.subject }, name(one.subject)), 'text'],
+    ['format', one => one.format],
+    ['compatibility', one => one.compatibility],
+    ['versions', one => count(one.versions), 'number'],
+    ['latest id', one => one.latest_id, 'number'],
+  ], quiet('The first by name. Search to find others.')),
   transactions ? table('Open transactions', transactions, [
     ['transactional id', one => name(one.transactional_id), 'text'],
     ['producer', one => `${one.producer_id}, epoch ${one.epoch}`],
@@ -201,6 +208,18 @@ const group = (seen, params) => [
   ], pager(seen.partitions, params)),
 ];
 
+const subject = (seen, params) => [
+  element('h2', {}, 'Subject ', name(seen.subject)),
+  element('p', {}, `Compatibility ${seen.compatibility}, mode ${seen.mode}.`),
+  table('Versions', seen.versions, [
+    ['version', one => [one.version, one.is_deleted ? quiet(' (soft-deleted)') : null]],
+    ['format', one => one.format],
+    ['id', one => one.id, 'number'],
+    ['references', one => count(one.references), 'number'],
+    ['size', one => size(one.bytes), 'number'],
+  ], pager(seen.versions, params)),
+];
+
 const offsetRange = ({ first_offset: first, last_offset: last }) => {
   if (last == null) return '';
   if (first == null) return `, up to offset ${count(last)}`;
@@ -246,6 +265,7 @@ const VIEWS = new Map([
   ['overview', ['search', ['q'], overview]],
   ['topic', ['topic', ['name', 'skip'], topic]],
   ['group', ['group', ['name', 'skip'], group]],
+  ['subject', ['subject', ['name', 'skip'], subject]],
   ['entries', ['entries', ['q', 'before'], entries]],
 ]);
 

@@ -14,6 +14,7 @@ use super::connection::login::TURNED_ON;
 use super::frame::decode_header;
 use super::upstream::RELAYED_TAG;
 use super::{APIS, Api, Call, Called, Caller, Fault, Frame, Malformed, cluster, forward, produce};
+use crate::types::acl::REGISTRY_PRINCIPAL;
 
 impl Frame {
     /// Returns whether the request must wait until the sequencer admits more writes.
@@ -38,7 +39,7 @@ impl Api {
         {
             Arc::make_mut(caller).principal = principal;
         }
-        if security.quotas.entities.is_empty() || self.is_from_peer {
+        if security.quotas.entities.is_empty() || self.is_from_peer || *caller.principal == *REGISTRY_PRINCIPAL {
             return self.route(caller, frame);
         }
         quotas::call(self, &security.quotas, caller, frame)

@@ -13,7 +13,9 @@ use crate::state::Machine;
 use crate::state::security::{NAME_BYTES_MAX, Security, Who};
 use crate::state::topics::Topic;
 use crate::tls::warn_of_second_name;
-use crate::types::acl::{CLUSTER, Operation, Policy, ResourceType, SECOND_NAME, names};
+use crate::types::acl::{
+    CLUSTER, Operation, Policy, REGISTRY_PRINCIPAL, REGISTRY_TOPIC, ResourceType, SECOND_NAME, names,
+};
 
 /// A resource, by type and name.
 pub(in crate::api) type Resource<'a> = (ResourceType, &'a str);
@@ -71,12 +73,20 @@ impl TopicRef<'_> {
 }
 
 impl Access {
+    /// Returns the rights for a request that is not Kafka's. Ask them with [`Access::allows_in`] and [`Access::sees`].
+    pub(super) fn outside_kafka(policy: Arc<Policy>, security: Arc<Security>, caller: Arc<Caller>) -> Self {
+        Self { policy, security, caller, key: ApiKey::Metadata, version: 0 }
+    }
+
     fn who(&self) -> Who<'_> {
         Who { principal: &self.caller.principal, host: &self.caller.host }
     }
 
     /// Returns whether the ACLs allow the operation. Use it where a denial only leads to a second question.
     pub fn has(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        if *self.caller.principal == *REGISTRY_PRINCIPAL {
+            return resource == (ResourceType::Topic, REGISTRY_TOPIC);
+        }
         let allows =
             |principal| self.security.acls.allows(&self.policy, Who { principal, ..self.who() }, operation, resource);
         let (principal, verdict) = (&self.caller.principal, allows(&self.caller.principal));
@@ -98,6 +108,11 @@ impl Access {
 
     /// Returns whether the operation goes ahead. A denial is logged and counted, in audit mode too.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.allows_in(&self.key, operation, resource)
+    }
+
+    /// Does the same for the API that the log is to name.
+    pub(super) fn allows_in(&self, api: &dyn std::fmt::Debug, operation: Operation, resource: Resource<'_>) -> bool {
         static THROTTLE: LogThrottle = LogThrottle::new();
         if self.has(operation, resource) {
             return true;
@@ -105,7 +120,7 @@ impl Access {
         let (kind, operation, enforced) = (resource.0.name(), operation.name(), !self.policy.audit);
         counter!("katomic_acl_denials_total", "resource" => kind, "operation" => operation).increment(1);
         if let Some(left_out) = THROTTLE.allow() {
-            let (Who { principal, host }, api) = (self.who(), self.key);
+            let Who { principal, host } = self.who();
             let principal = names(principal).next();
             let name = &resource.1[..resource.1.floor_char_boundary(NAME_BYTES_MAX)];
             tracing::warn!(

@@ -10,6 +10,7 @@ pub(super) mod access;
 pub(super) mod cluster;
 pub(super) mod groups;
 pub(super) mod metadata;
+pub(super) mod subjects;
 pub(super) mod topics;
 pub(super) mod transactions;
 

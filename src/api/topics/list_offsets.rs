@@ -46,6 +46,10 @@ static COLD_TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
 /// Clients retry without a pause.
 static UNREADABLE: LogThrottle = LogThrottle::new();
 
+/// A tagged field by which the schema registry asks for a topic's id. The response has an `Option<TopicId>` in postcard,
+/// or no bytes if the node lacks the lease. Without it, a deposed leader could say that a new topic does not exist.
+pub(crate) const TOPIC_ID_TAG: i32 = 0x4b43;
+
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -109,7 +113,9 @@ fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffse
             }
         });
         let partitions = partitions.collect();
-        ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions)
+        let id = topic.unknown_tagged_fields.get(&TOPIC_ID_TAG).map(|_| (TOPIC_ID_TAG, lookup.topic_id(&topic.name)));
+        let response = ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions);
+        response.with_unknown_tagged_fields(id.into_iter().collect())
     });
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
@@ -215,6 +221,12 @@ impl Lookup {
             PartitionRole::Leads(epoch) if self.api.cluster.leased() == Some(epoch) => Ok(found),
             _ => Err(E::NotLeaderOrFollower),
         }
+    }
+
+    /// Returns the field [`TOPIC_ID_TAG`].
+    fn topic_id(&self, name: &str) -> bytes::Bytes {
+        let id = self.still_true(self.api.log.read(|machine| machine.topics().named(name).map(|topic| topic.id)));
+        id.ok().and_then(|id| postcard::to_stdvec(&id).ok()).unwrap_or_default().into()
     }
 
     fn end_of_epoch(&self, topic: &str, part: &OffsetForLeaderPartition) -> Result<Option<(i32, Offset)>, E> {

@@ -71,6 +71,8 @@ pub trait Cluster {
     fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool;
     fn set_acls(&mut self, is_on: bool);
     fn has_acls(&mut self) -> bool;
+    /// Registers schemas at these nodes, and checks that each has all so far. Simulated nodes have no registry.
+    fn use_registry(&mut self, _nodes: &[usize], _may_write: bool) {}
 
     /// Puts an empty folder in the store's place, or the store back.
     fn set_mounted(&mut self, is_mounted: bool);

@@ -39,14 +39,17 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
     for step in &plan.steps {
+        walk.use_registry();
         walk.cluster.note(&format!("step {step:?}"));
         walk.take(*step);
         walk.cluster.wait(BETWEEN_MS);
     }
     walk.cluster.note("the final checks");
     walk.take(Step::Upgrade);
+    walk.use_registry();
     walk.cluster.set_load(false);
     walk.check_all();
+    walk.use_registry();
 }
 
 impl Walk<'_> {
@@ -108,6 +111,11 @@ impl Walk<'_> {
             Step::MoveStore { is_complete } => self.move_store(is_complete),
             Step::Join | Step::Leave(_) | Step::Lag(_) | Step::Upgrade | Step::Undelete | Step::Acls(_) => {}
         }
+    }
+
+    fn use_registry(&mut self) {
+        let running: Vec<usize> = self.members.iter().copied().filter(|node| self.lagging != Some(*node)).collect();
+        self.cluster.use_registry(&running, self.settings.is_upgraded);
     }
 
     pub fn partitions(&self) -> Vec<Partition> {

@@ -151,6 +151,12 @@ impl Cluster for Site {
         found("the settings", || self.page(self.leader(), "/v1/cluster_config")).contains(r#"authorization":true"#)
     }
 
+    fn use_registry(&mut self, nodes: &[usize], may_write: bool) {
+        let Some(schemas) = &mut self.schemas else { return };
+        nodes.iter().filter(|_| may_write).for_each(|node| schemas.write(*node));
+        nodes.iter().for_each(|node| schemas.check(*node));
+    }
+
     fn set_mounted(&mut self, is_mounted: bool) {
         let other = self.path("unmounted");
         std::fs::create_dir_all(&other).unwrap();
@@ -206,6 +212,7 @@ impl Cluster for Site {
         self.launch(SPARE, "serve");
         self.await_ready(SPARE);
         let contents = partitions.iter().map(|of| (*of, self.content(SPARE, *of))).collect();
+        self.use_registry(&[SPARE], false);
         self.erase(SPARE);
         Ok(contents)
     }

@@ -9,6 +9,7 @@ use kafka_protocol::protocol::Request;
 use serde_json::Value;
 
 use super::load::Load;
+use super::schemas::Schemas;
 use super::walk::MACHINES;
 use crate::client::{Client, page_of, port, until};
 
@@ -30,6 +31,7 @@ pub struct Site {
     pub load: Load,
     /// The addresses of the HTTP listeners, which an earlier release does not have.
     pub http: Vec<String>,
+    pub schemas: Option<Schemas>,
     pub notes: Vec<String>,
 }
 
@@ -86,7 +88,16 @@ impl Site {
         let load = Load::start(machines[..SPARE].iter().map(|machine| machine.kafka.clone()).collect());
         std::fs::create_dir(dir.path().join("store")).unwrap();
         let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
-        Self { program, machines, store: dir.path().join("store"), dir, load, http: Vec::new(), notes: Vec::new() }
+        Self {
+            program,
+            machines,
+            store: dir.path().join("store"),
+            dir,
+            load,
+            http: Vec::new(),
+            schemas: None,
+            notes: Vec::new(),
+        }
     }
 
     /// Sets up the nodes for all writers of the load.
@@ -128,7 +139,8 @@ impl Site {
         let Machine { kafka, admin, rpc, .. } = &self.machines[node];
         let own = format!("--kafka-addr {kafka} --admin-addr {admin} --rpc-addr {rpc} --data-dir data-{node}");
         let log = std::fs::File::options().append(true).create(true).open(self.path(&format!("log-{node}"))).unwrap();
-        let process = self.command(&format!("{words} {own}")).stdout(Stdio::null()).stderr(log).spawn();
+        let registry = self.schemas.as_ref().map(|schemas| schemas.flag(node));
+        let process = self.command(&format!("{words} {own}")).args(registry).stdout(Stdio::null()).stderr(log).spawn();
         self.machines[node].process = Some(process.unwrap());
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::atomic::{LISTENER, Reply, post, send};
 
-fn login(user: &str, password: &str) -> String {
+pub fn login(user: &str, password: &str) -> String {
     format!("Authorization: Basic {}", base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}")))
 }
 
@@ -105,18 +105,20 @@ fn https_takes_the_principal_from_a_client_certificate() {
     let mut node = ports::with_tls(1, &[LISTENER, map, "listener.name.http-proxy.ssl.client.auth=required"]);
     node.restart();
     node.run("topic create t; acl create --allow-principal User:CN=ann --operation write --topic t");
-    let status = |name: Option<&str>| {
-        use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
-        let read = |name: &str| std::fs::read(node.path(&format!("{name}.pem"))).unwrap();
-        let certificate = |name: &str| Certificate::from_pem(&read(name)).unwrap();
-        let own = |name| ClientCert::new_with_certs(&[certificate(name)], PrivateKey::from_pem(&read(name)).unwrap());
-        let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = TlsConfig::builder().root_certs([certificate("ca")].into()).client_cert(name.map(own));
-        let config =
-            ureq::config::Config::builder().tls_config(tls.unversioned_rustls_crypto_provider(provider).build());
-        let agent = config.proxy(None).http_status_as_error(false).build().new_agent();
-        let request = agent.post(format!("https://{}/v1/atomic", node.http[0])).content_type("application/json");
-        request.send(r#"{"records": [{"topic": "t"}]}"#).ok().map(|response| response.status().as_u16())
-    };
+    let status = |name| https_status(&node, name, "/v1/atomic", r#"{"records": [{"topic": "t"}]}"#);
     assert_eq!([status(Some("ann")), status(Some("node")), status(None)], [Some(200), Some(403), None]);
+}
+
+/// Posts with the certificate of this name. Returns `None` if the handshake fails.
+pub fn https_status(node: &Secured, name: Option<&str>, path: &str, body: &str) -> Option<u16> {
+    use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
+    let read = |name: &str| std::fs::read(node.path(&format!("{name}.pem"))).unwrap();
+    let certificate = |name: &str| Certificate::from_pem(&read(name)).unwrap();
+    let own = |name| ClientCert::new_with_certs(&[certificate(name)], PrivateKey::from_pem(&read(name)).unwrap());
+    let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = TlsConfig::builder().root_certs([certificate("ca")].into()).client_cert(name.map(own));
+    let config = ureq::config::Config::builder().tls_config(tls.unversioned_rustls_crypto_provider(provider).build());
+    let agent = config.proxy(None).http_status_as_error(false).build().new_agent();
+    let request = agent.post(format!("https://{}{path}", node.http[0])).content_type("application/json");
+    request.send(body).ok().map(|response| response.status().as_u16())
 }

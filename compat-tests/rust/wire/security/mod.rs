@@ -8,6 +8,7 @@ mod http_proxy;
 mod logins;
 mod ports;
 mod quotas;
+mod registry;
 mod rights;
 mod stale;
 

@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::client::{Client, NOBODY, batch};
 use super::producing::produce;
 pub use cluster_wide::put;
+pub use start::redpanda;
 
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;

@@ -10,7 +10,7 @@ use crate::client::{Broker, port, until};
 const KATOMIC: &str = env!("CARGO_BIN_EXE_katomic");
 
 /// Starts a node as `redpanda start`, with these further words.
-fn redpanda(words: &str) -> Broker {
+pub fn redpanda(words: &str) -> Broker {
     let mut shell = Command::new("sh");
     // The arguments after the program begin with `serve`.
     shell.args(["-c", &format!("shift; exec \"$0\" redpanda start \"$@\" {words}"), KATOMIC]);

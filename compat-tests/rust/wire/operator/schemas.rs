@@ -1,0 +1,77 @@
+//! The schema registry under an operator's steps: every acknowledged id must stay, on every node and in every restore.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::losses::{BOTH, ORDERS};
+use super::site::{SPARE, Site};
+use super::walk::Cluster;
+use crate::client::port;
+use crate::registry::{decided, register, schema};
+
+/// What the registry must have.
+pub struct Schemas {
+    /// The listener of each machine.
+    addresses: Vec<String>,
+    /// The subject of each id. Its schema is marked with the id.
+    kept: BTreeMap<u64, String>,
+    last_id: u64,
+}
+
+impl Site {
+    /// Returns a site whose nodes serve the registry.
+    pub fn with_registry() -> Self {
+        let mut site = Self::new();
+        site.schemas =
+            Some(Schemas { addresses: (0..=SPARE).map(|_| port()).collect(), kept: BTreeMap::new(), last_id: 0 });
+        site
+    }
+}
+
+impl Schemas {
+    pub fn flag(&self, node: usize) -> String {
+        format!("--schema-registry-addr={}", self.addresses[node])
+    }
+
+    /// Registers two schemas at a node, and deletes the newer one for good, so that the next id depends on that too.
+    pub fn write(&mut self, node: usize) {
+        let (address, kept) = (&self.addresses[node], format!("of-node-{node}"));
+        for subject in [&*kept, "erased"] {
+            self.last_id += 1;
+            assert_eq!(register(address, subject, self.last_id), self.last_id, "the next id at node {node}");
+        }
+        crate::registry::erase(address, "erased");
+        self.kept.insert(self.last_id - 1, kept);
+    }
+
+    pub fn check(&self, node: usize) {
+        let all = decided(&self.addresses[node], "GET /schemas?deleted=true", &[], "").ok();
+        let one = |version: &Value| {
+            assert_eq!(version["schema"], schema(&version["id"]));
+            (version["id"].as_u64().unwrap(), version["subject"].as_str().unwrap().to_owned())
+        };
+        assert_eq!(all.as_array().unwrap().iter().map(one).collect::<BTreeMap<_, _>>(), self.kept, "at node {node}");
+    }
+}
+
+#[test]
+fn a_restore_keeps_every_schema_id_and_continues_after_a_hard_deleted_one() {
+    let mut site = Site::with_registry();
+    site.start(0, BOTH, &[0]);
+    site.create_topic(ORDERS.0, "");
+    // Some schemas then come from archived segments, and the others from the log.
+    site.must("topic create _schemas -p 1 --if-not-exists -c cleanup.policy=compact -c segment.bytes=1500");
+    (0..5).for_each(|_| site.use_registry(&[0], true));
+    crate::client::until("a segment is archived", || site.metric("katomic_archive_segments") > Some(0.0));
+    site.use_registry(&[0], true);
+    // The backup is in the order of the log, so it has the schemas once it has a later record.
+    site.load.lock().write(1);
+    let schemas = site.schemas.take();
+    site.await_restore(0);
+    site.schemas = schemas;
+    assert!(site.recover());
+    site.start(0, BOTH, &[0]);
+    site.use_registry(&[0], true);
+    assert_eq!(site.schemas.as_ref().unwrap().kept.len(), 7);
+}

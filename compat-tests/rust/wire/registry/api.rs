@@ -1,0 +1,68 @@
+//! Plays the golden scripts in `scripts/`, which specify the registry's API. Each gets a node of its own.
+//!
+//! | command | does |
+//! |---|---|
+//! | `METHOD PATH [BODY]` | sends a request. A `schema` that is written as an object is sent as text. |
+//! | `produce KEY VALUE` | writes to `_schemas` as another registry would |
+//! | `records OFFSET` | shows that topic from an offset on |
+//! | `page PATH`, `metric NAME` | asks the admin port |
+//! | `katomic WORDS`, `restart` | runs a command; kills the node and starts it again |
+
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+
+use super::*;
+
+fn with_schema_as_text(body: &str) -> String {
+    let fields: BTreeMap<&str, &RawValue> = serde_json::from_str(body).unwrap_or_default();
+    let inline = fields.get("schema").map(|raw| raw.get()).filter(|json| json.starts_with('{'));
+    inline.map_or(body.to_owned(), |json| body.replacen(json, &json!(json).to_string(), 1))
+}
+
+fn play(node: &mut Node, command: &str) -> String {
+    let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
+    let (first, second) = rest.split_once(' ').unwrap_or((rest, ""));
+    match verb {
+        "produce" => node.produce(first, Some(second).filter(|value| *value != "null")),
+        "katomic" => katomic(node.broker.addr(), rest),
+        "restart" => assert!(node.broker.restart()),
+        "page" => return node.broker.page(rest).unwrap().1,
+        "metric" => return node.broker.metric(rest).unwrap().to_string(),
+        "records" => {
+            let all = records(&mut node.broker.connect(), rest.parse().unwrap());
+            return all.iter().map(|(offset, key, value)| format!("{offset} {key} {value}\n")).collect();
+        }
+        _ => {
+            let reply = node.send(&format!("{verb} {first}"), &with_schema_as_text(second));
+            return format!("{} {}", reply.status, reply.text);
+        }
+    }
+    String::new()
+}
+
+#[test]
+fn responses_match_the_golden_scripts() {
+    if !crate::settings::is_foreign() {
+        golden::run("compat-tests/rust/wire/registry/scripts", || {
+            let mut node = Node::start(&[]).unwrap();
+            Box::new(move |command| play(&mut node, command))
+        });
+    }
+}
+
+#[test]
+fn media_types_are_negotiated_and_a_web_page_cannot_write() {
+    let Some(node) = Node::start(&[]) else { return };
+    let post =
+        |header| send(&node.http, "POST /subjects/s/versions", &[header], &format!("\u{feff}{}\r\n", body(1))).unwrap();
+    assert_eq!([post("Origin: null").code(), post("Content-Type: text/plain").code()], [FORBIDDEN, 415]);
+    for (header, answered) in [
+        ("Content-Type: application/json; charset=utf-8", "application/vnd.schemaregistry.v1+json"),
+        ("Content-Type: application/vnd.schemaregistry+json", "application/vnd.schemaregistry.v1+json"),
+        ("Accept: application/json", "application/json"),
+    ] {
+        let reply = post(header);
+        assert!(reply.ok()["id"] == 1 && reply.head.contains(&format!("content-type: {answered}")), "{reply:?}");
+    }
+}

@@ -1,0 +1,72 @@
+//! The topic `_schemas`: its compaction, and an external registry that writes it.
+
+use std::path::Path;
+
+use super::*;
+use crate::members;
+
+/// Creates the topic so that its tombstones go as soon as possible.
+pub const COMPACTS_AT_ONCE: &str = "topic create _schemas --if-not-exists -p 1 -c cleanup.policy=compact \
+                                    -c segment.bytes=1024 -c min.cleanable.dirty.ratio=0 -c delete.retention.ms=0";
+
+pub fn erase(http: &str, subject: &str) {
+    for query in ["", "?permanent=true"] {
+        // A repeated request may find its work done.
+        assert!([200, 404].contains(&decided(http, &format!("DELETE /subjects/{subject}{query}"), &[], "").status));
+    }
+}
+
+/// Writes to the registry until a node's segment files have no record of a subject, not even a tombstone.
+pub fn await_compaction(http: &str, data_dir: &Path, subject: &str) {
+    let mut levels = ["FULL", "NONE"].into_iter().cycle();
+    until("the subject is compacted away", || {
+        decided(http, "PUT /config", &[], &json!({ "compatibility": levels.next() }).to_string()).ok();
+        let files = std::fs::read_dir(data_dir.join("topics/_schemas-0")).into_iter().flatten().flatten();
+        let contents: Result<Vec<_>, _> = files.map(|file| std::fs::read(file.path())).collect();
+        let text = String::from_utf8_lossy(&contents.unwrap_or_default().concat()).into_owned();
+        text.contains("nextId") && !text.contains(subject)
+    });
+}
+
+#[test]
+fn the_id_of_a_hard_deleted_schema_is_not_given_again_after_compaction_and_a_restart() {
+    let Some(mut node) = Node::start(&["log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1000"]) else {
+        return;
+    };
+    katomic(node.broker.addr(), COMPACTS_AT_ONCE);
+    assert_eq!(["kept", "gone"].map(|name| register(&node.http, name, name)), [1, 2]);
+    // Compaction takes this for another key.
+    let value = json!({ "id": 2, "schema": schema("gone") }).to_string();
+    node.produce(r#"{"subject":"gone","version":1,"magic":0,"keytype":"SCHEMA"}"#, Some(&value));
+    erase(&node.http, "gone");
+    await_compaction(&node.http, &node.broker.data_dir().unwrap(), "gone");
+    node.broker.restart();
+    assert_eq!(node.send("GET /subjects?deleted=true", "").ok(), json!(["kept"]));
+    assert_eq!(register(&node.http, "new", "new"), 3);
+}
+
+#[test]
+fn an_external_registry_stays_the_only_writer_until_it_leaves_its_group() {
+    let Some(node) = Node::start(&[]) else { return };
+    assert_eq!(node.send("GET /subjects", "").ok(), json!([]));
+    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    let (mut external, group) = (node.broker.connect(), members::group());
+    let member = members::first_member(&mut external, &group, "sr", &r#"{"master_eligibility":true}"#.into(), None);
+    members::sync(&mut external, &group, "sr", &member);
+    node.produce(r#"{"keytype":"NOOP","magic":0}"#, None);
+    node.produce_version(("s", 1), 41, json!({ "schema": schema(1) }));
+
+    assert_eq!(register(&node.http, "s", 1), 41);
+    let level = r#"{"compatibility":"FULL"}"#;
+    for (line, body) in [("POST /subjects/s/versions", &*body(2)), ("PUT /config", level), ("DELETE /subjects/s", "")] {
+        let reply = node.send(line, body);
+        assert!(reply.code() == NOT_PERMITTED && reply.text.contains(group.as_str()), "{reply:?}");
+    }
+    node.produce_version(("s", 2), 42, json!({ "schema": schema(2) }));
+    assert_eq!(node.send("GET /subjects/s/versions/latest", "").ok()["id"], 42);
+    assert_eq!(records(&mut external, 0).len(), 3, "the external registry reads only its own records");
+
+    members::leave(&mut external, &group, &member);
+    until("the built-in registry takes over", || node.send("POST /subjects/s/versions", &body(3)).status == 200);
+    assert_eq!(register(&node.http, "s", 3), 43);
+}

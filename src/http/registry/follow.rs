@@ -1,0 +1,190 @@
+//! Builds the registry's view from this node's replica of the topic, and keeps it current.
+//!
+//! The view is built again for another topic id or log start, and after a gap in new offsets: a node that has installed
+//! a checkpoint may have missed tombstones. Until the new view is complete, the old one serves reads by id.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::Registry;
+use crate::api::Api;
+use crate::config::log_throttle::LogThrottle;
+use crate::http::body;
+use crate::read::{Bounds, Fetch, FetchPartition, ReadPiece};
+use crate::registry::{Remark, TOPIC, View};
+use crate::types::records::reader::{read_from, take_batch};
+use crate::types::{Offset, TopicId, TopicPartition};
+
+/// This node's newest view, once it is loaded.
+pub(crate) type Views = watch::Sender<Option<Arc<View>>>;
+
+/// How soon a created or deleted topic is noticed without a request.
+const POLL: Duration = Duration::from_millis(250);
+const PAUSE: Duration = Duration::from_millis(20);
+const FETCH_BYTES_MAX: usize = 1 << 20;
+/// The largest decompressed record that is read.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
+pub(super) fn topic_id(api: &Api) -> Option<TopicId> {
+    api.log.read(|machine| machine.topics().named(TOPIC).map(|topic| topic.id))
+}
+
+#[derive(Default)]
+struct Follower {
+    view: View,
+    /// The partition's bounds when this view was begun. `None` asks for a new view.
+    begun: Option<Bounds>,
+}
+
+/// Follows the topic until `stop` turns true.
+pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<Api>>, stop: watch::Receiver<bool>) {
+    static THROTTLE: LogThrottle = LogThrottle::new();
+    counter!("katomic_registry_skipped_records_total").increment(0);
+    counter!("katomic_registry_id_conflicts_total").increment(0);
+    let (store, mut follower) = (&registry.store, Follower::default());
+    while !*stop.borrow() {
+        let Some(api) = api.get().filter(|api| registry.is_loaded() || api.log.is_caught_up()) else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        let Some(topic) = topic_id(api) else {
+            follower = Follower::default();
+            publish(&store.views, &follower.view);
+            _ = timeout(POLL, store.wanted.notified()).await;
+            continue;
+        };
+        if let Err(error) = follower.step(api, topic).await {
+            if let Some(left_out) = THROTTLE.allow() {
+                tracing::warn!(
+                    error,
+                    offset = follower.view.end,
+                    left_out,
+                    "the schema registry cannot read its topic"
+                );
+            }
+            sleep(POLL).await;
+        } else if follower.begun.is_some_and(|begun| follower.view.end >= begun.high_watermark.0) {
+            publish(&store.views, &follower.view);
+        }
+        // A fetch from memory does not wait.
+        tokio::task::yield_now().await;
+    }
+}
+
+fn publish(views: &Views, view: &View) {
+    gauge!("katomic_registry_subjects").set(view.subjects().len() as f64);
+    gauge!("katomic_registry_versions").set(view.all().len() as f64);
+    gauge!("katomic_registry_bytes").set(view.bytes() as f64);
+    views.send_modify(|shown| {
+        // This node's own write may be ahead of its replica.
+        if shown.as_ref().is_none_or(|shown| shown.topic != view.topic || shown.end <= view.end) {
+            *shown = Some(Arc::new(view.clone()));
+        }
+    });
+}
+
+fn report(offset: i64, remark: Remark) {
+    static SKIPPED: LogThrottle = LogThrottle::new();
+    static CONFLICTS: LogThrottle = LogThrottle::new();
+    match remark {
+        Remark::Skipped(reason) => {
+            counter!("katomic_registry_skipped_records_total").increment(1);
+            if let Some(left_out) = SKIPPED.allow() {
+                tracing::warn!(offset, reason, left_out, "the schema registry skips a record of its topic");
+            }
+        }
+        Remark::TookId(id) => {
+            counter!("katomic_registry_id_conflicts_total").increment(1);
+            if let Some(left_out) = CONFLICTS.allow() {
+                tracing::warn!(offset, id, left_out, "two schemas claim one id, and the later one is served");
+            }
+        }
+    }
+}
+
+/// Returns whether compaction has left no record from an offset on. A fetch is also empty while it waits for the store.
+fn is_emptied(api: &Api, partition: TopicPartition, from: Offset) -> bool {
+    let (segments, pin) = (api.reader.segments(), api.reader.segments().pin());
+    let read = || segments.read_local(partition, pin.visible()?, from, 1, true).ok()?;
+    tokio::task::block_in_place(read).is_some_and(|read| read.bytes == 0 && !read.cut)
+}
+
+impl Follower {
+    /// Begins a new view, or waits for records and applies them.
+    async fn step(&mut self, api: &Api, topic: TopicId) -> Result<(), String> {
+        let partition = TopicPartition { topic, partition: 0 };
+        let partitions = vec![FetchPartition { partition, from: Offset(self.view.end), bytes_max: FETCH_BYTES_MAX }];
+        let Some(bounds) = api.reader.look_up(&partitions).pop().and_then(|it| it.bounds) else {
+            // The topic is just being created or deleted.
+            sleep(PAUSE).await;
+            return Ok(());
+        };
+        let is_same =
+            |begun: &Bounds| self.view.topic == Some(topic) && begun.log_start_offset == bounds.log_start_offset;
+        let Some(begun) = self.begun.filter(is_same) else {
+            *self = Self { view: self.view.restarted(Some(topic), bounds.log_start_offset.0), begun: Some(bounds) };
+            return Ok(());
+        };
+        let fetch = Fetch { partitions, wait_max: POLL, bytes_min: 1, bytes_max: FETCH_BYTES_MAX, may_be_ahead: false };
+        let mut answered = api.reader.fetch(fetch).await;
+        let Some(fetched) = answered.fetched.pop().filter(|it| it.bounds.is_some()) else { return Ok(()) };
+        let (batches, before) = (fetched.result.map_err(|error| error.to_string())?, self.view.end);
+        let reads_files = batches.pieces.iter().any(|piece| matches!(piece, ReadPiece::File(_)));
+        let count = body::compute(if reads_files { usize::MAX } else { batches.bytes }, || {
+            self.apply(batches.concat().map_err(|error| error.to_string())?, begun.high_watermark.0)
+        })?;
+        if batches.bytes == 0 && before < bounds.high_watermark.0 && is_emptied(api, partition, Offset(before)) {
+            self.view.end = bounds.high_watermark.0;
+        }
+        if count < self.view.end - before.max(begun.high_watermark.0) {
+            self.begun = None;
+        }
+        Ok(())
+    }
+
+    /// Applies the batches of a fetch. Returns for how many offsets from `counted_from` on they have a record.
+    fn apply(&mut self, mut batches: Bytes, counted_from: i64) -> Result<i64, String> {
+        let mut count = 0;
+        while let Some(batch) = take_batch(&mut batches)? {
+            let mut next = self.view.end;
+            // A small compressed batch can hold much.
+            let read = body::compute(if batch.codec() != 0 { usize::MAX } else { 0 }, || {
+                read_from((TOPIC, 0), batch.bytes().clone(), &mut next, RECORD_BYTES_MAX, |record| {
+                    let applied =
+                        self.view.apply(record.offset, record.content.key.unwrap_or_default(), record.content.value);
+                    applied.unwrap_or_else(|remark| report(record.offset, remark));
+                    true
+                })
+            });
+            if read.is_err() {
+                report(next, Remark::Skipped("the rest of its batch cannot be read"));
+            }
+            count += if batch.base_offset() >= counted_from { i64::from(batch.record_count()) } else { 0 };
+            self.view.end = next.max(batch.base_offset() + i64::from(batch.last_offset_delta()) + 1);
+        }
+        Ok(count)
+    }
+}
+
+pub(super) fn describe_metrics() {
+    describe_gauge!("katomic_registry_subjects", "Subjects in the schema registry, with the soft-deleted ones");
+    describe_gauge!("katomic_registry_versions", "Versions in the schema registry, with the soft-deleted ones");
+    describe_gauge!(
+        "katomic_registry_bytes",
+        Unit::Bytes,
+        "Size of those versions, which counts against the registry's limit"
+    );
+    describe_counter!(
+        "katomic_registry_skipped_records_total",
+        "Records of _schemas that the schema registry has skipped"
+    );
+    describe_counter!(
+        "katomic_registry_id_conflicts_total",
+        "Records of _schemas that gave the id of one schema to another"
+    );
+}

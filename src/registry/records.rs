@@ -1,0 +1,144 @@
+//! The records of the topic, in the format of Confluent's registry, which Redpanda and Karapace share.
+//!
+//! Compaction compares keys as bytes, so ours are spelled exactly as Confluent's.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::request::{Submitted, subject_of};
+use super::values::{Config, Content, Mode, Name, Scope, Version, by_name};
+
+/// No key of a valid subject is longer, even if every character is escaped.
+const KEY_BYTES_MAX: usize = 2_048;
+
+/// A record to append. One without a value is a tombstone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub key: Vec<u8>,
+    pub value: Option<Vec<u8>>,
+}
+
+/// The meaning of a record's key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    Schema(Name, i32),
+    Config(Scope),
+    Mode(Scope),
+    /// Soft-deletes the versions up to one.
+    DeleteSubject(Name),
+    /// Removes the soft-deleted versions.
+    ClearSubject(Scope),
+    /// Other registries ignore it. Ours keeps the next id there.
+    Noop,
+}
+
+impl Key {
+    /// Parses a key. Also returns the offset at which Redpanda meant to write it.
+    pub fn parse(bytes: &[u8]) -> Result<(Self, Option<i64>), &'static str> {
+        #[derive(Deserialize)]
+        struct Fields {
+            keytype: String,
+            subject: Option<String>,
+            version: Option<i32>,
+            seq: Option<i64>,
+        }
+        let fields = (bytes.len() <= KEY_BYTES_MAX).then(|| serde_json::from_slice(bytes).ok()).flatten();
+        let Fields { keytype, subject, version, seq } = fields.ok_or("its key is not that of a registry")?;
+        let scope = subject.as_deref().map(subject_of).transpose();
+        let key = match (keytype.as_str(), scope.map_err(|_| "its subject is invalid, or in another context")?, version)
+        {
+            ("SCHEMA", Some(subject), Some(version @ 1..)) => Self::Schema(subject, version),
+            ("CONFIG", scope, _) => Self::Config(scope),
+            ("MODE", scope, _) => Self::Mode(scope),
+            ("DELETE_SUBJECT", Some(subject), _) => Self::DeleteSubject(subject),
+            ("CLEAR_SUBJECT", scope, _) => Self::ClearSubject(scope),
+            ("NOOP", ..) => Self::Noop,
+            _ => return Err("its key has an unknown type, or lacks a field"),
+        };
+        Ok((key, seq))
+    }
+
+    pub fn bytes(&self) -> Vec<u8> {
+        let (kind, subject) = match self {
+            Self::Schema(subject, version) => {
+                return format!(r#"{{"keytype":"SCHEMA","subject":{},"version":{version},"magic":1}}"#, json!(subject))
+                    .into();
+            }
+            Self::Config(scope) => ("CONFIG", scope.as_ref()),
+            Self::Mode(scope) => ("MODE", scope.as_ref()),
+            Self::DeleteSubject(subject) => ("DELETE_SUBJECT", Some(subject)),
+            Self::ClearSubject(scope) => ("CLEAR_SUBJECT", scope.as_ref()),
+            Self::Noop => ("NOOP", None),
+        };
+        let subject = subject.map(|name| format!(r#""subject":{},"#, json!(name))).unwrap_or_default();
+        format!(r#"{{"keytype":"{kind}",{subject}"magic":0}}"#).into()
+    }
+
+    pub fn with(&self, value: &impl Serialize) -> Record {
+        Record { key: self.bytes(), value: Some(serde_json::to_vec(value).expect("a value has only text as keys")) }
+    }
+}
+
+impl Record {
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Vec::len)
+    }
+}
+
+impl Version {
+    pub(super) fn key(&self) -> Key {
+        Key::Schema(self.subject.clone(), self.number)
+    }
+
+    pub(super) fn record(&self) -> Record {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            subject: &'a str,
+            version: i32,
+            id: i32,
+            #[serde(flatten)]
+            content: &'a Content,
+            schema: &'a str,
+            deleted: bool,
+        }
+        let Self { subject, number, id, is_deleted, content, .. } = self;
+        self.key().with(&Fields {
+            subject,
+            version: *number,
+            id: *id,
+            content,
+            schema: &content.text,
+            deleted: *is_deleted,
+        })
+    }
+}
+
+/// The small fields of all kinds of values.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Fields {
+    pub id: Option<i32>,
+    pub version: Option<i32>,
+    pub deleted: Option<bool>,
+    pub next_id: Option<i64>,
+    mode: Option<String>,
+}
+
+impl Fields {
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        serde_json::from_slice(value).ok()
+    }
+
+    pub fn mode(&self) -> Option<Mode> {
+        // Confluent also has READONLY_OVERRIDE.
+        by_name(self.mode.as_deref()?.trim_end_matches("_OVERRIDE")).ok()
+    }
+}
+
+pub(super) fn content_of(value: &[u8]) -> Option<Content> {
+    Some(Submitted::of_any_size(value).ok()?.content)
+}
+
+pub(super) fn config_of(value: &[u8]) -> Option<Config> {
+    serde_json::from_slice(value).ok()
+}

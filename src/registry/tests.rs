@@ -1,0 +1,152 @@
+//! Random histories, damaged records and the limits of the whole registry. The wire tests' golden scripts have the API.
+
+use std::collections::BTreeMap;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::records::Key;
+use super::values::{Config, Level, Mode};
+use super::*;
+use crate::testing::fuzz;
+use crate::types::acl::Operation;
+
+struct Superuser;
+
+impl Rights for Superuser {
+    fn allows(&self, _: Operation, _: Option<&str>) -> bool {
+        true
+    }
+
+    fn sees(&self, _: &str) -> bool {
+        true
+    }
+
+    fn is_trusted(&self) -> bool {
+        true
+    }
+}
+
+#[derive(Default)]
+struct Topic {
+    view: View,
+    records: Vec<Record>,
+    parser: Parser,
+}
+
+impl Topic {
+    fn append(&mut self, record: Record) {
+        self.view.apply(self.view.end, &record.key, record.value.as_deref()).unwrap();
+        self.records.push(record);
+    }
+
+    fn decide(&mut self, request: &Request, permanent: bool) -> Result<Plan, Code> {
+        let options = Options { permanent, force: true, ..Options::default() };
+        let context = Context { view: &self.view, rights: &Superuser, options: &options };
+        context.decide(request, &mut self.parser).map_err(|error| error.code)
+    }
+
+    fn run(&mut self, request: &Request, permanent: bool) -> Result<Plan, Code> {
+        self.decide(request, permanent).inspect(|plan| plan.records.iter().for_each(|it| self.append(it.clone())))
+    }
+
+    /// Returns the view of a node that starts after the records below `until` were compacted.
+    fn compacted(&self, until: usize, keeps_tombstones: bool) -> View {
+        let last: BTreeMap<_, _> = self.records[..until].iter().map(|record| &record.key).zip(0..).collect();
+        let mut view = View::default();
+        for (offset, Record { key, value }) in self.records.iter().enumerate() {
+            if offset >= until || (last[key] == offset && (keeps_tombstones || value.is_some())) {
+                view.apply(offset as i64, key, value.as_deref()).unwrap();
+            }
+        }
+        view.end = self.view.end;
+        view
+    }
+}
+
+fn register(subject: &str, body: &Value) -> Request {
+    Request::Register(subject.into(), Submitted::parse(body.to_string().as_bytes()).unwrap())
+}
+
+fn request(kind: u8, subject: &str, number: i32) -> Request {
+    let (schema, scope) = (json!({ "type": "int", "mark": number }).to_string(), (number > 1).then(|| subject.into()));
+    match kind {
+        0..4 => register(subject, &json!({ "schema": schema })),
+        4 => register(subject, &json!({ "schema": schema, "id": 1_000 * number, "version": 5 - number })),
+        5..8 => Request::DeleteVersion(subject.into(), Selector::Number(number)),
+        8..11 => Request::DeleteSubject(subject.into()),
+        11 => Request::SetConfig(scope, Some(Config { level: Some(Level::Full), normalize: Some(number == 2) })),
+        12 => Request::SetConfig(scope, None),
+        13 => Request::SetMode(scope, Some(Mode::Import)),
+        _ => Request::SetMode(scope, None),
+    }
+}
+
+proptest! {
+    #![proptest_config(fuzz::cases(150))]
+
+    #[test]
+    fn compaction_changes_no_view_and_no_id_gets_a_second_schema(
+        steps in vec((0..15u8, "[ab]", 1..5, any::<[bool; 2]>()), 0..80),
+        until in any::<prop::sample::Index>(),
+    ) {
+        let (mut topic, mut given) = (Topic::default(), BTreeMap::new());
+        for (kind, subject, number, [permanent, as_redpanda]) in steps {
+            for mut record in topic.decide(&request(kind, &subject, number), permanent).into_iter().flat_map(|it| it.records) {
+                if as_redpanda && record.value.is_some() {
+                    record.key.splice(1..1, format!(r#""seq":{},"#, topic.view.end).into_bytes());
+                }
+                topic.append(record);
+            }
+            for version in topic.view.all() {
+                prop_assert_eq!(&*given.entry(version.id).or_insert(version.content.clone()), &version.content);
+            }
+        }
+        let end = topic.records.len();
+        for (until, keeps_tombstones) in [(end, true), (end, false), (until.index(end + 1), false)] {
+            prop_assert_eq!(&topic.compacted(until, keeps_tombstones), &topic.view);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(fuzz::cases(500))]
+
+    #[test]
+    fn hostile_records_and_bodies_cause_no_panic_and_take_little_memory(kind in 0..15u8, damage in fuzz::damage()) {
+        let mut topic = Topic::default();
+        topic.run(&request(0, "a", 1), false).unwrap();
+        drop(topic.run(&request(kind, "a", 2), false));
+        let Record { key, value } = topic.records.pop().unwrap();
+        let (bad_key, bad_value) = (fuzz::damaged(&key, &damage), fuzz::damaged(value.as_deref().unwrap(), &damage));
+        let ((), held) = fuzz::held_by(|| {
+            _ = topic.view.apply(10, &bad_key, value.as_deref());
+            _ = topic.view.apply(11, &key, Some(&bad_value));
+            let schema = Submitted::parse(&bad_value).map(|it| Request::Register("a".into(), it));
+            let bodies = [schema, Request::set_config(None, &bad_value), Request::set_mode(None, &bad_value)];
+            bodies.iter().flatten().chain([&request(0, "a", 3)]).for_each(|it| drop(topic.decide(it, false)));
+        });
+        prop_assert!(held < 1 << 20, "{held}");
+    }
+}
+
+#[test]
+fn a_full_registry_takes_schemas_again_after_a_hard_delete_in_several_batches() {
+    const VERSIONS: i32 = 12_000;
+    let mut topic = Topic::default();
+    for number in 1..=VERSIONS {
+        topic.append(Key::Schema("s".into(), number).with(&json!({ "id": 1, "schema": "\"int\"" })));
+    }
+    let others = (VERSIONS as usize..view::ITEMS_MAX).map(|at| (Some(Name::from(at.to_string())), Mode::ReadWrite));
+    topic.view.modes.extend(others);
+    let (new, delete) = (request(0, "new", 1), Request::DeleteSubject("s".into()));
+    assert_eq!(topic.run(&new, false).unwrap_err(), Code::TooLarge);
+    assert!(topic.run(&register("s", &json!({ "schema": "\"int\"" })), false).unwrap().records.is_empty());
+    topic.run(&delete, false).unwrap();
+    let parts: Vec<Plan> = std::iter::from_fn(|| topic.run(&delete, true).ok()).collect();
+    assert_eq!(parts.iter().map(|plan| plan.is_partial).collect::<Vec<_>>(), [true, true, false]);
+    assert!(parts.iter().all(|plan| plan.records.len() <= crate::types::atomic::RECORDS_MAX));
+    assert_eq!(json!(parts[0].answer), (1..=VERSIONS).collect::<Value>());
+    assert_eq!(json!(topic.run(&new, false).unwrap().answer)["id"], 2);
+}

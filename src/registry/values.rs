@@ -1,0 +1,142 @@
+//! What the registry stores: versions of schemas, compatibility levels and modes.
+
+use std::sync::{Arc, OnceLock};
+
+use serde::de::{DeserializeOwned, IntoDeserializer, value};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::value::RawValue;
+
+use crate::schemas::{Format, Identity};
+
+/// JSON up to this size is compared by its meaning, and larger JSON by its text. A parsed tree can take 100 times more.
+const SORTED_BYTES_MAX: usize = 64 << 10;
+
+/// The name of a subject.
+pub(crate) type Name = Arc<str>;
+/// A subject, or with `None` the whole registry.
+pub(crate) type Scope = Option<Name>;
+
+/// A version that a schema uses under `name`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Reference {
+    pub name: String,
+    pub subject: Name,
+    pub version: i32,
+}
+
+/// JSON that the registry stores without reading it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "Box<RawValue>")]
+pub(crate) struct Opaque(pub Box<RawValue>);
+
+impl From<Box<RawValue>> for Opaque {
+    fn from(raw: Box<RawValue>) -> Self {
+        let sorted = || serde_json::value::to_raw_value(&raw.get().parse::<serde_json::Value>().ok()?).ok();
+        Self((raw.get().len() <= SORTED_BYTES_MAX).then(sorted).flatten().unwrap_or(raw))
+    }
+}
+
+impl PartialEq for Opaque {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.get() == other.0.get()
+    }
+}
+
+/// What an id stands for. It serializes to the fields that stand beside `schema`.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Content {
+    #[serde(rename = "schemaType", serialize_with = "format_name")]
+    pub format: Format,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Opaque>,
+    #[serde(rename = "ruleSet", skip_serializing_if = "Option::is_none")]
+    pub rule_set: Option<Opaque>,
+    #[serde(skip)]
+    pub text: Box<str>,
+    /// As written and in normal form, once a request has needed them. `None` if the text cannot be parsed.
+    #[serde(skip)]
+    pub identities: OnceLock<Option<[Identity; 2]>>,
+}
+
+fn format_name<S: Serializer>(format: &Format, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(format.name())
+}
+
+impl PartialEq for Content {
+    fn eq(&self, other: &Self) -> bool {
+        (self.format, &self.text, &self.references) == (other.format, &other.text, &other.references)
+            && (&self.metadata, &self.rule_set) == (&other.metadata, &other.rule_set)
+    }
+}
+
+impl Content {
+    /// Returns about how much memory it takes.
+    pub fn bytes(&self) -> usize {
+        let references = self.references.iter().map(|it| 2 * size_of::<Reference>() + it.name.len() + it.subject.len());
+        let further = self.metadata.iter().chain(&self.rule_set).map(|json| json.0.get().len());
+        self.text.len() + references.chain(further).sum::<usize>()
+    }
+}
+
+/// One version of a subject.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Version {
+    pub subject: Name,
+    pub number: i32,
+    pub id: i32,
+    pub is_deleted: bool,
+    pub content: Arc<Content>,
+    /// Of its record.
+    pub offset: i64,
+}
+
+/// A compatibility level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Level {
+    None,
+    #[default]
+    Backward,
+    BackwardTransitive,
+    Forward,
+    ForwardTransitive,
+    Full,
+    FullTransitive,
+}
+
+impl std::fmt::Display for Level {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The configuration of one scope. What it leaves out comes from the global one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Config {
+    #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
+    pub level: Option<Level>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub normalize: Option<bool>,
+}
+
+impl Config {
+    pub fn or(self, other: Self) -> Self {
+        Self { level: self.level.or(other.level), normalize: self.normalize.or(other.normalize) }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Mode {
+    #[default]
+    ReadWrite,
+    ReadOnly,
+    Import,
+}
+
+/// Returns the level or the mode of a name in any letter case. The error lists the names.
+pub(super) fn by_name<T: DeserializeOwned>(name: &str) -> Result<T, value::Error> {
+    T::deserialize(name.trim().to_ascii_uppercase().into_deserializer())
+}
