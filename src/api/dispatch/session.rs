@@ -99,7 +99,7 @@ impl Session {
         self.exchange(frame).await?.decode::<R>().inspect_err(|_| self.answered = None)
     }
 
-    /// Sends a frame like [`ask`](Self::ask), but leaves the response where it is, so that its size can be counted first.
+    /// Sends a frame like [`ask`](Self::ask), but leaves the response where it is, so that it can be measured first.
     pub async fn exchange(&mut self, frame: &Bytes) -> Result<Answer, Unanswered> {
         let frame = Frame::parse(frame.clone()).map_err(|_| Unanswered::NotSent)?;
         if frame.waits_for_admission() {

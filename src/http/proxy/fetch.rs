@@ -1,6 +1,6 @@
 //! `GET /topics/{topic}/partitions/{partition}/records`, and the long poll that it shares with consumer instances.
 //!
-//! A long poll is a series of short Fetch requests, so that a lost right or login soon ends it. It holds no memory while
+//! A long poll is a series of short Fetch requests, so a lost right or login soon ends it. It holds no memory while
 //! it waits for records. If too little is free once they are there, it drops them, waits, and fetches them again.
 
 use std::collections::BTreeMap;
@@ -123,7 +123,11 @@ impl LongPoll {
                 Ok(found) => break found,
                 Err(Again::Memory(bytes)) => {
                     *call.share = None;
-                    body::reserve(call.share, bytes).await?;
+                    tokio::select! {
+                        biased;
+                        () = call.peer.left() => return Err(body::busy()),
+                        reserved = body::reserve(call.share, bytes) => reserved?,
+                    }
                 }
                 Err(Again::Moved) => {}
                 Err(_) if tries.again().await => {}

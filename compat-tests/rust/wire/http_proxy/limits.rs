@@ -51,10 +51,7 @@ fn unread_responses_from_a_highly_compressed_batch_take_bounded_memory_and_delay
     let line = format!("GET /topics/{}/partitions/0/records?offset=0&max_bytes=999999999", large.as_str());
     let before = broker.resident_bytes().unwrap();
     // Responses get shorter as the memory runs out, until they fit into the sockets' buffers or must wait.
-    let mut unread = Vec::new();
-    for _ in 0..24 {
-        unread.push(proxy.begin(&line, JSON, ""));
-    }
+    let unread = [(); 24].map(|()| proxy.begin(&line, JSON, ""));
     let answered = r#"katomic_http_requests_total{route="fetch",status="200"}"#;
     until("the memory is taken", || broker.metric(answered) >= Some(8.0));
     proxy.produce(&small, values(0..1));

@@ -34,7 +34,7 @@ fn by_topic(places: &[Place]) -> impl Iterator<Item = (TopicName, &[Place])> {
     places.chunk_by(|a, b| a.0 == b.0).map(|of| (of[0].0.clone(), of))
 }
 
-/// Returns the committed offsets with their metadata, where −1 means none. With `is_stable`, a partition whose offset an
+/// Returns the committed offsets and metadata, where −1 means none. With `is_stable`, a partition whose offset an
 /// open transaction has staged gets an error.
 pub(super) async fn committed(
     session: &mut Session,
