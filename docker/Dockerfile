@@ -29,7 +29,7 @@ RUN --mount=source=docker/redpanda,target=/source /source/install.sh /
 # No KATOMIC_ variable is set, because it would override a mounted redpanda.yaml.
 USER 101:101
 VOLUME /var/lib/redpanda/data
-EXPOSE 9092 9644 33145
+EXPOSE 8081 8082 9092 9644 33145
 ENTRYPOINT ["/entrypoint.sh"]
 CMD ["redpanda", "start"]
 
@@ -44,8 +44,8 @@ ENV KATOMIC_MODE=dev-container \
     KATOMIC_RPC_ADDR=0.0.0.0:33145 \
     KATOMIC_ADMIN_ADDR=0.0.0.0:9644
 VOLUME /var/lib/katomic
-# Kafka clients, health and metrics, other nodes.
-EXPOSE 9092 9644 33145
+# The schema registry and the HTTP proxy if they are turned on, Kafka clients, health and metrics, other nodes.
+EXPOSE 8081 8082 9092 9644 33145
 HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["/usr/bin/katomic", "health"]
 ENTRYPOINT ["/usr/bin/katomic"]
 CMD ["serve"]

@@ -4,6 +4,7 @@
 #
 # Kafka is at localhost:19092, 29092 and 39092 (in the network at katomic-1:9092 and so on), Grafana at http://localhost:3000,
 # Prometheus at http://localhost:9090, each node's health and metrics at http://localhost:19644, 29644 and 39644.
+# The schema registry is at http://localhost:18081, 28081 and 38081, and the HTTP proxy at 18082, 28082 and 38082.
 name: katomic
 
 x-node: &node
@@ -18,6 +19,8 @@ x-node: &node
 x-cluster: &cluster
   KATOMIC_SEEDS: katomic-1:33145,katomic-2:33145,katomic-3:33145
   KATOMIC_KAFKA_ADDR: internal://0.0.0.0:9092,external://0.0.0.0:19092
+  KATOMIC_SCHEMA_REGISTRY_ADDR: 0.0.0.0:8081
+  KATOMIC_PANDAPROXY_ADDR: 0.0.0.0:8082
 
 services:
   katomic-1:
@@ -27,7 +30,7 @@ services:
       KATOMIC_NODE_ID: "1"
       KATOMIC_ADVERTISE_KAFKA_ADDR: internal://katomic-1:9092,external://localhost:19092
       KATOMIC_ADVERTISE_RPC_ADDR: katomic-1:33145
-    ports: ["127.0.0.1:19092:19092", "127.0.0.1:19644:9644"]
+    ports: ["127.0.0.1:19092:19092", "127.0.0.1:19644:9644", "127.0.0.1:18081:8081", "127.0.0.1:18082:8082"]
     volumes: ["katomic-1:/var/lib/katomic"]
 
   katomic-2:
@@ -37,7 +40,7 @@ services:
       KATOMIC_NODE_ID: "2"
       KATOMIC_ADVERTISE_KAFKA_ADDR: internal://katomic-2:9092,external://localhost:29092
       KATOMIC_ADVERTISE_RPC_ADDR: katomic-2:33145
-    ports: ["127.0.0.1:29092:19092", "127.0.0.1:29644:9644"]
+    ports: ["127.0.0.1:29092:19092", "127.0.0.1:29644:9644", "127.0.0.1:28081:8081", "127.0.0.1:28082:8082"]
     volumes: ["katomic-2:/var/lib/katomic"]
 
   katomic-3:
@@ -47,7 +50,7 @@ services:
       KATOMIC_NODE_ID: "3"
       KATOMIC_ADVERTISE_KAFKA_ADDR: internal://katomic-3:9092,external://localhost:39092
       KATOMIC_ADVERTISE_RPC_ADDR: katomic-3:33145
-    ports: ["127.0.0.1:39092:19092", "127.0.0.1:39644:9644"]
+    ports: ["127.0.0.1:39092:19092", "127.0.0.1:39644:9644", "127.0.0.1:38081:8081", "127.0.0.1:38082:8082"]
     volumes: ["katomic-3:/var/lib/katomic"]
 
   prometheus:

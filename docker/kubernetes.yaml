@@ -1,5 +1,6 @@
 # Three nodes on Kubernetes 1.28 or later: kubectl apply -f docker/kubernetes.yaml
 # Clients in the same namespace connect to katomic-clients:9092. Katomic asks nobody for a password: keep others away by a NetworkPolicy.
+# The schema registry is at katomic-clients:8081, and the HTTP proxy at 8082.
 apiVersion: v1
 kind: Service
 metadata:
@@ -24,6 +25,8 @@ spec:
   selector: {app.kubernetes.io/name: katomic}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
+    - {name: registry, port: 8081, targetPort: registry}
+    - {name: proxy, port: 8082, targetPort: proxy}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -85,11 +88,17 @@ spec:
             - {name: KATOMIC_MODE, value: production}
             - {name: KATOMIC_ADVERTISE_KAFKA_ADDR, value: "$(POD).katomic:9092"}
             - {name: KATOMIC_ADVERTISE_RPC_ADDR, value: "$(POD).katomic:33145"}
+            - {name: KATOMIC_SCHEMA_REGISTRY_ADDR, value: "0.0.0.0:8081"}
+            - {name: KATOMIC_PANDAPROXY_ADDR, value: "0.0.0.0:8082"}
+            # A consumer instance lives on one node, so its address must not be the service's.
+            - {name: KATOMIC_ADVERTISE_PANDAPROXY_ADDR, value: "$(POD).katomic:8082"}
             - {name: KATOMIC_SEEDS, value: "katomic-0.katomic:33145,katomic-1.katomic:33145,katomic-2.katomic:33145"}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: admin, containerPort: 9644}
             - {name: rpc, containerPort: 33145}
+            - {name: registry, containerPort: 8081}
+            - {name: proxy, containerPort: 8082}
           # Ready: the log is replayed, and a leader is known. Alive: the process answers, also while it replays.
           readinessProbe:
             httpGet: {path: /v1/status/ready, port: admin}

@@ -25,7 +25,7 @@ need python3 "apt-get install python3"
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-docker.XXXXXX")
 run=katomic-test-$$ engine= passed=0 failed=0
-port=$(free_port 7)
+port=$(free_port 13)
 
 compose() { docker-compose -p "$run" --project-directory docker -f "$dir/compose.yaml" "$@"; }
 
@@ -137,6 +137,7 @@ use_file() {
   sed -e "s/^  image: katomic\$/  image: $run/" -e '/^name: /d' -e "s|\./certificates/|$dir/certificates/|" "$1" >"$dir/compose.yaml"
   for n in 1 2 3; do
     sed -i -e "s/\(127\.0\.0\.1\|localhost\):${n}9092/\1:$((port + n))/" -e "s/127\.0\.0\.1:${n}9644/127.0.0.1:$((port + 3 + n))/" \
+      -e "s/:${n}8081:/:$((port + 6 + n)):/" -e "s/:${n}8082:/:$((port + 9 + n)):/" \
       "$dir/compose.yaml"
   done
 }
@@ -159,6 +160,8 @@ try "three nodes find each other" start_three
 try "clients outside are told of all three, at published ports" names_all
 try "they write" write "$outside" one two
 try "clients in the network read" reads "one two" "${run}_default" katomic-3:9092
+try "the schema registry answers" curl -fsS "http://127.0.0.1:$((port + 7))/subjects"
+try "the HTTP proxy answers" curl -fsS "http://127.0.0.1:$((port + 10))/topics"
 try "it goes on without its leader" goes_on_without_leader
 compose down -v >/dev/null 2>&1
 
@@ -182,6 +185,7 @@ app_is_denied() { ! as_app -P -t other <<<one 2>"$dir/denied" && grep 'Topic aut
 needs_login() { as_app -L && ! kcat_tls -X security.protocol=SSL -L -m 3 2>"$dir/refused"; }
 admin_status() { curl -sS -o /dev/null -w '%{http_code}' --cacert "$ca" "$@" "https://127.0.0.1:$((port + 4))/v1/cluster/status"; }
 admin_needs_password() { [ "$(admin_status)" = 401 ] && [ "$(admin_status -u "admin:$KATOMIC_PASSWORD")" = 200 ]; }
+needs_password() { ! curl -fs --cacert "$ca" "$1" && curl -fsS --cacert "$ca" -u app:app-password "$1"; }
 try "the script makes certificates" docker/certificates.sh "$dir/certificates"
 try "three secured nodes find each other, and their check calls them healthy" start_three
 try "the superuser creates a user and its ACLs" grants
@@ -190,6 +194,8 @@ try "... and is denied another" app_is_denied
 try "a client without a login is refused" needs_login
 try "... by an orderly close of TLS" grep Disconnected "$dir/refused"
 try "the admin port needs the password" admin_needs_password
+try "so does the schema registry" needs_password "https://127.0.0.1:$((port + 7))/subjects"
+try "... and the HTTP proxy" needs_password "https://127.0.0.1:$((port + 10))/topics"
 
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

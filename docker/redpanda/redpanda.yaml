@@ -14,3 +14,6 @@ redpanda:
   rpc_server:
     address: 0.0.0.0
     port: 33145
+# Without addresses, these open 8081 and 8082 only on a development node without security.
+schema_registry: {}
+pandaproxy: {}

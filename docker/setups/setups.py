@@ -1,8 +1,10 @@
 """The set-ups. Each starts as its users start it, and is then checked for what its files ask for."""
 
+import json
 import re
 import shlex
 import subprocess
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -42,6 +44,38 @@ def shows(container: Container, script: str, *patterns: str) -> None:
         assert re.search(pattern, output, re.MULTILINE), f"`{script}` does not print {pattern}:\n{output}"
 
 
+def registers_a_schema(container: Container, flags: str = "") -> None:
+    create = f"rpk registry schema create {TOPIC}-value --schema /tmp/value.avsc {flags}"
+    shows(container, f"""echo '"string"' >/tmp/value.avsc && {create}""", f"^{TOPIC}-value +1 +1 +AVRO$")
+
+
+def uses_the_proxy(container: Container, advertised: str = "http://localhost:8082", flags: str = "") -> None:
+    """Produces a record, and reads it through a consumer instance at the address that the proxy names."""
+
+    def curl(url: str, body: object = None, kind: str = "v2") -> Any:
+        data = ["-H", f"Content-Type: application/vnd.kafka.{kind}+json", "-d", json.dumps(body)] if body else []
+        return json.loads(shell(container, f"curl -sS --fail-with-body {flags} {shlex.join([url, *data])}") or "null")
+
+    local = f"{advertised.split(':')[0]}://localhost:8082"
+    settings = {"name": "a", "format": "json", "auto.offset.reset": "latest"}
+    instance = curl(f"{local}/consumers/web", settings)["base_uri"]
+    assert instance == f"{advertised}/consumers/web/instances/a", instance
+    curl(f"{instance}/subscription", {"topics": [TOPIC]})
+    curl(f"{local}/topics/{TOPIC}", {"records": [{"key": "k", "value": {"by": "proxy"}}]}, "json.v2")
+    assert [record["value"] for record in curl(f"{instance}/records?timeout=30000")] == [{"by": "proxy"}]
+
+
+def from_outside(url: str) -> Any:
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=WITHIN_SECONDS) as response:
+        return json.load(response)
+
+
+def has_no_http_ports(container: Container) -> None:
+    for port in 8081, 8082:
+        # curl's exit code for a refused connection.
+        shows(container, f"curl -s localhost:{port}/status/ready || echo $?", "^7$")
+
+
 def await_line(container: Container, line: str) -> None:
     until(f"the log has `{line}`", lambda: line.encode() in container.logs(), container)
 
@@ -52,14 +86,17 @@ def no_arguments(runtime: Runtime) -> None:
     await_line(broker, "Successfully started Redpanda!")
     commits_a_transaction("localhost:9092")
     shows(broker, "rpk topic list", f"^{TOPIC} ")
+    registers_a_schema(broker)
+    uses_the_proxy(broker)
 
 
 def curl_check(runtime: Runtime) -> None:
     broker = Compose(runtime, "curl-check").up()["redpanda"]
     commits_a_transaction()
-    for missing in b"schema registry", b"HTTP proxy":
-        assert missing in broker.logs(), f"the log does not say that there is no {missing!r}"
-    shows(broker, "! rpk registry subject list", "no schema registry")
+    registers_a_schema(broker)
+    uses_the_proxy(broker)
+    assert from_outside("http://localhost:8081/subjects") == [f"{TOPIC}-value"]
+    assert TOPIC in from_outside("http://localhost:8082/topics")
 
 
 def rpk_check(runtime: Runtime) -> None:
@@ -67,11 +104,13 @@ def rpk_check(runtime: Runtime) -> None:
     broker = compose.up()["redpanda"]
     commits_a_transaction()
     shows(broker, "id -un; ls /var/lib/redpanda/data", "^redpanda$", "^node.json$")
+    registers_a_schema(broker)
     broker.stop()
     assert broker.wait(timeout=WITHIN_SECONDS)["StatusCode"] == 0
     broker.start()
     compose.settle("redpanda")
     shows(broker, f"rpk topic consume {TOPIC} -n 1", '"value": "committed"')
+    shows(broker, "rpk registry schema get --id 1 --print-schema", '^"string"$')
 
 
 def own_entrypoint(runtime: Runtime) -> None:
@@ -87,8 +126,11 @@ def three_brokers(runtime: Runtime) -> None:
     until("all three vote", lambda: re.search(rf"{TOPIC} +1 +3", shell(third, "rpk topic list")), *brokers)
     shows(third, "rpk cluster info", *(rf"^\d+\*? +redpanda-{n} +9092$" for n in range(3)))
     shows(first, "rpk cluster health -e", r"All nodes: +\[\d+ \d+ \d+\]")
+    registers_a_schema(first)
     first.stop()
     commits_a_transaction("localhost:29092,localhost:39092")
+    shows(third, "rpk registry subject list -X registry.hosts=redpanda-1:28081", f"^{TOPIC}-value$")
+    uses_the_proxy(third, "http://redpanda-2:8082")
     until("the stopped broker is reported", lambda: third.exec_run(["rpk", "cluster", "health"])[0] == 10, third)
 
 
@@ -111,6 +153,7 @@ def sasl(runtime: Runtime) -> None:
     assert TOPIC in topics and "secret" not in topics, topics
     shows(broker, "! rpk topic list", "secured")
     shows(broker, "! rpk security user list", "superuser")
+    has_no_http_ports(broker)
 
 
 def mounted_file(runtime: Runtime) -> None:
@@ -119,6 +162,7 @@ def mounted_file(runtime: Runtime) -> None:
     shell(broker, f"rpk topic create {TOPIC}")
     shows(broker, f"rpk topic describe {TOPIC}", "^PARTITIONS +3$", "^cleanup.policy +compact ")
     commits_a_transaction()
+    has_no_http_ports(broker)
 
 
 def helm(runtime: Runtime) -> None:
@@ -138,6 +182,12 @@ def helm(runtime: Runtime) -> None:
     shows(broker, "rpk cluster health", r"All nodes: +\[\d+ \d+ \d+\]")
     shows(broker, f"rpk topic create {TOPIC}; rpk topic describe {TOPIC}", "^PARTITIONS +2$", "^REPLICAS +3$")
     commits_a_transaction(settings={"security.protocol": "SSL", "ssl.ca.location": str(certificates / "ca.crt")})
+    # On a node with TLS, these listeners need a login unless they say otherwise.
+    shows(broker, "! rpk registry subject list", "needs a login")
+    shell(broker, "rpk security user create app -p app-password")
+    registers_a_schema(broker, "-X user=app -X pass=app-password")
+    flags = "--cacert /etc/tls/certs/default/ca.crt -u app:app-password"
+    uses_the_proxy(broker, "https://redpanda-2.redpanda.test.:8082", flags)
 
 
 def testcontainers_java(runtime: Runtime) -> None:
@@ -151,6 +201,8 @@ def testcontainers_java(runtime: Runtime) -> None:
     await_line(broker, "Successfully started Redpanda!")
     commits_a_transaction(f"PLAINTEXT://{OUTSIDE}")
     shell(broker, "test -f /var/lib/redpanda/data/node.json")
+    registers_a_schema(broker)
+    uses_the_proxy(broker)
 
 
 def quarkus(runtime: Runtime) -> None:
@@ -161,6 +213,7 @@ def quarkus(runtime: Runtime) -> None:
     copy(broker, HERE / "quarkus/start.sh", script, 0o777)
     await_line(broker, "Started Kafka API server")
     commits_a_transaction()
+    uses_the_proxy(broker)
 
 
 def testcontainers_python(runtime: Runtime) -> None:
@@ -169,20 +222,22 @@ def testcontainers_python(runtime: Runtime) -> None:
     from testcontainers.core import container as core
 
     if isinstance(runtime, Processes):
+        ports = {9092: 19092, 8081: 8081}
 
         def create(_image: str, command: str, entrypoint: str, **_rest: object) -> Container:
-            return runtime.create(Spec("redpanda", [entrypoint], shlex.split(command), ports={9092: 19092}))
+            return runtime.create(Spec("redpanda", [entrypoint], shlex.split(command), ports=ports))
 
         client = mock.Mock(create=create, start=lambda container: container.start())
         mock.patch.object(core, "DockerClient", return_value=client).start()
         mock.patch.multiple(
             RedpandaContainer,
             get_container_host_ip=lambda _: "localhost",
-            get_exposed_port=lambda _, port: {9092: 19092}[port],
+            get_exposed_port=lambda _, port: ports[port],
             stop=lambda _: None,
         ).start()
     with mock.patch.object(core.c, "_ryuk_disabled", True), RedpandaContainer(runtime.image) as redpanda:
         commits_a_transaction(redpanda.get_bootstrap_server())
+        assert from_outside(f"{redpanda.get_schema_registry_address()}/subjects") == []
 
 
 # The slowest come first.

@@ -1,4 +1,4 @@
-# One broker with a health check by curl. It also asks for the schema registry and the HTTP proxy, which are missing.
+# One broker with a health check by curl, and flags for the schema registry and the HTTP proxy.
 services:
   redpanda:
     image: katomic:redpanda
@@ -12,7 +12,7 @@ services:
       - --pandaproxy-addr 0.0.0.0:8082
       - --advertise-pandaproxy-addr localhost:8082
       - --schema-registry-addr 0.0.0.0:8081
-    ports: ["127.0.0.1:19092:9092"]
+    ports: ["127.0.0.1:19092:9092", "127.0.0.1:8081:8081", "127.0.0.1:8082:8082"]
     healthcheck:
       test: curl -f http://localhost:9644/v1/status/ready
       interval: 2s

@@ -28,9 +28,13 @@ redpanda:
 pandaproxy:
   pandaproxy_api:
     - {name: internal, address: 0.0.0.0, port: 8082}
+  pandaproxy_api_tls:
+    - {<<: *tls, name: internal}
 schema_registry:
   schema_registry_api:
     - {name: internal, address: 0.0.0.0, port: 8081}
+  schema_registry_api_tls:
+    - {<<: *tls, name: internal}
 rpk:
   additional_start_flags: [--default-log-level=info, --memory=2048M, --reserve-memory=205M, --smp=1]
   tune_aio_events: true
@@ -39,4 +43,7 @@ rpk:
     tls: {ca_file: /etc/tls/certs/default/ca.crt}
   kafka_api:
     brokers: ["redpanda-0.redpanda.test.:9093", "redpanda-1.redpanda.test.:9093", "redpanda-2.redpanda.test.:9093"]
+    tls: {ca_file: /etc/tls/certs/default/ca.crt}
+  schema_registry:
+    addresses: ["redpanda-0.redpanda.test.:8081", "redpanda-1.redpanda.test.:8081", "redpanda-2.redpanda.test.:8081"]
     tls: {ca_file: /etc/tls/certs/default/ca.crt}
