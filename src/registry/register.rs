@@ -138,7 +138,7 @@ impl Context<'_> {
         let last = self.latest(subject, true).map_or(0, |version| version.number);
         let next = last.checked_add(1).filter(|next| given.is_none_or(|given| given == *next));
         next.ok_or_else(|| {
-            Code::InvalidVersion.with(format!("A new version must be the next after {last}, in 31 bits."))
+            Code::InvalidVersion.with(format!("The new version must be {}, and below 2^31.", i64::from(last) + 1))
         })
     }
 

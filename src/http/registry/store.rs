@@ -31,6 +31,9 @@ const ROUND: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
 /// A new cluster reaches its feature level just after its first election.
 const LEVEL_WITHIN: Duration = Duration::from_secs(2);
+/// A node that has written for this long without a break takes one. The leader would otherwise win every race.
+const TURN: Duration = Duration::from_secs(1);
+const BREAK: Duration = Duration::from_millis(50);
 
 /// The topic as the leader has it.
 #[derive(Clone, Copy)]
@@ -55,12 +58,19 @@ struct Asker {
     last: Option<(Instant, Target)>,
 }
 
+/// The right to have a write in flight.
+pub(super) struct Writer {
+    session: Session,
+    turn_began: Instant,
+    last_written: Instant,
+}
+
 pub(super) struct Store {
     pub views: Views,
     /// Tells the follower that a request waits for the topic.
     pub wanted: Notify,
     asker: Mutex<Asker>,
-    writer: Mutex<Option<Session>>,
+    writer: Mutex<Option<Writer>>,
 }
 
 fn session(api: &Api) -> Session {
@@ -125,15 +135,24 @@ impl Store {
     }
 
     /// Waits until this node has no other write in flight.
-    pub async fn writer(&self, api: &Api) -> MappedMutexGuard<'_, Session> {
-        MutexGuard::map(self.writer.lock().await, |own| own.get_or_insert_with(|| session(api)))
+    pub async fn writer(&self, api: &Api) -> MappedMutexGuard<'_, Writer> {
+        let first = || Writer { session: session(api), turn_began: Instant::now(), last_written: Instant::now() };
+        let mut writer = MutexGuard::map(self.writer.lock().await, |own| own.get_or_insert_with(first));
+        let rest = BREAK.checked_sub(writer.last_written.elapsed());
+        if rest.is_none() || writer.turn_began.elapsed() >= TURN {
+            if let Some(rest) = rest {
+                sleep(rest).await;
+            }
+            writer.turn_began = Instant::now();
+        }
+        writer
     }
 
     /// Appends records as one entry, if the topic ends where the view does.
     pub async fn append(
         &self,
         api: &Api,
-        session: &mut Session,
+        Writer { session, last_written, .. }: &mut Writer,
         view: &View,
         records: &[Record],
         deadline: Instant,
@@ -155,6 +174,7 @@ impl Store {
         let frame = atomic::frame(session, &request(view.end, records), records.iter().map(Record::bytes).sum());
         match atomic::decide(session, &frame, true).await {
             WireResponse::Written { .. } => {
+                *last_written = Instant::now();
                 self.advance(view, records);
                 Ok(Appended::Written)
             }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::losses::{BOTH, ORDERS};
 use super::site::{SPARE, Site};
-use super::walk::Cluster;
+use super::walk::{Cluster, NodeSettings};
 use crate::client::port;
 use crate::registry::{decided, register, schema};
 
@@ -58,12 +58,12 @@ impl Schemas {
 #[test]
 fn a_restore_keeps_every_schema_id_and_continues_after_a_hard_deleted_one() {
     let mut site = Site::with_registry();
-    site.start(0, BOTH, &[0]);
+    site.start(0, NodeSettings { backup_seconds: None, ..BOTH }, &[0]);
     site.create_topic(ORDERS.0, "");
-    // Some schemas then come from archived segments, and the others from the log.
-    site.must("topic create _schemas -p 1 --if-not-exists -c cleanup.policy=compact -c segment.bytes=1500");
     (0..5).for_each(|_| site.use_registry(&[0], true));
-    crate::client::until("a segment is archived", || site.metric("katomic_archive_segments") > Some(0.0));
+    // Those schemas are in the backup's base, and the next is in its log.
+    site.restart(BOTH);
+    site.await_restore(0);
     site.use_registry(&[0], true);
     // The backup is in the order of the log, so it has the schemas once it has a later record.
     site.load.lock().write(1);

@@ -66,6 +66,31 @@ fn writers_at_all_nodes_get_unique_ids_and_consecutive_versions_across_a_killed_
 }
 
 #[test]
+fn a_follower_gets_its_writes_in_while_clients_keep_the_leader_writing() {
+    let Some(cluster) = Cluster::start(&[LISTENER]) else { return };
+    cluster.while_led(|leader| {
+        let (is_over, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+        let write = |node: usize| {
+            let line = format!("PUT /config/{}", crate::client::fresh("s"));
+            send(&cluster.http[node], &line, &[], r#"{"compatibility":"FULL"}"#).unwrap().ok();
+            count.fetch_add(1, Relaxed);
+        };
+        std::thread::scope(|scope| {
+            let _stop = Stop(&is_over);
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    while !is_over.load(Relaxed) {
+                        write(leader - 1)
+                    }
+                });
+            }
+            until("the leader is busy", || count.load(Relaxed) > 10);
+            (0..2).for_each(|_| write(leader % 3));
+        });
+    });
+}
+
+#[test]
 fn a_node_without_a_leader_serves_known_ids_and_reports_unknown_ones_as_unavailable() {
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let follower = cluster.await_leader() % 3 + 1;

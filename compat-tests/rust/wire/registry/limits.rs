@@ -112,7 +112,7 @@ fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_
         typed("JSON", &format!(r##"{{"$ref":"#/definitions/d0","definitions":{{{definitions}}}}}"##)).to_string()
     };
     decided(&node.http, "POST /subjects/s/versions", &[], &doubling("string")).ok();
-    let (topic, mut client, mut slowest) = (node.broker.topic(1), node.broker.connect(), Vec::new());
+    let (topic, mut client, mut times) = (node.broker.topic(1), node.broker.connect(), Vec::new());
     let began = Instant::now();
     let reply = std::thread::scope(|scope| {
         let costly = scope.spawn(|| node.send("POST /subjects/s/versions", &doubling("integer")));
@@ -120,15 +120,14 @@ fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_
             let sent = Instant::now();
             assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["v"]))], 9)[0].error_code, 0);
             assert_eq!(node.send("GET /subjects", "").ok(), json!(["s"]));
-            slowest.push(sent.elapsed());
+            times.push(sent.elapsed());
             costly.is_finished()
         });
         costly.join().unwrap()
     });
     assert!(reply.code() == INVALID_SCHEMA && reply.text.contains("steps"), "{:.300}", reply.text);
-    slowest.sort();
-    eprintln!("refused in {:?}; {} rounds, median {:?}", began.elapsed(), slowest.len(), slowest[slowest.len() / 2]);
-    assert!(slowest[slowest.len() - 1] < began.elapsed() / 2, "one has waited for the comparison: {slowest:?}");
+    times.sort();
+    assert!(times[times.len() - 1] < began.elapsed() / 2, "one has waited for the comparison: {times:?}");
     node.assert_small();
 }
 
