@@ -46,7 +46,7 @@ static COLD_TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
 /// Clients retry without a pause.
 static UNREADABLE: LogThrottle = LogThrottle::new();
 
-/// A tagged field by which the schema registry asks for a topic's id. The response has an `Option<TopicId>` in postcard,
+/// A tagged field by which the schema registry asks for a topic's id. The response has `Option<TopicId>` in postcard,
 /// or no bytes if the node lacks the lease. Without it, a deposed leader could say that a new topic does not exist.
 pub(crate) const TOPIC_ID_TAG: i32 = 0x4b43;
 
