@@ -34,6 +34,9 @@ pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], check
     })
 }
 
+/// The attributes that are not custom properties, on whichever type they stand.
+const RESERVED: [&str; 9] = ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "values"];
+
 /// The attributes of a type or a field. Those that Avro does not define stay as they are.
 type Attributes = BTreeMap<String, Json>;
 
@@ -42,6 +45,8 @@ struct Parser {
     strict: bool,
     types: Vec<Type>,
     names: BTreeMap<String, TypeId>,
+    /// The types whose definitions have begun and not ended.
+    open: Vec<TypeId>,
     /// Equal types without a name share an id, so that two definitions of a name can be compared.
     unnamed: BTreeMap<Type, TypeId>,
     /// The defaults to check again when all types are defined, each with its field's name and type.
@@ -114,8 +119,20 @@ impl Parser {
         self.budget.spend(name.len())
     }
 
+    /// Java cannot parse a record, array or map with a custom property that is an integer beyond 64 bits.
+    fn check_properties(&self, object: &Attributes) -> Result<(), Error> {
+        let is_huge = |text: &str| !text.contains(['.', 'e', 'E']) && text.parse::<i64>().is_err();
+        match object
+            .iter()
+            .find(|(key, value)| value.number().is_some_and(is_huge) && !RESERVED.contains(&key.as_str()))
+        {
+            Some((key, _)) if self.strict => Err(expected(key, "within 64 bits")),
+            _ => Ok(()),
+        }
+    }
+
     fn check_default(&mut self, id: TypeId, value: &Json) -> Result<(), Error> {
-        if defaults::fits(&self.types, id, value, &mut self.budget)? {
+        if defaults::fits(&self.types, &self.open, id, value, &mut self.budget)? {
             return Ok(());
         }
         Err(Error::invalid(format!("the default {value} does not fit the type {}", self.types[id].name())))
@@ -145,6 +162,9 @@ impl Parser {
 
     fn object(&mut self, mut object: Attributes, namespace: &str) -> Result<(TypeId, Json), Error> {
         let kind = required_text(&object, "type")?;
+        if ["record", "error", "array", "map"].contains(&kind.as_str()) {
+            self.check_properties(&object)?;
+        }
         let id = match kind.as_str() {
             "array" => self.part(&mut object, "items", namespace).map(|id| self.intern(Type::Array(id)))?,
             "map" => self.part(&mut object, "values", namespace).map(|id| self.intern(Type::Map(id)))?,
@@ -180,13 +200,15 @@ impl Parser {
             if alias.contains('.') || namespace.is_empty() { alias.clone() } else { format!(".{alias}") }
         };
         put_aliases(object, aliases.iter().map(spell));
+        let id = self.declare(&full_name);
+        self.open.push(id);
         let body = match kind {
             "enum" => self.symbols(object),
             "fixed" => size(object),
             _ => self.fields(object, namespace),
         };
         let body = body.map_err(|error| error.within(kind, &full_name))?;
-        let id = self.declare(&full_name);
+        self.open.pop();
         match &mut self.types[id] {
             Type::Named(known) if known.body == Body::Undefined => (known.aliases, known.body) = (aliases, body),
             Type::Named(known) if known.body == body => {}

@@ -27,6 +27,8 @@ pub(in crate::schemas) fn compare(
 pub(super) enum Question {
     Accepts(bool, NodeId, Box<[NodeId]>),
     Same(bool, NodeId, NodeId),
+    /// An object is compared once, however many properties lead to it. That keeps a recursive comparison shallow.
+    Properties(bool, *const Rule, Box<[*const Rule]>),
 }
 
 pub(super) struct Walk<'a> {
@@ -93,7 +95,9 @@ impl<'a> Walk<'a> {
         let Some((first, others)) = facts.unions.split_first().filter(|_| rule.test != Test::All) else {
             return self.test(rule, facts);
         };
-        Ok(self.attempt(|this| this.test(rule, facts))?
+        // Between two lone unions, the first try could show nothing that the last does not, and takes quadratic time.
+        let worth_trying = rule.test != Test::Union || !others.is_empty();
+        Ok(worth_trying && self.attempt(|this| this.test(rule, facts))?
             || self.any(others, |this, union| this.in_each_branch(rule, union, facts))?
             || self.in_each_branch(rule, first, facts)?)
     }
@@ -113,7 +117,11 @@ impl<'a> Walk<'a> {
         self.progress.budget.spend(rule.steps * facts.steps() + facts.values.map_or(0, <[_]>::len))?;
         let keyword = Name(rule.keyword);
         match &rule.test {
-            Test::Properties { .. } => self.properties(rule, facts),
+            Test::Properties { .. } => {
+                let known = facts.rules.iter().copied().filter(|known| matches!(known.test, Test::Properties { .. }));
+                let question = Question::Properties(self.swapped, rule, known.map(std::ptr::from_ref).collect());
+                self.once(question, |this| this.properties(rule, facts))
+            }
             Test::Items => self.items(rule, facts),
             Test::All if rule.keyword == "$ref" => self.at(&[], |this| this.follows(rule.parts[0], facts)),
             Test::All => self.all(rule.parts.iter().enumerate(), |this, (position, part)| {

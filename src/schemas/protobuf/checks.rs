@@ -1,6 +1,6 @@
 //! The rules of protoc that the linker does not check, and the limits that keep its work in bounds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
@@ -16,8 +16,16 @@ fn ensure(condition: bool, name: &str, problem: &str) -> Result<(), Error> {
     if condition { Ok(()) } else { Err(Error::invalid(format!("{name:?} {problem}"))) }
 }
 
-pub(super) fn before_linking(file: &FileDescriptorProto, checks: Checks, elements: &mut Elements) -> Result<(), Error> {
-    let mut checker = Checker { strict: checks == Checks::Strict, elements };
+/// For each number, the messages that the files so far extend with it, as they name them, after a dot.
+pub(super) type Extended = BTreeMap<i32, Vec<String>>;
+
+pub(super) fn before_linking(
+    file: &FileDescriptorProto,
+    checks: Checks,
+    elements: &mut Elements,
+    extended: &mut Extended,
+) -> Result<(), Error> {
+    let mut checker = Checker { strict: checks == Checks::Strict, elements, extended };
     let mut imports = BTreeSet::new();
     file.dependency.iter().try_for_each(|name| ensure(imports.insert(name), name, "is imported twice"))?;
     let marked = file.public_dependency.len() + file.weak_dependency.len();
@@ -35,6 +43,7 @@ pub(super) fn before_linking(file: &FileDescriptorProto, checks: Checks, element
 struct Checker<'a> {
     strict: bool,
     elements: &'a mut Elements,
+    extended: &'a mut Extended,
 }
 
 impl Checker<'_> {
@@ -58,9 +67,20 @@ impl Checker<'_> {
     ) -> Result<(), Error> {
         // The linker searches the extensions of a message one by one, so they cost more.
         self.elements.add(50 * extensions.len())?;
-        extensions.iter().try_for_each(|field| self.field(scope, field))?;
+        extensions.iter().try_for_each(|field| self.extension(scope, field))?;
         enums.iter().try_for_each(|one| self.enumeration(scope, one))?;
         messages.iter().try_for_each(|message| self.message(scope, message))
+    }
+
+    /// The linker panics on two options with one number. Names are not resolved yet, but of two names for one message,
+    /// one ends with the other.
+    fn extension(&mut self, scope: usize, field: &FieldDescriptorProto) -> Result<(), Error> {
+        let message = format!(".{}", field.extendee().trim_start_matches('.'));
+        let known = self.extended.entry(field.number()).or_default();
+        let is_taken = known.iter().any(|other| other.ends_with(&message) || message.ends_with(other));
+        ensure(!is_taken, field.name(), "has the number of another extension")?;
+        known.push(message);
+        self.field(scope, field)
     }
 
     fn field(&mut self, scope: usize, field: &FieldDescriptorProto) -> Result<(), Error> {
@@ -139,21 +159,21 @@ pub(super) fn after_linking(file: &FileDescriptor) -> Result<(), Error> {
         ensure(!proto3 || message.extension_ranges().len() == 0, message.full_name(), "has extensions in proto3")?;
         for field in message.fields() {
             let (name, kind) = (field.full_name(), field.kind());
-            let packed = field.field_descriptor_proto().options.as_ref().is_some_and(|options| options.packed());
+            let options = field.field_descriptor_proto().options.clone().unwrap_or_default();
             let packable = field.is_list() && !matches!(kind, Kind::String | Kind::Bytes | Kind::Message(_));
-            ensure(packable || !packed, name, "is packed, but not a repeated number")?;
+            ensure(packable || !options.packed(), name, "is packed, but not a repeated number")?;
+            ensure(kind.as_message().is_some() || !options.lazy(), name, "is lazy, but not a message")?;
+            let is_long = matches!(kind, Kind::Int64 | Kind::Uint64 | Kind::Sint64 | Kind::Fixed64 | Kind::Sfixed64);
+            ensure(is_long || options.jstype.unwrap_or(0) == 0, name, "has a jstype, but is not a 64-bit integer")?;
             let Kind::Enum(values) = kind else { continue };
             ensure(!proto3 || values.parent_file().syntax() == Syntax::Proto3, name, "uses a proto2 enum in proto3")?;
             let begins_with_zero = values.enum_descriptor_proto().value[0].number() == 0;
             ensure(begins_with_zero || !message.is_map_entry(), name, "needs an enum that begins with the value 0")?;
         }
     }
-    let mut numbers = BTreeSet::new();
     for extension in pool.all_extensions().filter(|one| one.parent_file() == *file) {
         let (name, extended) = (extension.full_name(), extension.containing_message());
         ensure(!proto3 || extended.package_name() == "google.protobuf", name, "may only extend options in proto3")?;
-        let is_new = numbers.insert((extended.full_name().to_owned(), extension.number()));
-        ensure(is_new, name, "has the number of another extension")?;
     }
     Ok(())
 }

@@ -81,6 +81,7 @@ struct Linker<'a> {
     /// For each file, those that importing it makes visible. `None` while its own imports are being read.
     exports: BTreeMap<String, Option<BTreeSet<String>>>,
     elements: Elements,
+    extended: checks::Extended,
 }
 
 impl Linker<'_> {
@@ -103,7 +104,7 @@ impl Linker<'_> {
         if self.elements.count() > MAX_ELEMENTS_WITH_POSITIONS {
             file.source_code_info = None;
         }
-        checks::before_linking(&file, checks, &mut self.elements)?;
+        checks::before_linking(&file, checks, &mut self.elements, &mut self.extended)?;
         Ok(Source { file, encoded })
     }
 

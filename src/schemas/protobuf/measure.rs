@@ -22,6 +22,7 @@ pub(super) fn text(source: &str, elements: &mut Elements) -> Result<String, Erro
     let (mut brackets, mut dots) = (0usize, 0);
     // The parser copies the options of `extensions 1, 2 [...]` for each range, so they count as often.
     let (mut ranges, mut ranges_depth) = (1, None);
+    let mut previous = [""; 2];
     while !rest.is_empty() {
         let line = || 1 + result.matches('\n').count();
         let length = token_length(rest).map_err(|problem| Error::invalid(format!("line {}: {problem}", line())))?;
@@ -44,6 +45,10 @@ pub(super) fn text(source: &str, elements: &mut Elements) -> Result<String, Erro
         let in_options = ranges_depth.is_some_and(|depth| brackets > depth);
         match token {
             "extensions" if !in_options => ranges_depth = Some(brackets),
+            // The parser takes options only after a range with an end.
+            "[" if ranges_depth == Some(brackets - 1) && ["extensions", ","].contains(&previous[0]) => {
+                result.extend([" to ", previous[1]]);
+            }
             "," if ranges_depth == Some(brackets) => ranges += 1,
             ";" | "=" | ":" | "}" if !in_options => (ranges, ranges_depth) = (1, None),
             "{" if ranges_depth == Some(brackets - 1) => (ranges, ranges_depth) = (1, None),
@@ -51,6 +56,7 @@ pub(super) fn text(source: &str, elements: &mut Elements) -> Result<String, Erro
         }
         elements.add((1 + dots / 8 + token.len() / 64) * if in_options { ranges } else { 1 })?;
         result += token;
+        previous = [previous[1], token];
     }
     Ok(result)
 }

@@ -47,6 +47,8 @@ fn invalid_names_and_defaults_pass_only_lenient_checks() {
 #[test]
 fn malformed_types_are_invalid() {
     assert_invalid(Avro, "{'type':", "line 1 column 8");
+    assert_invalid(Avro, "{'type':'map','values':'int','a':9223372036854775808}", "64 bits");
+    assert_invalid(Avro, &record("{'name':'a','type':'R','default':{}}"), "inside its own definition");
     assert_invalid(Avro, "'Other'", "not defined");
     assert_invalid(Avro, "['int',{'type':'int'}]", "int twice");
     assert_invalid(Avro, "[['int']]", "contains a union");

@@ -131,6 +131,18 @@ fn doubling_unions_stop_at_the_step_limit_and_doubling_properties_compare() {
 }
 
 #[test]
+fn wide_unions_and_objects_that_all_refer_to_each_other_stay_within_the_limits() {
+    on_parser_stack(|| {
+        let events = numbered(0..1000, "{'type':'object','properties':{'kind':{'const':@}}}", ",");
+        let links = numbered(0..50, "'p@':{'oneOf':[{'type':'null'},{'$ref':'#/$defs/@'}]}", ",");
+        let objects = json_chain(50, &format!("{{'type':'object','properties':{{{links}}}}}"), "true");
+        for text in [format!("{{'oneOf':[{events}]}}"), objects] {
+            assert_eq!(findings(&valid(Json, &text), &valid(Json, &text)), "");
+        }
+    });
+}
+
+#[test]
 fn the_comparisons_of_a_request_share_one_budget() {
     for (format, text) in Format::ALL.into_iter().zip(["['int','null']", "{'type':'null'}", "message M {}"]) {
         let (schema, mut budget) = (valid(format, text), Budget::default());

@@ -64,6 +64,19 @@ fn an_option_whose_package_is_hidden_is_printed_with_a_leading_dot() {
 }
 
 #[test]
+fn a_single_extension_number_takes_options() {
+    let schema = valid(Protobuf, &ORDER.replace("100 to max", "99, 100"));
+    assert!(schema.text(true).contains(r#"extensions 99 [(shop.owner) = "x"];"#));
+    assert_eq!(check_forms(&schema, &[]), Ok(()));
+}
+
+#[test]
+fn two_options_with_one_number_are_invalid() {
+    let text = ORDER.replace("google.protobuf.MessageOptions", ".google.protobuf.FieldOptions");
+    assert_invalid(Protobuf, &text, "the number of another extension");
+}
+
+#[test]
 fn files_that_protoc_refuses_are_invalid() {
     assert_invalid(Protobuf, "edition = '2023';", "editions are not supported");
     assert_invalid(Protobuf, "import 'src/schemas/tests/order.proto';", "neither a reference nor built in");
