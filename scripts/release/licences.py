@@ -29,6 +29,8 @@ def main() -> None:
             name, text = str(file.relative_to(folder.parent)), file.read_text(errors="replace")
             first = printed.setdefault(text, name)
             print(f"\n--- {name}\n{text if first == name else f'The same text as {first}.'}")
+    built_in = Path(__file__).resolve().parents[2] / "src/schemas/protobuf/builtin/NOTICE"
+    print(f"\n===== Protobuf definitions: Apache-2.0\n{built_in.read_text()}")
 
 
 if __name__ == "__main__":

@@ -56,6 +56,8 @@ stage failover          480 on_release compat-tests/run.sh all --nodes 3 --failo
 stage security-manual    60 on_release compat-tests/security/operations/run.sh manual
 stage acls              120 on_release compat-tests/security/matrix/run.sh
 stage secured-clients   240 on_release compat-tests/security/clients/run.sh
+stage serializers       300 on_release compat-tests/serializers/run.sh
+stage http-proxy        120 on_release compat-tests/http-proxy/run.sh
 stage setups            180 on_release docker/setups/run.sh
 stage flink             180 on_release compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
 stage flink-commit      180 on_release compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
@@ -68,6 +70,7 @@ stage walk-real-100          - on_release scripts/sim.sh --walk-real
 stage simulation-mutants     - scripts/sim.sh --mutants
 stage simulation-real-time   - scripts/sim.sh --real
 stage fuzz                   - env FUZZ_TIMES=100 cargo test --locked --lib hostile
+stage schema-judges          - compat-tests/schemas/run.sh
 stage faults-seed-1          - on_release scripts/faults.sh --seconds 720 --seed 1 --pace 60 --patience 150
 stage faults-seed-2          - on_release scripts/faults.sh --seconds 720 --seed 2 --pace 60 --patience 150
 stage faults-seed-3          - on_release scripts/faults.sh --seconds 720 --seed 3 --pace 60 --patience 150
