@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{CreateTopicsRequest, ListOffsetsRequest, TopicName};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, Notify};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::follow::{Views, topic_id};
 use crate::api::topics::list_offsets::TOPIC_ID_TAG;
@@ -33,7 +33,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 const LEVEL_WITHIN: Duration = Duration::from_secs(2);
 /// A node that has written for this long without a break takes one. The leader would otherwise win every race.
 const TURN: Duration = Duration::from_secs(1);
-const BREAK: Duration = Duration::from_millis(50);
+/// A break lasts as long as this many writes, so that it is enough on slow disks and links too.
+const BREAK_WRITES: u32 = 10;
+const BREAK_MIN: Duration = Duration::from_millis(50);
 
 /// The topic as the leader has it.
 #[derive(Clone, Copy)]
@@ -62,7 +64,8 @@ struct Asker {
 pub(super) struct Writer {
     session: Session,
     turn_began: Instant,
-    last_written: Instant,
+    /// When a break after the last write would end.
+    rested: Instant,
 }
 
 pub(super) struct Store {
@@ -136,13 +139,12 @@ impl Store {
 
     /// Waits until this node has no other write in flight.
     pub async fn writer(&self, api: &Api) -> MappedMutexGuard<'_, Writer> {
-        let first = || Writer { session: session(api), turn_began: Instant::now(), last_written: Instant::now() };
+        let first = || Writer { session: session(api), turn_began: Instant::now(), rested: Instant::now() };
         let mut writer = MutexGuard::map(self.writer.lock().await, |own| own.get_or_insert_with(first));
-        let rest = BREAK.checked_sub(writer.last_written.elapsed());
-        if rest.is_none() || writer.turn_began.elapsed() >= TURN {
-            if let Some(rest) = rest {
-                sleep(rest).await;
-            }
+        if writer.rested <= Instant::now() {
+            writer.turn_began = Instant::now();
+        } else if writer.turn_began.elapsed() >= TURN {
+            sleep_until(writer.rested).await;
             writer.turn_began = Instant::now();
         }
         writer
@@ -152,7 +154,7 @@ impl Store {
     pub async fn append(
         &self,
         api: &Api,
-        Writer { session, last_written, .. }: &mut Writer,
+        Writer { session, rested, .. }: &mut Writer,
         view: &View,
         records: &[Record],
         deadline: Instant,
@@ -172,9 +174,10 @@ impl Store {
             return Ok(Appended::Overtaken);
         }
         let frame = atomic::frame(session, &request(view.end, records), records.iter().map(Record::bytes).sum());
+        let sent = Instant::now();
         match atomic::decide(session, &frame, true).await {
             WireResponse::Written { .. } => {
-                *last_written = Instant::now();
+                *rested = Instant::now() + (BREAK_WRITES * sent.elapsed()).clamp(BREAK_MIN, TURN);
                 self.advance(view, records);
                 Ok(Appended::Written)
             }

@@ -72,7 +72,7 @@ fn a_follower_gets_its_writes_in_while_clients_keep_the_leader_writing() {
         let (is_over, count) = (AtomicBool::new(false), AtomicUsize::new(0));
         let write = |node: usize| {
             let line = format!("PUT /config/{}", crate::client::fresh("s"));
-            send(&cluster.http[node], &line, &[], r#"{"compatibility":"FULL"}"#).unwrap().ok();
+            decided(&cluster.http[node], &line, &[], r#"{"compatibility":"FULL"}"#).ok();
             count.fetch_add(1, Relaxed);
         };
         std::thread::scope(|scope| {
