@@ -14,6 +14,7 @@ use tokio::task::block_in_place;
 use tokio::time::Instant;
 
 use super::Call;
+use super::cursor::{Cursor, Defaults, READ_COMMITTED};
 use super::errors::{bad_parameter, is_transient, of_kafka};
 use super::media::Format;
 use super::page::{PAGE_BYTES_MAX, Page, Stop};
@@ -24,7 +25,6 @@ use crate::types::records::reader::any_compressed;
 
 /// The last version that names topics.
 const VERSION: i16 = 12;
-pub(super) const READ_COMMITTED: i8 = 1;
 const TIMEOUT_MS_MAX: i64 = 60_000;
 const DEFAULT_MAX_BYTES: i64 = 1 << 20;
 /// The longest wait of one Fetch, and the time after which a request's login is checked again.
@@ -32,34 +32,6 @@ pub(super) const ROUND: Duration = Duration::from_millis(500);
 
 /// Bounds the decoders and their buffers, which no share covers.
 static DECOMPRESSING: Semaphore = Semaphore::const_new(2);
-
-/// What holds for a fetch unless its request says otherwise.
-#[derive(Clone, Copy)]
-pub(super) struct Defaults {
-    pub format: Format,
-    pub timeout_ms: i64,
-    pub min_bytes: i32,
-}
-
-impl Default for Defaults {
-    fn default() -> Self {
-        Self { format: Format::Binary, timeout_ms: 1_000, min_bytes: 1 }
-    }
-}
-
-/// The next offset to read in a partition.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Cursor {
-    pub topic: TopicName,
-    pub partition: i32,
-    pub next: i64,
-}
-
-impl Cursor {
-    pub fn failure(&self, error: E) -> Failure {
-        of_kafka(error, &format!("{}-{}", self.topic.as_str(), self.partition))
-    }
-}
 
 /// The result of one round. An index names a cursor.
 pub(super) enum Found {

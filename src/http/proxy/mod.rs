@@ -9,6 +9,7 @@
 
 mod call;
 mod consumers;
+mod cursor;
 mod errors;
 mod fetch;
 mod media;

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::member::Member;
 use crate::api::Api;
+use crate::http::proxy::cursor::Defaults;
 use crate::http::proxy::errors::{name_in_use, no_instance};
-use crate::http::proxy::fetch::Defaults;
 use crate::http::reply::Failure;
 use crate::types::acl::USER_PREFIX;
 

@@ -16,9 +16,8 @@ use uuid::Uuid;
 
 use super::offsets::{self, Offsets, Place};
 use crate::api::{Api, Session};
+use crate::http::proxy::cursor::Cursor;
 use crate::http::proxy::errors::{bad_parameter, of_kafka, settled};
-use crate::http::proxy::fetch::Cursor;
-use crate::http::proxy::metadata::topic_name;
 use crate::http::reply::Failure;
 use crate::types::TopicId;
 
@@ -191,7 +190,8 @@ impl Member {
     fn named(&self) -> Vec<(Owned, Place, Position)> {
         let topics = self.api.log.read(|machine| machine.topics().clone());
         let named = self.positions.iter().filter_map(|(owned, position)| {
-            Some((*owned, (topic_name(&topics.get(TopicId(owned.0.into_bytes()))?.name), owned.1), *position))
+            let name = topics.get(TopicId(owned.0.into_bytes()))?.name.clone();
+            Some((*owned, (TopicName(name.into()), owned.1), *position))
         });
         named.collect()
     }

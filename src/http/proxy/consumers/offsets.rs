@@ -13,8 +13,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::Session;
+use crate::http::proxy::cursor::READ_COMMITTED;
 use crate::http::proxy::errors::{of_kafka, settled};
-use crate::http::proxy::fetch::READ_COMMITTED;
 use crate::http::reply::Failure;
 
 /// The last version that names one group.
