@@ -125,7 +125,7 @@ pub(super) fn run(flags: &Flags, format: Format, command: Command) -> Result<Rep
         Command::Mode(Mode::Reset { subjects }) => (Scope { subjects, global: false }, "DELETE", "", None),
     };
     let global = (scope.global || scope.subjects.is_empty()).then(|| (GLOBAL, route.to_owned()));
-    let named = distinct(&scope.subjects).into_iter().map(|name| (name.as_str(), format!("{route}/{}", escaped(name))));
+    let named = distinct(&scope.subjects).map(|name| (name.as_str(), format!("{route}/{}", escaped(name))));
     let rows = global.into_iter().chain(named).map(|(subject, path)| {
         let value = |found: Value| {
             ["mode", "compatibilityLevel", "compatibility"].iter().find_map(|field| found.get(field).cloned()).into()
@@ -143,11 +143,7 @@ fn subjects(registry: &Admin, format: Format, command: Subject) -> Result<Reply,
         }
         Subject::Delete { subjects, permanent } => {
             let one = |name: &String| row(name, "versions_deleted", delete(registry, &subject_path(name), permanent));
-            Ok(report(
-                format,
-                &["subject", "versions_deleted", "error"],
-                distinct(&subjects).into_iter().map(one).collect(),
-            ))
+            Ok(report(format, &["subject", "versions_deleted", "error"], distinct(&subjects).map(one).collect()))
         }
     }
 }
