@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from measure import TOPIC, at_work, cluster
+from schema_ids import SchemaIds
 from upgrade import compared
 
 COPIES = "copies"
@@ -135,10 +136,15 @@ class Upgrade:
         self.progress, self.group_aborts = progress, group_aborts
         self.running = set(NODES)
         self.initial_level = self.level("1")
+        self.schemas = SchemaIds(cluster("bootstrap"))
+        self.programs: dict[str, str] = {}
+
+    def address(self, node: str, port: str) -> str:
+        ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
+        return f"{ports['HOST']}:{ports[port]}"
 
     def get(self, node: str, path: str) -> Any:
-        ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
-        with urllib.request.urlopen(f"http://{ports['HOST']}:{ports['ADMIN']}{path}", timeout=10) as response:
+        with urllib.request.urlopen(f"http://{self.address(node, 'ADMIN')}{path}", timeout=10) as response:
             return json.load(response)
 
     def level(self, node: str, which: str = "current") -> int:
@@ -154,7 +160,9 @@ class Upgrade:
         self.running.discard(node)
 
     def launch(self, node: str, program: str, setting: str = "") -> None:
-        (self.dir / "settings").write_text(f"{setting}\n")
+        registry = "katomic.registry.addr={registry}" if program == self.new else ""
+        (self.dir / "settings").write_text(f"{setting}\n{registry}\n")
+        self.programs[node] = program
         cluster("use", program)
         cluster("start", node)
 
@@ -177,6 +185,9 @@ class Upgrade:
         levels = {node: self.level(node) for node in sorted(self.running)}
         if set(levels.values()) != {level}:
             fail(f"{step}: the feature levels are {levels}, not {level}")
+        registries = [self.address(node, "REGISTRY") for node in levels if self.programs.get(node) == self.new]
+        if wrong := self.schemas.step(registries, level):
+            fail(f"{step}: {wrong}")
         print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
 
     def run(self) -> int:
@@ -215,6 +226,7 @@ class Upgrade:
         self.expect(latest, "the leader is restarted")
         if latest > 0 and self.group_aborts() > aborts:
             fail("a planned restart of the upgraded cluster aborted a transaction of the group member")
+        print(f"every node has kept all {len(self.schemas.known)} schema ids", flush=True)
         return latest
 
     def late_rollback(self, node: str) -> None:
