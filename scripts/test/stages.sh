@@ -122,5 +122,6 @@ stage join                   - on_release scripts/join.sh
 stage bench-tiered           - on_release scripts/backup.sh tiered
 stage bench-store            - on_release scripts/backup.sh latency
 stage bench-quick            - on_release scripts/bench.sh --quick
+stage bench-http             - on_release scripts/http_bench.sh
 stage bench-pipe             - on_release scripts/pipe_bench.sh --rounds 11
 stage bench-security         - on_release scripts/security_bench.sh --rounds 1
