@@ -78,7 +78,7 @@ impl Call {
 }
 
 impl Registry {
-    /// Starts the parser's thread. [`follow`] loads the schemas.
+    /// Starts the parser's thread. [`follow()`] loads the schemas.
     pub fn start(views: Views) -> std::io::Result<Self> {
         Ok(Self { store: Store::new(views), worker: Worker::start()? })
     }
