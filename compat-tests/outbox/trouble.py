@@ -29,7 +29,7 @@ REQUIRED = {
     "lost-commit-answer": "a lost answer to a commit",
     "zombie": "a zombie worker",
 }
-RELAYED = {"lost-commit", "lost-commit-answer", "lost-acknowledgement", "swallowed-answer", "produce-timeout"}
+RELAYED = {"lost-commit", "lost-commit-answer", "lost-acknowledgement", "swallowed-answer", "produce-timeout", "late-produce"}
 
 
 class Relay:
@@ -164,18 +164,35 @@ class Trouble(threading.Thread):
 
     def trouble_produce_timeout(self, victim):
         """No Produce is answered, however often it is sent again, until the producer gives the records up."""
+        return self.expire_batch(victim, "response")
+
+    def trouble_late_produce(self, victim):
+        """The requests of an expired batch reach the broker after the worker has committed another batch."""
+        return self.cell.mode == "fused" and self.expire_batch(victim, "request")
+
+    def expire_batch(self, victim, side):
         # franz-go gives up nothing that the broker may have: it would wait as long as this lasts.
         if self.cell.language == "go":
             return False
         before = expired(victim)
-        rules = [self.relay.arm("hold", "response", PRODUCE, victim.client)]
+        rules = [self.relay.arm("hold", side, PRODUCE, victim.client)]
         end = time.monotonic() + 4 * DELIVERY
         while time.monotonic() < end and victim.alive() and expired(victim) == before:
             if self.relay.met(rules[-1], 1):
-                rules.append(self.relay.arm("hold", "response", PRODUCE, victim.client))
+                rules.append(self.relay.arm("hold", side, PRODUCE, victim.client))
+        if side == "request":
+            # The last rule would hold the next batch.
+            self.relay.ask(f"release {rules.pop()}")
+            committed = confirmed(victim)
+            victim.until(lambda: confirmed(victim) > committed, DELIVERY)
         for rule in rules:
             self.relay.ask(f"release {rule}")
         return expired(victim) > before
+
+
+def confirmed(victim):
+    """Counts its committed batches."""
+    return sum(bool(one.confirmed) for one in list(victim.batches.values()))
 
 
 def expired(victim):

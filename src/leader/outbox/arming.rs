@@ -49,6 +49,7 @@ impl Leader {
         }
         if live.is_empty() {
             if let Some(worker) = self.outbox.workers.get_mut(&key) {
+                worker.producers.may_have_rewound = true;
                 worker.fetched_before_join |=
                     worker.group == request.group && worker.notified.contains(&caller.connection);
             }
@@ -56,6 +57,7 @@ impl Leader {
         }
         self.fetched_mid_batch(cx, &key, caller.connection, request);
         if let Some(worker) = self.outbox.workers.get_mut(&key) {
+            worker.producers.may_have_rewound = true;
             // Across all groups, so that the assignments of former members do not accumulate.
             worker.retain_members(|member| live.iter().any(|(_, live)| live == member));
         }

@@ -69,6 +69,7 @@ impl Leader {
             worker.notified_again = false;
         }
         if itself {
+            worker.producers.may_have_rewound &= worker.stage.is_none();
             worker.mid_batch_fetches =
                 if worker.mid_batch_fetches.1 { (worker.mid_batch_fetches.0, false) } else { (0, false) };
         } else {

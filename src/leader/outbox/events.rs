@@ -50,7 +50,7 @@ pub enum Taint {
     EntryLost,
     /// A commit was refused while records were staged. The application will produce them again.
     CommitRefused,
-    /// It fetched its offsets again while records were staged. The application will produce them again.
+    /// It fetched its offsets again while records were staged or on their way. The application will produce them again.
     AskedAgain,
     /// It produced after being notified but before rewinding. Those records were dropped, so it is notified again.
     NotBegunAnew,

@@ -31,13 +31,14 @@
 //! The entries of one arming are numbered, and are applied in that order or not at all (`state/outbox.rs`). Only the
 //! armings are replicated. A new leader treats every armed worker as tainted and expels its members.
 //!
-//! `arming` starts and ends armings, `staging` handles Produce and flushes, `committing` handles OffsetCommit and
-//! proposal results, and `notes` has the log events and metrics.
+//! `arming` starts and ends armings, `produce` handles Produce and flushes, `producers` detects late requests, `commit`
+//! handles OffsetCommit and proposal results, and `events` has the log events and metrics.
 
 mod arming;
 mod commit;
 mod events;
 mod produce;
+mod producers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -194,8 +195,7 @@ struct Worker {
     incarnation: u64,
     /// The number of consecutive batches during which it fetched its offsets, and whether the current batch is one.
     mid_batch_fetches: (u32, bool),
-    /// The newest connection of each producer id; −1 stands for producers without idempotence.
-    newest_produce: BTreeMap<i64, ConnectionId>,
+    producers: producers::Producers,
     /// The fallback reason that was logged last.
     noted: Option<Fallback>,
 }
@@ -224,7 +224,7 @@ impl Worker {
             in_flight: BTreeMap::new(),
             incarnation: 0,
             mid_batch_fetches: (0, false),
-            newest_produce: BTreeMap::new(),
+            producers: producers::Producers::default(),
             noted: None,
         }
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::producers::Sender;
 use super::{Change, Fallback, InFlight, MovedOn, Outbox, Stage, Taint, Worker, key, worker_id};
 use crate::config::limits;
 use crate::leader::produce::sequences::{Admitted, staged};
@@ -12,7 +13,7 @@ use crate::leader::proposals::Purpose;
 use crate::leader::request::{Acked, Caller, ClientKey, Produce};
 use crate::leader::{EventContext, Leader, Ticket};
 use crate::state::command::{Batch, Command, Fused, GroupOffsets};
-use crate::types::{ConnectionId, RecordBatch, Refusal, SentKeys, TopicPartition};
+use crate::types::{RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// How a Produce is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,20 +31,6 @@ pub(in crate::leader) enum ProduceMode {
 }
 
 impl Worker {
-    /// Records the connection of a Produce. Returns false if its producer has used a newer one.
-    fn note_produce(&mut self, producer_id: i64, connection: ConnectionId) -> bool {
-        let known = self.newest_produce.contains_key(&producer_id);
-        if !known && self.newest_produce.len() >= limits::OUTBOX_PRODUCERS_PER_WORKER_MAX {
-            // Forget the oldest idempotent producer. Its sequences still reveal stale requests.
-            let numbered = self.newest_produce.iter().filter(|(id, _)| **id >= 0);
-            let oldest = numbered.min_by_key(|(_, connection)| **connection).map(|(id, _)| *id);
-            oldest.and_then(|oldest| self.newest_produce.remove(&oldest));
-        }
-        let newest = self.newest_produce.entry(producer_id).or_default();
-        *newest = (*newest).max(connection);
-        *newest == connection
-    }
-
     /// Returns whether its next commit will be refused, so that it will repeat what it produces now. This is assumed
     /// only for a limited time.
     fn awaits_notification(&self, now_ms: u64) -> bool {
@@ -109,14 +96,24 @@ impl Leader {
                 return served;
             }
         };
-        let producer_id = request.batches.first().map_or(-1, |(_, batch)| batch.producer_id());
-        let late = !worker.note_produce(producer_id, caller.connection);
-        if late || !self.earlier_terms.note(caller.connection) {
+        let producer = request.batches.first().and_then(|(_, batch)| batch.producer());
+        let sender = worker.producers.note(producer, caller.connection);
+        if sender == Sender::Outdated || !self.earlier_terms.note(caller.connection) {
             return ProduceMode::Late;
         }
         if worker.moved_on == MovedOn::Renotified {
             let before = self.groups.live(&key).next().map(|(_, member)| member.clone());
             worker.moved_on = MovedOn::Produced { before, host: caller.host.clone() };
+        }
+        // The stage may hold a request from before the rewind, and must not pass as exactly once.
+        let would_commit = worker.stage.is_some() && !worker.awaits_notification(cx.now.mono_ms);
+        if would_commit && sender == Sender::NewEpoch {
+            self.taint(cx, &key, Taint::AskedAgain);
+            return ProduceMode::Drop(key);
+        }
+        // A taint would fail every batch of a worker that opens a second producer for each.
+        if would_commit && sender == Sender::NewProducer {
+            self.flush(cx, &key);
         }
         mode
     }
