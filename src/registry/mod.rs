@@ -14,6 +14,7 @@ mod reads;
 mod records;
 mod register;
 mod request;
+mod seen;
 mod settings;
 #[cfg(test)]
 mod tests;

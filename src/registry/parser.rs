@@ -7,6 +7,7 @@ use std::sync::Arc;
 use hashlink::LruCache;
 
 use super::error::{Code, Error};
+use super::seen::Seen;
 use super::values::{Content, Reference};
 use super::view::View;
 use crate::schemas::{self, Checks, Format, Identity, MAX_REFERENCES, MAX_TOTAL_BYTES, Referenced, Schema};
@@ -20,11 +21,12 @@ pub(crate) struct Parser {
     cache: LruCache<[u8; 32], Arc<Schema>>,
     cache_bytes: usize,
     request_bytes: usize,
+    pub(super) seen: Seen,
 }
 
 impl Default for Parser {
     fn default() -> Self {
-        Self { cache: LruCache::new_unbounded(), cache_bytes: 0, request_bytes: 0 }
+        Self { cache: LruCache::new_unbounded(), cache_bytes: 0, request_bytes: 0, seen: Seen::default() }
     }
 }
 

@@ -120,7 +120,7 @@ impl Context<'_> {
                 *content = sorted;
             }
         }
-        let (id, content) = self.identify(wanted, id)?;
+        let (id, content) = self.identify(wanted, id, parser)?;
         self.need_room(content.bytes())?;
         let version = Version { subject: subject.clone(), number, id, is_deleted: false, content, offset: view.end };
         let record = Some(version.record()).filter(|it| it.bytes() <= RECORD_BYTES_MAX).ok_or_else(too_large)?;
@@ -143,9 +143,14 @@ impl Context<'_> {
     }
 
     /// Returns a schema's id and the content to store. An id that exists keeps its text.
-    fn identify(&self, wanted: Wanted, given: Option<i32>) -> Result<(i32, Arc<Content>), Error> {
+    fn identify(&self, wanted: Wanted, given: Option<i32>, parser: &mut Parser) -> Result<(i32, Arc<Content>), Error> {
         let is_equal = |version: &&Arc<Version>| wanted.equals(self.view, &version.content);
-        let holder = given.map_or_else(|| self.view.schemas().find(is_equal), |id| self.view.with_id(id).next());
+        let mut is_new = |identity| !parser.seen.may_have(self.view, &wanted.content, &identity, parser::identity);
+        let holder = match given {
+            Some(id) => self.view.with_id(id).next(),
+            None if wanted.identity.is_some_and(&mut is_new) => None,
+            None => self.view.schemas().find(is_equal),
+        };
         match (holder, given.or(self.view.last_id.checked_add(1))) {
             (Some(holder), _) if is_equal(&holder) => Ok((holder.id, holder.content.clone())),
             (Some(holder), _) => Err(Code::NotPermitted.with(format!("Another schema has the id {}.", holder.id))),

@@ -150,3 +150,37 @@ fn a_full_registry_takes_schemas_again_after_a_hard_delete_in_several_batches() 
     assert_eq!(json!(parts[0].answer), (1..=VERSIONS).collect::<Value>());
     assert_eq!(json!(topic.run(&new, false).unwrap().answer)["id"], 2);
 }
+
+#[test]
+fn a_schema_keeps_its_id_in_other_subjects_while_the_registry_grows_and_shrinks() {
+    let mut topic = Topic::default();
+    let id = |topic: &mut Topic, subject: String, mark| {
+        json!(topic.run(&request(0, &subject, mark), false).unwrap().answer)["id"].clone()
+    };
+    for mark in 1..=300 {
+        // Another node imports a schema, with an id below the known ones.
+        let schema = json!({ "type": "int", "mark": -mark }).to_string();
+        topic.append(Key::Schema("other".into(), mark).with(&json!({ "id": 1_001 - mark, "schema": schema })));
+        assert_eq!(id(&mut topic, format!("first{mark}"), mark), 1_000 + mark);
+        assert_eq!([-mark, mark].map(|mark| id(&mut topic, "copies".into(), mark)), [1_001 - mark, 1_000 + mark]);
+    }
+    for subject in (2..=300).map(|mark| format!("first{mark}")).chain(["other".into(), "copies".into()]) {
+        for permanent in [false, true] {
+            topic.run(&Request::DeleteSubject(subject.as_str().into()), permanent).unwrap();
+        }
+    }
+    assert_eq!([1, 2].map(|mark| id(&mut topic, "last".into(), mark)), [1_001, 1_301]);
+}
+
+#[test]
+fn a_record_with_an_empty_value_deletes_its_version_level_or_mode() {
+    let mut topic = Topic::default();
+    for kind in [0, 11, 13] {
+        topic.run(&request(kind, "a", 2), false).unwrap();
+    }
+    assert_eq!(topic.view.items(), 3);
+    for Record { key, .. } in topic.records.clone() {
+        topic.append(Record { key, value: Some(Vec::new()) });
+    }
+    assert_eq!((topic.view.items(), topic.view.last_id), (0, 1));
+}

@@ -17,6 +17,8 @@ const SPELLING_BYTES: usize = 128;
 
 const UNREADABLE: Remark = Remark::Skipped("its value cannot be read");
 
+pub(super) type ById = OrdMap<(i32, i64), Arc<Version>>;
+
 /// What was unusual about a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remark {
@@ -34,7 +36,7 @@ pub(crate) struct View {
     pub end: i64,
     versions: OrdMap<(Name, i32), Arc<Version>>,
     /// The same by id and offset. If schemas claim one id, the last wins.
-    by_id: OrdMap<(i32, i64), Arc<Version>>,
+    pub(super) by_id: ById,
     /// The subjects that have versions, with the number of live ones.
     subjects: OrdMap<Name, usize>,
     pub(super) configs: OrdMap<Scope, Config>,
@@ -118,7 +120,8 @@ impl View {
         self.end = offset + 1;
         let (key, meant_offset) = Key::parse(spelling).map_err(Remark::Skipped)?;
         let spelling_bytes = SPELLING_BYTES + 2 * spelling.len();
-        let Some(value) = value else {
+        // Karapace deletes a key with an empty value.
+        let Some(value) = value.filter(|value| !value.is_empty()) else {
             self.bytes -= self.spellings.remove(&(key.clone(), spelling.into())).map_or(0, |_| spelling_bytes);
             self.remove(&key);
             return Ok(());
