@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::LazyLock;
 
 use base64::Engine;
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::engine::{self, DecodePaddingMode, GeneralPurposeConfig};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -16,10 +17,13 @@ use crate::types::atomic::{AtMost, Blob, PARTS_MAX, RECORDS_MAX, TOO_MANY};
 use crate::types::atomic::{WireCondition, WireOffset, WireRecord, WireRequest};
 use crate::types::varint::{put_signed, put_sized};
 
-pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &base64::alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
+const ANY_PADDING: GeneralPurposeConfig =
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+pub(super) static BASE64: LazyLock<engine::Simd> = LazyLock::new(|| engine::Simd::standard(ANY_PADDING));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+pub(super) static BASE64: LazyLock<engine::GeneralPurpose> =
+    LazyLock::new(|| engine::GeneralPurpose::new(&base64::alphabet::STANDARD, ANY_PADDING));
 
 /// A struct that must be written as an object. serde's derived code would also take a list of its values.
 pub(super) struct Object<T>(pub T);
