@@ -98,6 +98,7 @@ stage disaster               - on_release scripts/backup.sh disaster
 stage full-disk              - on_release scripts/full_disk.sh
 stage large-transaction      - on_release scripts/large_transaction.sh
 stage low-memory             - on_release scripts/low_memory.sh
+stage low-memory-schemas     - on_release scripts/low_memory.sh --schemas
 stage mutants                - on_release scripts/mutants.sh
 stage grafana                - on_release grafana/test.sh
 stage operators-day          - on_release scripts/operators_day.sh
