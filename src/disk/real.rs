@@ -181,12 +181,18 @@ impl File for RealFile {
 
     #[cfg(target_os = "linux")]
     fn fetch_ahead(&self, position: u64, len: u64) {
+        let (last, nowait) = (position + len.saturating_sub(1), rustix::io::ReadWriteFlags::NOWAIT);
+        let is_cached = |at| rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(&mut [0])], at, nowait).is_ok();
+        // fadvise looks up every page, so probe first. A probe starts a read, which a fast disk may finish in time.
+        if [last, position + len / 2, position].into_iter().all(is_cached) {
+            return;
+        }
         for from in (position..position + len).step_by(READAHEAD_BYTES) {
             let len = std::num::NonZeroU64::new(READAHEAD_BYTES as u64);
             let _ = rustix::fs::fadvise(&self.file, from, len, rustix::fs::Advice::WillNeed);
         }
         // fadvise only starts the reads. They finish roughly in order, so wait for the last byte.
-        let _ = self.file.read_at(&mut [0], position + len.saturating_sub(1));
+        let _ = self.file.read_at(&mut [0], last);
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
