@@ -2,7 +2,7 @@
 # Checks and measures the backup and tiered storage, with SeaweedFS as the S3 server on loopback.
 # usage: scripts/backup.sh disaster [--seconds S] [--moments N]
 #        scripts/backup.sh tiered [--gib N] [--untiered-nodes 1|3]
-#        scripts/backup.sh latency [--rounds N] [--seconds S]
+#        scripts/backup.sh latency [--rounds N] [--seconds S] [--baseline BINARY]
 #        scripts/backup.sh quick
 #
 #   disaster  Three nodes run transactions under kills, pauses, leader changes and a paused store for S (60) seconds,
@@ -12,6 +12,7 @@
 #             consumer against a plain download, and a node's join against that into an untiered cluster. Three
 #             untiered nodes and the new one need 4.5 times the topic's size. With less space it takes one, and says so.
 #   latency   Serial commits with backup and tiering against those without, in N (9) paired rounds of S (7) seconds.
+#             With --baseline, another build with the same store takes turns too.
 #   quick     The store's unit tests for S3, the S3 commands of docs/backup.md, and a short disaster.
 #
 # KATOMIC_BIN names a binary, so that none is built. The data goes to TMPDIR, and only logs stay after a failure.

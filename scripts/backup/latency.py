@@ -35,12 +35,15 @@ def turn(java: Java, nodes: Cluster, store: Server, warmup: float, seconds: floa
     return run
 
 
-def run(store: Store, out: Path, rounds: int, seconds: float) -> str:
+def run(store: Store, out: Path, rounds: int, seconds: float, baseline: str) -> str:
     with contextlib.ExitStack() as stack:
         clusters = {
             "on": stack.enter_context(cluster(out / "on", 3, BOTH + STORING + store.settings("latency"))),
             "off": stack.enter_context(cluster(out / "off", 3, BOTH)),
         }
+        if baseline:
+            settings = BOTH + STORING + store.settings("baseline")
+            clusters["baseline"] = stack.enter_context(cluster(out / "baseline", 3, settings, baseline))
         java, seaweed, results = Java(out / "driver.log"), Server("", [store.pid]), Results(out)
         stack.callback(java.close)
         sides = {
@@ -72,6 +75,8 @@ def run(store: Store, out: Path, rounds: int, seconds: float) -> str:
         text += f"; ratio {ratio:.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
         say(text + (f"; {TARGETS[metric]} is {verdict(ratio <= TARGETS[metric])}" if metric in TARGETS else ""))
         figures.append(f"{metric}_ratio={ratio:.2f}")
+        if ratios := row.ratios("on", "baseline", metric):
+            say(f"{metric}: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f}) of the baseline")
     busy, idle = row.median("on", "store_cores"), row.median("off", "store_cores")
     say(f"SeaweedFS took {busy:.1%} of one core in the turns with the store, and {idle:.1%} in the others")
     say(f"{len(row.rounds)} rounds; {row.stolen} turns dropped for stolen time, {row.races} for the EndTxn race")

@@ -49,6 +49,7 @@ def arguments() -> argparse.Namespace:
     mode = modes.add_parser("latency")
     mode.add_argument("--rounds", type=count, default=9)
     mode.add_argument("--seconds", type=amount, default=7)
+    mode.add_argument("--baseline", default="")
     modes.add_parser("quick")
     given = parser.parse_args()
     if given.mode == "tiered" and given.gib < 0.25:
@@ -86,7 +87,7 @@ def run_mode(given: argparse.Namespace, store: Store, out: Path) -> str:
     if given.mode == "tiered":
         return tiered.run(store, out, given.gib, given.untiered_nodes)
     if given.mode == "latency":
-        return latency.run(store, out, given.rounds, given.seconds)
+        return latency.run(store, out, given.rounds, given.seconds, given.baseline)
     (out / "manual").mkdir()
     parts = [unit_tests(store), manual.run(store, out / "manual"), disaster.run(store, out, 5, 3, QUICK_LOSS_MAX)]
     return " ".join(parts)

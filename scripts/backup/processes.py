@@ -167,10 +167,12 @@ class Cluster(harness.Cluster[Node]):
 
 
 @contextlib.contextmanager
-def cluster(directory: Path, count: int, settings: Sequence[str]) -> Iterator[Cluster]:
+def cluster(directory: Path, count: int, settings: Sequence[str], binary: str = "") -> Iterator[Cluster]:
     """Runs a cluster. Its data directories are deleted at the end, and its logs stay."""
     directory.mkdir()
     nodes = Cluster(directory, count, settings)
+    for node in nodes.nodes:
+        node.program = binary or node.program
     try:
         nodes.start()
         yield nodes
