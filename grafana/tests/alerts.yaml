@@ -356,6 +356,16 @@ tests:
       - expr: *jobs
         eval_time: 10m
         exp_samples: [{labels: '{alertname="KatomicOutboxCommitsLate",job="katomic"}', value: 1}]
+  - name: evicted receipts fire an alert for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'katomic_atomic_receipts_evicted_total{job="katomic",instance="a"}', values: '0x5 40x20'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 5m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="KatomicAtomicReceiptsEvicted",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 20m, exp_samples: []}
   - name: a worker is told to begin anew every other minute, and one was for ten minutes
     interval: 1m
     input_series:
