@@ -71,6 +71,11 @@ impl Leader {
             self.fall_back(cx, &key, Fallback::OtherProducer);
             return ProduceMode::Plain;
         }
+        let producer = request.batches.first().and_then(|(_, batch)| batch.producer());
+        // In ordered mode too, where the end of a dropped batch would be written before its start.
+        if worker.producers.is_outdated(producer, caller.connection) {
+            return ProduceMode::Late;
+        }
         let served = ProduceMode::Ordered(key.clone());
         let stages = worker.arming.as_ref().map(|arming| arming.ordered);
         // If fusing is off for this client, nothing guarantees that it produces dropped records again.
@@ -96,26 +101,27 @@ impl Leader {
                 return served;
             }
         };
-        let producer = request.batches.first().and_then(|(_, batch)| batch.producer());
         let sender = worker.producers.note(producer, caller.connection);
-        if sender == Sender::Outdated || !self.earlier_terms.note(caller.connection) {
+        if !self.earlier_terms.note(caller.connection) {
             return ProduceMode::Late;
         }
         if worker.moved_on == MovedOn::Renotified {
             let before = self.groups.live(&key).next().map(|(_, member)| member.clone());
             worker.moved_on = MovedOn::Produced { before, host: caller.host.clone() };
         }
-        // The stage may hold a request from before the rewind, and must not pass as exactly once.
         let would_commit = worker.stage.is_some() && !worker.awaits_notification(cx.now.mono_ms);
-        if would_commit && sender == Sender::NewEpoch {
-            self.taint(cx, &key, Taint::AskedAgain);
-            return ProduceMode::Drop(key);
+        if would_commit && self.check_stage(cx, &key, sender) { ProduceMode::Drop(key) } else { mode }
+    }
+
+    /// Drops or flushes a stage that may hold a request from before the rewind. Returns whether it was dropped.
+    fn check_stage(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, sender: Sender) -> bool {
+        match sender {
+            Sender::Current => {}
+            Sender::NewEpoch => self.taint(cx, key, Taint::AskedAgain),
+            // A taint would fail every batch of a worker that opens a second producer for each.
+            Sender::NewProducer => self.flush(cx, key),
         }
-        // A taint would fail every batch of a worker that opens a second producer for each.
-        if would_commit && sender == Sender::NewProducer {
-            self.flush(cx, &key);
-        }
-        mode
+        sender == Sender::NewEpoch
     }
 
     /// Stages or drops a batch and returns its result. Returns `None` if it is served like any other client's.

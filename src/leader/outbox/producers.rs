@@ -14,8 +14,6 @@ use crate::types::{ConnectionId, ProducerIdAndEpoch};
 pub(super) enum Sender {
     /// Nothing.
     Current,
-    /// The request is on an outdated connection.
-    Outdated,
     /// A producer began a new epoch after a rewind. So it failed a batch, which may have been staged since the rewind.
     NewEpoch,
     /// A producer appeared after a rewind. It either replaces one that failed a batch, or works beside the others.
@@ -34,13 +32,16 @@ pub(super) struct Producers {
 }
 
 impl Producers {
-    /// Records a Produce.
+    /// Returns whether the producer has used a newer connection, or may have been replaced.
+    pub fn is_outdated(&self, producer: Option<ProducerIdAndEpoch>, connection: ConnectionId) -> bool {
+        let known = self.newest.get(&producer.map_or(-1, |producer| producer.producer_id));
+        connection < self.oldest_served || known.is_some_and(|(newest, _)| connection < *newest)
+    }
+
+    /// Records a Produce whose connection is not outdated.
     pub fn note(&mut self, producer: Option<ProducerIdAndEpoch>, connection: ConnectionId) -> Sender {
         let (id, epoch) = producer.map_or((-1, -1), |producer| (producer.producer_id, producer.epoch));
         let known = self.newest.get(&id).copied();
-        if connection < self.oldest_served || known.is_some_and(|(newest, _)| connection < newest) {
-            return Sender::Outdated;
-        }
         if known.is_none() && self.newest.len() >= limits::OUTBOX_PRODUCERS_PER_WORKER_MAX {
             // Forget the oldest idempotent producer. Its sequences still reveal retried requests.
             let oldest = self.newest.range(0..).min_by_key(|(_, newest)| **newest).map(|(id, _)| *id);
