@@ -101,10 +101,10 @@ impl Leader {
                 return served;
             }
         };
-        let sender = worker.producers.note(producer, caller.connection);
         if !self.earlier_terms.note(caller.connection) {
             return ProduceMode::Late;
         }
+        let sender = worker.producers.note(producer, caller.connection);
         if worker.moved_on == MovedOn::Renotified {
             let before = self.groups.live(&key).next().map(|(_, member)| member.clone());
             worker.moved_on = MovedOn::Produced { before, host: caller.host.clone() };
