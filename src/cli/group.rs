@@ -15,7 +15,7 @@ use kafka_protocol::protocol::Decodable;
 use serde_json::{Value, json};
 
 use super::Broker;
-use super::client::{Client, LATEST, Outcome, check, offsets, refusal, text, topic_name};
+use super::client::{Client, End, LATEST, Outcome, check, offsets, offsets_until, refusal, text, topic_name};
 use super::output::{Output, distinct, end, summary, warn};
 use super::records::position::{Found, Position};
 
@@ -186,7 +186,11 @@ pub(super) fn partition_rows(client: &mut Client, group: &str) -> Result<Vec<Val
     for place in places {
         let log_end = offsets(client, &place.0, &[place.1], LATEST)?.remove(0);
         let committed = committed.get(place).copied();
-        let lag = committed.zip(log_end.ok()).map(|(committed, end)| (end - committed).max(0));
+        let mut lag = committed.zip(log_end.ok()).map(|(committed, end)| (end - committed).max(0));
+        if lag > Some(0) {
+            let end_of_records = offsets_until(client, &place.0, &[place.1], (LATEST, End::OfRecords))?.remove(0);
+            lag = if end_of_records.is_ok_and(|end| committed >= Some(end)) { Some(0) } else { lag };
+        }
         let log_end = log_end.map_or_else(|code| json!(refusal(code, None)), |end| json!(end));
         rows.push(json!({
             "group": group, "topic": place.0, "partition": place.1, "committed": committed, "log_end": log_end,

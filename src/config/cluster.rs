@@ -5,14 +5,16 @@
 use super::settings::Settings;
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
-use crate::types::settings::{BATCH_BYTES_MAX, SETTING_BYTES_MAX, broker_setting, inherited, whole_number};
+use crate::types::settings::{
+    BATCH_BYTES_MAX, DEFAULT_TXN_ORDER, SETTING_BYTES_MAX, broker_setting, inherited, whole_number,
+};
 
 /// The cluster-wide settings that nodes of the first release follow too.
 const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
-/// Those that need feature level 1, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 19] = [
+/// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
+const LATER: [&str; 20] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -32,6 +34,7 @@ const LATER: [&str; 19] = [
     "katomic.retention.paused",
     "katomic.atomic.receipt.ms",
     "katomic.registry.authorization",
+    DEFAULT_TXN_ORDER,
 ];
 
 /// Returns the settings that can be changed for the whole cluster while it runs.
@@ -46,12 +49,12 @@ pub(crate) fn known_names() -> impl Iterator<Item = &'static str> {
 
 /// Validates the new value of a setting under Katomic's name, and returns the value to store.
 ///
-/// A name whose promise already holds is stored too, so that it can be read back. `is_upgraded` says whether the
-/// cluster has feature level 1.
+/// A name whose promise already holds is stored too, so that it can be read back. `level` is the cluster's
+/// feature level.
 ///
 /// # Errors
 /// A message for the client.
-pub(crate) fn read(name: &str, value: &str, is_upgraded: bool) -> Result<String, String> {
+pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String> {
     let refused = |reason: &str| format!("Cannot update these configs dynamically: [{name}]: {reason}");
     if name.len().max(value.len()) > SETTING_BYTES_MAX {
         return Err(format!("A name and a value may have {SETTING_BYTES_MAX} bytes each."));
@@ -65,8 +68,9 @@ pub(crate) fn read(name: &str, value: &str, is_upgraded: bool) -> Result<String,
         }
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
-        let value = settings.get(name).filter(|_| is_upgraded);
-        return value.ok_or_else(|| refused("it needs feature level 1: upgrade every node"));
+        let needed = if name == DEFAULT_TXN_ORDER { 2 } else { 1 };
+        let value = settings.get(name).filter(|_| level >= needed);
+        return value.ok_or_else(|| refused(&format!("it needs feature level {needed}: upgrade every node")));
     }
     if Settings::is_known(name) {
         return Err(refused("it is given to each node when it starts"));

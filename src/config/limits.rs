@@ -131,6 +131,12 @@ pub const QUEUED_WHILE_DRAINING_MAX: usize = if cfg!(test) { 10 } else { 65_536 
 /// Partitions, groups and offsets of one transaction. A larger one could never commit, so it is marked abort-only.
 pub const STAGE_PARTITIONS_MAX: usize = if cfg!(test) { 40 } else { 50_000 };
 
+/// Rows of 32 bytes in all of a node's lists of aborted transactions. From then on, crowded partitions get no more.
+pub(crate) const ABORTED_ROWS_MAX: usize = if cfg!(test) { 16 } else { 1 << 20 };
+
+/// The rows above which a partition is crowded.
+pub(crate) const CROWDED_ABORTED_ROWS: usize = if cfg!(test) { 4 } else { 1_024 };
+
 /// Partitions whose sequences an abort-only transaction tracks. With more, its abort reports them as unknown.
 pub const DOOMED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 100 };
 

@@ -40,7 +40,7 @@ pub use stats::{GroupCounts, LeaderStats};
 
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
-use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term};
+use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicPartition};
 pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
@@ -126,6 +126,8 @@ pub struct Leader {
     proposals: proposals::Proposals,
     transactions: transactions::Transactions,
     placement: transactions::placement::Placement,
+    /// The partitions that have too many aborted transactions, and so take new ones in commit order.
+    crowded: std::collections::BTreeSet<TopicPartition>,
     aborts: transactions::aborts::Aborts,
     produces: produce::Produces,
     offsets: groups::offsets::OffsetRequests,
@@ -153,6 +155,7 @@ impl Leader {
             proposals: proposals::Proposals::default(),
             transactions: transactions::Transactions::default(),
             placement: transactions::placement::Placement::default(),
+            crowded: Default::default(),
             aborts: transactions::aborts::Aborts::default(),
             produces: produce::Produces::default(),
             offsets: groups::offsets::OffsetRequests::default(),

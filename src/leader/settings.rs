@@ -180,6 +180,7 @@ impl From<&Settings> for StagingSettings {
             logged_id_prefixes: prefixes(&settings.txn_logged_id_prefixes),
             restartable_id_prefixes: prefixes(&settings.others.added.restartable_id_prefixes),
             receipt_ms: settings.others.added.receipt_ms,
+            is_send_order_default: settings.others.added.txn_order == "send",
             txn_bytes_max: bytes(settings.txn_bytes_max),
             super_users: settings.security.super_users(),
         }

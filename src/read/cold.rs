@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-use super::plan::ReadParams;
+use super::FetchPartition;
 use super::waiters::Waiters;
-use crate::segments::{ReadBatches, SegmentError, Segments};
-use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
-use crate::types::{Offset, TopicPartition};
+use crate::segments::{ReadBatches, SegmentError, Segments, Span};
+use crate::types::record_batch::LENGTH_PREFIX_BYTES;
+use crate::types::{Offset, RecordBatch, TopicPartition};
 
 /// The reads that may run or wait to be taken. With [`READ_BYTES_MAX`], this bounds their memory.
 const READS_MAX: usize = 32;
@@ -66,35 +66,36 @@ impl ColdReads {
         Arc::new(Self { segments, waiters, wanted, places: Semaphore::new(READS_MAX), queued })
     }
 
-    /// Returns the batches at an evicted offset if they have arrived. Otherwise returns none, and has them read.
+    /// Returns the batches at an evicted offset if they have arrived, and the offset after them. Otherwise returns
+    /// none, and has them read.
     ///
     /// # Errors
     /// If the offset has been wanted for too long.
-    pub(super) fn take(self: &Arc<Self>, params: ReadParams) -> Result<ReadBatches, SegmentError> {
-        let (key, now) = ((params.of.partition, params.of.from), Instant::now());
+    pub(super) fn take(self: &Arc<Self>, of: FetchPartition, span: Span) -> Result<(ReadBatches, i64), SegmentError> {
+        let (key, now) = ((of.partition, of.from), Instant::now());
         let mut all = self.wanted.lock();
         let Some(wanted) = all.get_mut(&key) else {
             if all.len() < WANTED_MAX {
                 let taken = Arc::new(Notify::new());
                 all.insert(key, Wanted { since: now, asked: now, batches: None, error: None, taken: taken.clone() });
-                tokio::spawn(self.clone().run(key, params.of.bytes_max.min(READ_BYTES_MAX), taken));
+                tokio::spawn(self.clone().run(key, of.bytes_max.min(READ_BYTES_MAX), taken));
             }
-            return Ok(ReadBatches::default());
+            return Ok((ReadBatches::default(), span.from));
         };
         wanted.asked = now;
         let Some(batches) = &wanted.batches else {
             if now - wanted.since < FAILS_AFTER {
-                return Ok(ReadBatches::default());
+                return Ok((ReadBatches::default(), span.from));
             }
             let source = io::Error::other(wanted.error.as_deref().unwrap_or("the object store is too slow"));
             return Err(SegmentError::Io { path: self.segments.dir().to_owned(), source });
         };
-        let read = fitting(batches, params);
+        let (read, next) = fitting(batches, span);
         if read.bytes > 0 {
             wanted.taken.notify_one();
             all.remove(&key);
         }
-        Ok(read)
+        Ok((read, next))
     }
 
     /// Reads until it succeeds or no fetch asks any more, and then keeps its place until the batches are taken.
@@ -152,17 +153,19 @@ impl ColdReads {
     }
 }
 
-/// Returns the first batches that fit the limits. They count as cut, so that the fetch responds with them at once.
-fn fitting(batches: &Bytes, params: ReadParams) -> ReadBatches {
-    let mut read = ReadBatches { cut: true, ..ReadBatches::default() };
-    while let Some(header) = batches.get(read.bytes..read.bytes + HEADER_BYTES) {
-        let u32_at = |at: usize| u32::from_be_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-        let end = read.bytes + LENGTH_PREFIX_BYTES + u32_at(LENGTH_PREFIX_BYTES - 4) as usize;
-        if end > params.bytes_max && !(params.at_least_one && read.bytes == 0) {
+/// Returns the first batches that fit the span, and the offset after them. They count as cut, so that the fetch
+/// responds with them at once.
+fn fitting(batches: &Bytes, span: Span) -> (ReadBatches, i64) {
+    let (mut read, mut next) = (ReadBatches { cut: true, ..ReadBatches::default() }, span.from);
+    while let Some(&[.., a, b, c, d]) = batches.get(read.bytes..read.bytes + LENGTH_PREFIX_BYTES) {
+        let end = read.bytes + LENGTH_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
+        let batch = RecordBatch::stored(batches.slice(read.bytes..end));
+        if batch.base_offset() >= span.until || end > span.bytes_max && !(span.at_least_one && read.bytes == 0) {
             break;
         }
-        (read.bytes, read.records) = (end, read.records + u64::from(u32_at(HEADER_BYTES - 4)));
+        (read.bytes, read.records) = (end, read.records + u64::from(batch.record_count().unsigned_abs()));
+        next = batch.base_offset() + i64::from(batch.offset_count());
     }
     read.pieces.extend((read.bytes > 0).then(|| batches.slice(..read.bytes).into()));
-    read
+    (read, next)
 }

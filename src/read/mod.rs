@@ -4,6 +4,7 @@
 
 mod cold;
 mod memory;
+mod partition;
 mod plan;
 pub mod sessions;
 #[cfg(test)]
@@ -18,13 +19,16 @@ use tokio::time::Instant;
 use cold::ColdReads;
 use memory::Memory;
 pub use memory::Share;
-use plan::{Answer, Gathered, ReadParams, gather};
+use partition::View;
+pub(crate) use partition::{Isolation, PartitionRead};
+use plan::{Gathered, ReadParams, gather};
 use sessions::Sessions;
 use waiters::Waiters;
 
 use crate::config::limits::ANSWERS_BYTES_MAX;
 use crate::segments::Segments;
 pub use crate::segments::{Bounds, FileRange, ReadBatches, ReadPiece, SegmentError};
+pub(crate) use crate::segments::{Span, Stable};
 use crate::types::{LogIndex, Offset, TopicPartition};
 
 /// A fetch, without Kafka structs.
@@ -83,6 +87,14 @@ impl std::ops::Deref for Answered {
     }
 }
 
+/// The same as [`Answered`], with each partition's transactions.
+#[derive(Debug)]
+pub(crate) struct Reads {
+    pub fetched: Vec<PartitionRead>,
+    pub share: Option<Share>,
+    pub waited: Duration,
+}
+
 /// Serves fetches, and wakes those that wait for data.
 #[derive(Clone, Debug)]
 pub struct Reader {
@@ -125,11 +137,18 @@ impl Reader {
     /// `wait_max` has passed.
     ///
     /// All partitions are read at one visible index. A waiting fetch holds only its registration, and no records.
+    /// In a topic with send order, the result includes markers and the records of open and aborted transactions.
     pub async fn fetch(&self, fetch: Fetch) -> Answered {
+        let Reads { fetched, share, waited } = self.fetch_at(fetch, Isolation::ReadUncommitted).await;
+        Answered { fetched: fetched.into_iter().map(|read| read.fetched).collect(), share, waited }
+    }
+
+    /// Runs a fetch at an isolation level. An offset between the last stable offset and the high watermark waits.
+    pub(crate) async fn fetch_at(&self, fetch: Fetch, isolation: Isolation) -> Reads {
         let deadline = Instant::now() + fetch.wait_max;
         let mut waited = Duration::ZERO;
         let fetch = Arc::new(fetch);
-        let mut gathered = self.read_once(&fetch).await;
+        let mut gathered = self.read_once(&fetch, isolation).await;
         if gathered.satisfies(&fetch) || fetch.wait_max.is_zero() {
             return gathered.answered(waited);
         }
@@ -140,10 +159,10 @@ impl Reader {
         let Some(waiting) = self.waiters.register(partitions) else {
             drop(gathered);
             tokio::time::sleep_until(deadline).await;
-            return self.read_once(&fetch).await.answered(fetch.wait_max);
+            return self.read_once(&fetch, isolation).await.answered(fetch.wait_max);
         };
         loop {
-            gathered = self.read_once(&fetch).await;
+            gathered = self.read_once(&fetch, isolation).await;
             if gathered.satisfies(&fetch) || Instant::now() >= deadline {
                 return gathered.answered(waited);
             }
@@ -160,30 +179,34 @@ impl Reader {
 
     /// Returns the bounds of these partitions at one visible index, and checks the offsets. Reads no records.
     pub fn look_up(&self, partitions: &[FetchPartition]) -> Vec<Fetched> {
-        let visible = self.segments.visible();
+        self.look_up_stable(partitions).into_iter().map(|read| read.fetched).collect()
+    }
+
+    /// Does the same, with the last stable offsets.
+    pub(crate) fn look_up_stable(&self, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
+        let view = View { visible: self.visible(), isolation: Isolation::ReadUncommitted, may_be_ahead: false };
         let bounds_of = |of: &FetchPartition| {
             let params = ReadParams { of: *of, bytes_max: 0, at_least_one: false };
-            let found = answer(&self.segments, params, false, visible, |_, _| Some(Ok(ReadBatches::default())));
-            let (bounds, result) = found.expect("nothing is read");
-            let within = |bounds: Bounds| (bounds.log_start_offset..=bounds.high_watermark).contains(&of.from);
-            let result = match bounds {
-                Some(bounds) if !within(bounds) => Err(SegmentError::OffsetOutOfRange),
-                _ => result,
-            };
-            Fetched { partition: of.partition, bounds, result }
+            let found = view.read(&self.segments, params, |_, span| Some(Ok((ReadBatches::default(), span.from))));
+            let mut found = found.expect("nothing is read");
+            if found.bounds.is_some_and(|bounds| !(bounds.log_start_offset..=bounds.high_watermark).contains(&of.from))
+            {
+                found.fetched.result = Err(SegmentError::OffsetOutOfRange);
+            }
+            found
         };
         partitions.iter().map(bounds_of).collect()
     }
 
     /// Reads all partitions once, at one visible index: from memory if possible, otherwise on a blocking thread.
-    async fn read_once(&self, fetch: &Arc<Fetch>) -> Gathered {
+    async fn read_once(&self, fetch: &Arc<Fetch>, isolation: Isolation) -> Gathered {
         let pin = self.segments.pin();
+        let view = View { visible: pin.visible(), isolation, may_be_ahead: fetch.may_be_ahead };
         let share = self.memory.take(fetch.bytes_at_most());
         let bytes_max = share.bytes();
         let in_memory = gather(fetch, bytes_max, |params| {
-            answer(&self.segments, params, fetch.may_be_ahead, pin.visible(), |params, visible| {
-                let ReadParams { of, bytes_max, at_least_one } = params;
-                self.segments.read_memory(of.partition, visible, of.from, bytes_max, at_least_one).transpose()
+            view.read(&self.segments, params, |visible, span| {
+                self.segments.read_tail(params.of.partition, visible, span).transpose()
             })
         });
         if let Some(gathered) = in_memory {
@@ -191,11 +214,11 @@ impl Reader {
         }
         let (segments, cold, of) = (self.segments.clone(), self.cold.clone(), fetch.clone());
         let read = tokio::task::spawn_blocking(move || {
+            let _pin = pin;
             let gathered = gather(&of, bytes_max, |params| {
-                answer(&segments, params, of.may_be_ahead, pin.visible(), |params, visible| {
-                    let ReadParams { of, bytes_max, at_least_one } = params;
-                    let local = segments.read_local(of.partition, visible, of.from, bytes_max, at_least_one);
-                    Some(local.transpose().unwrap_or_else(|| cold.take(params)))
+                view.read(&segments, params, |visible, span| {
+                    let local = segments.read_local(params.of.partition, visible, span);
+                    Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span)))
                 })
             });
             gathered.expect("a read that may use files always has an answer").holding(share)
@@ -216,24 +239,5 @@ impl Reader {
     /// Returns the log index that a request should read at.
     pub fn visible(&self) -> Option<LogIndex> {
         self.segments.visible()
-    }
-}
-
-/// Returns the bounds and batches of one partition, or None if `read` returns None.
-fn answer(
-    segments: &Segments,
-    params: ReadParams,
-    may_be_ahead: bool,
-    visible: Option<LogIndex>,
-    read: impl FnOnce(ReadParams, LogIndex) -> Option<Result<ReadBatches, SegmentError>>,
-) -> Option<Answer> {
-    // Before the first entry nothing exists.
-    let Some(visible) = visible else { return Some((None, Err(SegmentError::UnknownPartition))) };
-    match segments.bounds(params.of.partition, visible) {
-        Err(error) => Some((None, Err(error))),
-        Ok(bounds) if may_be_ahead && params.of.from > bounds.high_watermark => {
-            Some((Some(bounds), Ok(ReadBatches::default())))
-        }
-        Ok(bounds) => Some((Some(bounds), read(params, visible)?)),
     }
 }

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Answered, Fetch, FetchPartition, Fetched, Share};
-use crate::segments::{Bounds, ReadBatches, SegmentError};
+use super::{Fetch, FetchPartition, PartitionRead, Reads, Share};
 
 /// The parameters for reading one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,14 +19,11 @@ pub(super) struct ReadParams {
     pub at_least_one: bool,
 }
 
-/// The result of one read: the bounds if the partition exists, and the batches or an error.
-pub(super) type Answer = (Option<Bounds>, Result<ReadBatches, SegmentError>);
-
 /// The results of one pass over a fetch's partitions.
 #[derive(Debug, Default)]
 pub(super) struct Gathered {
     /// In the order of the request.
-    pub fetched: Vec<Fetched>,
+    pub fetched: Vec<PartitionRead>,
     /// Bytes of all batches.
     pub bytes: usize,
     /// The part of `bytes` that is held in memory.
@@ -59,8 +55,8 @@ impl Gathered {
         self
     }
 
-    pub(super) fn answered(self, waited: Duration) -> Answered {
-        Answered { fetched: self.fetched, share: self.share, waited }
+    pub(super) fn answered(self, waited: Duration) -> Reads {
+        Reads { fetched: self.fetched, share: self.share, waited }
     }
 }
 
@@ -77,15 +73,15 @@ impl Fetch {
 pub(super) fn gather(
     fetch: &Fetch,
     bytes_max: usize,
-    mut read: impl FnMut(ReadParams) -> Option<Answer>,
+    mut read: impl FnMut(ReadParams) -> Option<PartitionRead>,
 ) -> Option<Gathered> {
     let fetched = Vec::with_capacity(fetch.partitions.len());
     let mut gathered = Gathered { fetched, bytes_max, ..Gathered::default() };
     for of in &fetch.partitions {
         let left = bytes_max.saturating_sub(gathered.bytes);
         let params = ReadParams { of: *of, bytes_max: of.bytes_max.min(left), at_least_one: gathered.bytes == 0 };
-        let (bounds, result) = read(params)?;
-        match &result {
+        let read = read(params)?;
+        match &read.result {
             Ok(batches) => {
                 gathered.bytes += batches.bytes;
                 gathered.bytes_held += batches.bytes_held();
@@ -93,7 +89,7 @@ pub(super) fn gather(
             }
             Err(_) => gathered.failed = true,
         }
-        gathered.fetched.push(Fetched { partition: of.partition, bounds, result });
+        gathered.fetched.push(read);
     }
     Some(gathered)
 }
@@ -103,6 +99,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::segments::{ReadBatches, SegmentError};
     use crate::types::{Offset, TopicId, TopicPartition};
 
     fn fetch(partition_bytes_max: &[usize], bytes_min: usize, bytes_max: usize) -> Fetch {
@@ -123,7 +120,8 @@ mod tests {
             let whole = held.min(params.bytes_max) / 10 * 10;
             let bytes = if whole == 0 && params.at_least_one { held.min(10) } else { whole };
             gave.push(bytes);
-            Some((None, Ok(ReadBatches { bytes, cut: bytes < held, ..ReadBatches::default() })))
+            let batches = ReadBatches { bytes, cut: bytes < held, ..ReadBatches::default() };
+            Some(PartitionRead::without_bounds(params.of.partition, Ok(batches)))
         });
         (gave, gathered.expect("nothing needs a file"))
     }
@@ -151,8 +149,10 @@ mod tests {
         assert_eq!(gathered.bytes, 50);
         assert!(gathered.satisfies(&fetch(&[55], 55, 100)), "the next batch does not fit, however long it waits");
         let request = fetch(&[100], 1, 100);
-        let failed = gather(&request, request.bytes_max, |_| Some((None, Err(SegmentError::OffsetOutOfRange))))
-            .expect("no file");
+        let failed = gather(&request, request.bytes_max, |params| {
+            Some(PartitionRead::without_bounds(params.of.partition, Err(SegmentError::OffsetOutOfRange)))
+        })
+        .expect("no file");
         assert!(failed.satisfies(&request));
     }
 }

@@ -38,6 +38,7 @@ impl Segments {
             self.create(index, first.to.topic, &hidden_name(stage_id), 1, &mut jobs);
             jobs.push(Job::Configure(first.to.topic, HIDDEN_ROLL));
         }
+        self.follow_transactions(stages);
         for committed in &stages.committed {
             let run = Arc::new(StagedRun::new(self.known(committed.from), committed, index, epoch, effects.now_ms));
             let partition = self.known(committed.to);
@@ -74,7 +75,7 @@ impl Segments {
         }
     }
 
-    fn known(&self, id: TopicPartition) -> Arc<Partition> {
+    pub(super) fn known(&self, id: TopicPartition) -> Arc<Partition> {
         self.shared.table.read().get(&id).cloned().expect("state names only partitions that it created")
     }
 

@@ -10,7 +10,7 @@
 //!
 //! The integers are little-endian, and each CRC is a CRC-32C. `tables` is encoded with postcard: the applied log id,
 //! the `received` flag, and the topics with their partitions and segments. From format 4 on the compaction state
-//! follows, and in format 5 then the archived segments.
+//! follows, from format 5 on then the archived segments, and in format 6 the aborted transactions.
 //!
 //! Every segment that a manifest lists is synced first. A rename makes the manifest the current one, and a directory
 //! sync makes that durable. Only then may files that it does not list be removed.
@@ -28,8 +28,10 @@ use super::files::Files;
 use super::format::offset_index::read_exact;
 use super::format::segment::{Compacted, Roll, Segment};
 use super::partition::Archived;
+use super::partition::aborted::AbortedList;
 use super::{Checkpoint, SegmentError};
 use crate::disk::{Disk, File};
+use crate::state::command::AbortedRow;
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicId};
 
@@ -38,6 +40,7 @@ const MAGIC: &[u8; 8] = b"KATOMANI";
 const FORMAT: u32 = 3;
 const FORMAT_COMPACTED: u32 = 4;
 const FORMAT_ARCHIVED: u32 = 5;
+const FORMAT_ABORTED: u32 = 6;
 const HEADER_BYTES: usize = 40;
 const CRC_BYTES: usize = 4;
 /// The file name of the newest durable manifest.
@@ -79,6 +82,9 @@ pub(super) struct Partition {
     /// The segments that the object store has, by base offset.
     #[serde(skip)]
     pub archived: BTreeMap<i64, Archived>,
+    /// The aborted transactions that may have batches in the segments.
+    #[serde(skip)]
+    pub aborted: AbortedList,
 }
 
 impl Partition {
@@ -103,6 +109,11 @@ type ArchivedOf = (TopicId, PartitionId, Vec<(i64, Archived)>);
 fn archived_of(topic: &Topic) -> impl Iterator<Item = ArchivedOf> {
     let with_rows = topic.partitions.iter().filter(|of| !of.archived.is_empty());
     with_rows.map(|of| (topic.id, of.partition, of.archived.iter().map(|(base, it)| (*base, *it)).collect()))
+}
+
+/// Returns the aborted lists of a topic's partitions, which format 6 adds.
+fn aborted_of(topic: &Topic) -> impl Iterator<Item = (TopicId, PartitionId, &imbl::Vector<AbortedRow>)> {
+    topic.partitions.iter().filter(|of| of.aborted.len() > 0).map(|of| (topic.id, of.partition, of.aborted.rows()))
 }
 
 /// The compaction state of one partition, which format 4 adds.
@@ -170,7 +181,9 @@ pub(super) fn write_to(
     let of = |topic: &'_ Topic| topic.partitions.iter().filter_map(|of| Addition::of(topic.id, of)).collect::<Vec<_>>();
     let additions: Vec<Addition> = manifest.topics.iter().flat_map(of).collect();
     let archived: Vec<ArchivedOf> = manifest.topics.iter().flat_map(archived_of).collect();
+    let aborted: Vec<_> = manifest.topics.iter().flat_map(aborted_of).collect();
     let format = match (archived.is_empty(), additions.is_empty()) {
+        _ if !aborted.is_empty() => FORMAT_ABORTED,
         (false, _) => FORMAT_ARCHIVED,
         (true, false) => FORMAT_COMPACTED,
         (true, true) => FORMAT,
@@ -180,6 +193,9 @@ pub(super) fn write_to(
     }
     if format >= FORMAT_ARCHIVED {
         tables = postcard::to_extend(&archived, tables).expect(encodes);
+    }
+    if format >= FORMAT_ABORTED {
+        tables = postcard::to_extend(&aborted, tables).expect(encodes);
     }
     let sections: [&[u8]; 3] = [&tables, &checkpoint.raft, &checkpoint.state];
     let header = header(format, sections.map(|section| section.len() as u64));
@@ -272,7 +288,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
     }
     let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
     let format = u32_at(8);
-    if !(FORMAT..=FORMAT_ARCHIVED).contains(&format) {
+    if !(FORMAT..=FORMAT_ABORTED).contains(&format) {
         return Err(damaged(8, "the manifest has a format that this build does not know"));
     }
     if crc32c(&bytes[16..HEADER_BYTES]) != u32_at(12) {
@@ -312,9 +328,18 @@ fn decode_tables(bytes: &[u8], format: u32) -> Result<Tables, String> {
         }
     }
     if format >= FORMAT_ARCHIVED {
-        for (topic, partition, archived) in postcard::from_bytes::<Vec<ArchivedOf>>(rest).map_err(undecodable)? {
+        let all: Vec<ArchivedOf>;
+        (all, rest) = postcard::take_from_bytes(rest).map_err(undecodable)?;
+        for (topic, partition, archived) in all {
             let partition = tables.manifest.partition_mut(topic, partition);
             partition.ok_or("an archived segment belongs to an unknown partition")?.archived.extend(archived);
+        }
+    }
+    if format >= FORMAT_ABORTED {
+        let all: Vec<(TopicId, PartitionId, Vec<AbortedRow>)> = postcard::from_bytes(rest).map_err(undecodable)?;
+        for (topic, partition, rows) in all {
+            let partition = tables.manifest.partition_mut(topic, partition);
+            partition.ok_or("an aborted list belongs to an unknown partition")?.aborted = rows.into_iter().collect();
         }
     }
     Ok(tables)

@@ -20,6 +20,7 @@ mod pins;
 mod reader;
 mod recovery;
 mod repair;
+mod send_order;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -28,7 +29,7 @@ mod writer;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
@@ -50,9 +51,11 @@ pub(crate) use partition::Evictable;
 use partition::Partition;
 use pins::Pins;
 pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
+pub(crate) use reader::span::Span;
 use repair::damage::Damage;
 use repair::scrub::Scrub;
 pub(crate) use repair::{RepairRequest, Replicas};
+pub(crate) use send_order::Stable;
 pub(crate) use transfer::base;
 pub use transfer::receive::{Incoming, PieceRequest, Staged, TransferProgress};
 use transfer::send::Transfers;
@@ -133,7 +136,7 @@ fn io_error(path: &Path) -> impl Fn(std::io::Error) -> SegmentError {
 pub struct Bounds {
     /// First offset that can be read.
     pub log_start_offset: Offset,
-    /// The offset after the last visible record. It equals the last stable offset.
+    /// The offset after the last visible record.
     pub high_watermark: Offset,
 }
 
@@ -162,6 +165,8 @@ struct Shared {
     cache: OnceLock<crate::store::Cache>,
     /// Whether segments were evicted since the last manifest.
     has_new_evictions: AtomicBool,
+    /// The rows of all aborted lists. Apply counts up, and each checkpoint counts anew.
+    aborted_rows: AtomicUsize,
     tail_bytes_max: usize,
     free_bytes_min: u64,
 }
@@ -243,6 +248,7 @@ impl Segments {
             scrub: Scrub::default(),
             cache: OnceLock::new(),
             has_new_evictions: AtomicBool::new(false),
+            aborted_rows: AtomicUsize::new(recovered.partitions.values().map(|it| it.aborted_rows()).sum()),
             tail_bytes_max,
             free_bytes_min: free_bytes_min.max(FREE_BYTES_MIN),
         });

@@ -78,6 +78,7 @@ pub(super) fn recover(files: &Files) -> Result<Recovered, SegmentError> {
             let partition = Partition::new(id, name.clone(), LogIndex(0), bounds, entry.segments);
             partition.files.lock().pending = entry.pending.into();
             partition.files.lock().archived = entry.archived;
+            partition.tail.lock().transactions.aborted = entry.aborted;
             recovered.partitions.insert(id, Arc::new(partition));
         }
     }

@@ -9,13 +9,16 @@ pub use super::command::Compact;
 use super::command::Effects;
 
 impl Machine {
-    /// Skips topics that were deleted, are no longer compacted, or whose files some node may have evicted.
+    /// Skips topics that were deleted, are no longer compacted, or whose files some node may have evicted. Skips
+    /// a range with an open transaction too, because its records may still be aborted.
     pub(super) fn apply_compact(&self, list: &[Compact], effects: &mut Effects) {
         let is_valid = |compact: &&Compact| {
             let is_compacted = self.topics.get(compact.of.topic).is_some_and(|topic| topic.settings.compact)
                 && !self.archive.was_tiered(compact.of.topic);
             let partition = self.topics.partition(compact.of).filter(|_| is_compacted);
-            partition.is_some_and(|partition| compact.upto <= partition.next_offset)
+            partition.is_some_and(|partition| {
+                compact.upto <= self.open().first_offset(compact.of).unwrap_or(partition.next_offset)
+            })
         };
         effects.compacted.extend(list.iter().filter(is_valid));
     }

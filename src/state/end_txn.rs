@@ -32,6 +32,9 @@ impl Machine {
         let in_memory = || chunked.iter().flat_map(|chunks| &chunks.batches).chain(&commit.batches);
         let batches = || steps.iter().map(|(batch, _)| *batch).chain(in_memory());
         self.check_batches(commit.producer, batches())?;
+        if !self.may_commit_open(&commit.transactional_id, batches()) {
+            return Err(Refusal::TransactionLost);
+        }
         // A logged transaction dropped only duplicates of stored records, so their originals need no second check.
         // Clients such as Flink could not repeat the transaction if it were refused.
         let skips_originals_check = stage.is_some() && self.feature_level >= FeatureLevel::RESTARTS;
@@ -53,6 +56,7 @@ impl Machine {
         for staged in &commit.offsets {
             self.group_offsets.apply_staged(at, staged);
         }
+        self.transactions.stages.open.end(&commit.transactional_id, true);
         Ok(self.end(at, &commit.transactional_id, commit.producer, TxnResult::Commit, commit.bump))
     }
 

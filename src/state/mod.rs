@@ -25,6 +25,7 @@ mod grants;
 pub mod group_offsets;
 pub mod groups;
 pub mod handover;
+pub(crate) mod open;
 mod ordered;
 pub mod outbox;
 pub mod partitions;
@@ -103,6 +104,7 @@ impl Machine {
         let at = At { index, term, now_ms: entry.now_ms };
         let mut effects = Effects { now_ms: entry.now_ms, ..Effects::default() };
         let outcome = self.apply_command(at, &entry.command, &mut effects);
+        self.append_markers(at, &mut effects);
         let moves_rows = !(effects.trimmed.is_empty() && effects.deleted.is_empty() && effects.reconfigured.is_empty());
         if moves_rows && !self.archive.is_unused() {
             self.follow_in_archive(at, &mut effects);
@@ -130,8 +132,9 @@ impl Machine {
             Command::TxnChunk(chunk) => Outcome::Staged(self.transactions.apply_chunk(at, chunk)),
             Command::TxnStep(step) => Outcome::Staged(self.transactions.apply_step(at, step)),
             Command::StampedStep(step) => {
-                Outcome::Staged(self.transactions.apply_stamped_step(at, step, self.feature_level))
+                Outcome::Staged(self.transactions.apply_stamped_step(at, step, &step.step.batches, self.feature_level))
             }
+            Command::AppendStep(step) => self.apply_append_step(at, step, effects),
             Command::TxnCommit(commit) => Outcome::Ended(self.apply_txn_commit(at, commit, effects)),
             Command::TxnCommitAndGrant(commit) => Outcome::Ended(self.apply_txn_commit_and_grant(at, commit, effects)),
             Command::TxnAbort(abort) => Outcome::Ended(self.apply_txn_abort(at, abort)),
@@ -163,10 +166,7 @@ impl Machine {
             Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, at.index, fused, effects)),
             Command::StampedFused(stamp, fused) => Outcome::Fused(self.apply_fused(at, *stamp, fused, effects)),
             Command::FusedForget(forget) => done(self.outbox.apply_forget(forget)),
-            Command::RaiseFeatureLevel(level) => {
-                self.feature_level = self.feature_level.max(*level);
-                Outcome::Done
-            }
+            Command::RaiseFeatureLevel(level) => done(self.feature_level = self.feature_level.max(*level)),
             Command::Group(change) => done(self.groups.apply(change)),
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
             Command::Archive(change) => done(self.apply_archive(at, change, effects)),

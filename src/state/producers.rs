@@ -271,6 +271,13 @@ impl Producers {
         state.write(by.epoch, batch);
     }
 
+    /// Replaces a producer's state in a partition.
+    pub(super) fn replace(&mut self, now_ms: i64, producer_id: i64, at: TopicPartition, state: PartitionProducer) {
+        let producer = Arc::make_mut(self.by_id.entry(producer_id).or_default());
+        producer.last_used_ms = producer.last_used_ms.max(now_ms);
+        producer.partitions.insert(at, state);
+    }
+
     pub(super) fn skip(&mut self, now_ms: i64, by: ProducerIdAndEpoch, at: TopicPartition, first: i32, last: i32) {
         let producer = Arc::make_mut(self.by_id.entry(by.producer_id).or_default());
         producer.last_used_ms = producer.last_used_ms.max(now_ms);

@@ -128,6 +128,10 @@ impl Topics {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
 
+    pub(super) fn partition_mut(&mut self, of: TopicPartition) -> Option<&mut Partition> {
+        self.get_mut(of.topic)?.partitions.get_mut(usize::try_from(of.partition).ok()?)
+    }
+
     /// Creates each topic on its own. If two requests raced for a name, the second is refused here.
     pub(super) fn apply_create(
         &mut self,
@@ -254,6 +258,7 @@ impl Machine {
             self.producers.forget_topics(|partition| gone.contains(&partition.topic));
             self.group_offsets.forget(|_, partition, _| gone.contains(&partition.topic));
             self.dedupe.follow(&self.topics, &gone);
+            gone.iter().for_each(|topic| self.transactions.stages.open.forget_topic(*topic));
         }
         Outcome::Topics(results)
     }

@@ -40,9 +40,7 @@ impl Machine {
         if to <= partition.log_start_offset {
             return Ok(partition.log_start_offset);
         }
-        let topic = self.topics.get_mut(trim.of.topic).expect("it was just found");
-        let number = usize::try_from(trim.of.partition).expect("a partition that exists has a number from 0 on");
-        topic.partitions[number].trim(to);
+        self.topics.partition_mut(trim.of).expect("it was just found").trim(to);
         effects.trimmed.push((trim.of, to));
         Ok(to)
     }

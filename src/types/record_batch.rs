@@ -12,6 +12,7 @@
 //!
 //! The CRC covers everything from `attributes` on, so base offset and leader epoch can be patched without it.
 
+use crate::types::ProducerIdAndEpoch;
 use crate::types::checksum::{crc32c, crc32c_append};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -112,6 +113,27 @@ impl RecordBatch {
         Self { bytes }
     }
 
+    /// Builds the control batch that ends a transaction in a partition (Kafka's `EndTransactionMarker`).
+    pub(crate) fn marker(producer: ProducerIdAndEpoch, is_commit: bool, now_ms: i64, coordinator_epoch: i32) -> Self {
+        let mut header = BytesMut::with_capacity(HEADER_BYTES);
+        header.put_bytes(0, PATCHED_BYTES);
+        header.put_i8(2);
+        header.put_u32(0);
+        header.put_i16(TRANSACTIONAL_BIT | CONTROL_BIT);
+        header.put_i32(0);
+        header.put_i64(now_ms);
+        header.put_i64(now_ms);
+        header.put_i64(producer.producer_id);
+        header.put_i16(producer.epoch);
+        header.put_i32(-1);
+        header.put_i32(1);
+        // Lengths are zigzag varints. The key is a version and the type, and the value a version and the epoch.
+        let mut record = vec![32, 0, 0, 0, 8, 0, 0, 0, u8::from(is_commit), 12, 0, 0];
+        record.put_i32(coordinator_epoch);
+        record.push(0);
+        Self { bytes: header.freeze() }.with_records(1, now_ms, &record)
+    }
+
     /// Returns the batch's bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
@@ -195,9 +217,9 @@ impl RecordBatch {
     }
 
     /// Returns the producer id and epoch, if the batch is idempotent.
-    pub fn producer(&self) -> Option<crate::types::ProducerIdAndEpoch> {
+    pub fn producer(&self) -> Option<ProducerIdAndEpoch> {
         (self.producer_id() >= 0)
-            .then(|| crate::types::ProducerIdAndEpoch { producer_id: self.producer_id(), epoch: self.producer_epoch() })
+            .then(|| ProducerIdAndEpoch { producer_id: self.producer_id(), epoch: self.producer_epoch() })
     }
 
     /// Returns the sequence of the first record, or −1 without idempotence.
@@ -408,6 +430,17 @@ mod tests {
         let mut old = good.to_vec();
         old[16] = 1;
         assert_eq!(RecordBatch::check(Bytes::from(old)), Err(BatchFault::Magic(1)));
+    }
+
+    #[test]
+    fn a_marker_is_a_valid_control_batch_of_78_bytes_that_names_its_result() {
+        let producer = ProducerIdAndEpoch { producer_id: 7, epoch: 3 };
+        for is_commit in [false, true] {
+            let marker = RecordBatch::check(RecordBatch::marker(producer, is_commit, 1_000, 9).bytes).unwrap();
+            assert!(marker.is_control() && marker.is_transactional());
+            assert_eq!((marker.size_bytes(), marker.producer(), marker.base_sequence()), (78, Some(producer), -1));
+            assert_eq!(marker.is_abort_marker(), !is_commit);
+        }
     }
 
     #[test]

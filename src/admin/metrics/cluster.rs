@@ -84,7 +84,7 @@ fn partitions_page(machine: &Machine, status: &LogStatus) -> ((usize, usize), St
         Family::gauge("redpanda_kafka_under_replicated_replicas", "Replicas of a partition that are out of sync");
     let mut high_watermark = Family::gauge("redpanda_kafka_max_offset", "High watermark");
     let mut last_stable =
-        Family::gauge("katomic_partition_last_stable_offset", "Last stable offset: always the high watermark");
+        Family::gauge("katomic_partition_last_stable_offset", "Offset below which every transaction has ended");
     let mut log_start = Family::gauge("katomic_partition_log_start_offset", "First offset that can be read");
     let (mut topics, mut count) = (0, 0);
     for topic in machine.topics().iter() {
@@ -99,7 +99,8 @@ fn partitions_page(machine: &Machine, status: &LogStatus) -> ((usize, usize), St
             under_replicated.add(&labels, lacking);
             high_watermark.add(&labels, partition.next_offset.0 as f64);
             let labels = format!("topic=\"{name}\",partition=\"{number}\"");
-            last_stable.add(&labels, partition.next_offset.0 as f64);
+            let of = crate::types::TopicPartition { topic: topic.id, partition: number as i32 };
+            last_stable.add(&labels, machine.last_stable_offset(of).unwrap_or(partition.next_offset).0 as f64);
             log_start.add(&labels, partition.log_start_offset.0 as f64);
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn detailed(machine: &Machine, series_max: usize) -> bool {
 /// Returns the number of records after a committed offset, or `None` if the partition does not exist. A client
 /// can commit any number, so a negative one counts as 0.
 pub(in crate::admin) fn lag(machine: &Machine, of: TopicPartition, committed: Offset) -> Option<i64> {
-    Some((machine.topics().partition(of)?.next_offset.0 - committed.0.max(0)).max(0))
+    Some((machine.topics().partition(of)?.next_offset.0 - machine.position(of, committed.max(Offset(0))).0).max(0))
 }
 
 /// Renders the group metrics. `machine` is a copy, so this does not block apply.

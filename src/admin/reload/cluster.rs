@@ -155,9 +155,7 @@ fn read(
         return Ok((key(&name), new));
     }
     let new = match value {
-        Some(_) if !Settings::is_reset(&name, &text) => {
-            Some(cluster::read(&name, &text, level >= FeatureLevel::RESTARTS)?)
-        }
+        Some(_) if !Settings::is_reset(&name, &text) => Some(cluster::read(&name, &text, level.0)?),
         _ if Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some() => None,
         _ => return Err(Settings::unknown(&name).to_string()),
     };

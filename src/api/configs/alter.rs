@@ -18,13 +18,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
+use crate::api::resources::level::check_level;
 use crate::api::resources::tiering;
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
-use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
+use crate::state::command::{ConfigChange, ConfigResource};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::{
     SettingType, broker_setting, check_together, read_topic_config, topic_config_name, topic_setting,
@@ -195,15 +196,17 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
     if wanted.len() > TOPIC_CONFIGS_MAX {
         return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
     }
-    let is_upgraded = machine.feature_level() >= FeatureLevel::RESTARTS;
     for (name, value) in wanted.iter_mut().filter(|(name, value)| given.get(*name) != Some(value)) {
         *value = match requested.kind {
             TOPIC => read_topic_config(name, value).map_err(|message| (E::InvalidConfig, message))?,
-            _ => cluster::read(name, value, is_upgraded).map_err(|message| (E::InvalidRequest, message))?,
+            _ => {
+                cluster::read(name, value, machine.feature_level().0).map_err(|message| (E::InvalidRequest, message))?
+            }
         };
     }
     match requested.kind {
         TOPIC => check_together(pairs(&wanted))
+            .and_then(|()| check_level(name, &wanted, machine))
             .and_then(|()| tiering::check(name, &wanted, machine, of_node))
             .map_err(|message| (E::InvalidConfig, message))?,
         _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))

@@ -11,6 +11,7 @@ use kafka_protocol::protocol::Encodable;
 use crate::api::Encoded;
 use crate::read::sessions::TopicKey;
 use crate::read::{ReadBatches, ReadPiece};
+use crate::types::records::aborted::AbortedTransaction;
 use crate::types::varint;
 
 /// Smaller pieces are copied into the surrounding buffer, which costs about as much as an entry in a vectored write.
@@ -32,12 +33,12 @@ pub struct PartitionAnswer {
     pub error: i16,
     /// The offset after the last readable record.
     pub high_watermark: i64,
-    /// Equal to the high watermark, since the log holds no open transactions.
+    /// The offset below which every transaction has ended.
     pub last_stable_offset: i64,
     /// First offset that can be read.
     pub log_start_offset: i64,
-    /// True encodes the list of aborted transactions as empty, false as null.
-    pub aborted: bool,
+    /// The aborted transactions among the records. None is encoded as null.
+    pub aborted: Option<Vec<AbortedTransaction>>,
     /// The replica to read from instead (KIP-392), or −1.
     pub preferred_replica: i32,
     /// The current leader and its epoch, as a hint next to a leadership error (KIP-951).
@@ -101,8 +102,13 @@ impl Pieces {
         if version >= 5 {
             self.head.put_i64(partition.log_start_offset);
         }
-        if partition.aborted {
-            self.count(0);
+        if let Some(aborted) = &partition.aborted {
+            self.count(aborted.len());
+            for transaction in aborted {
+                self.head.put_i64(transaction.producer_id);
+                self.head.put_i64(transaction.first_offset);
+                self.no_tagged_fields();
+            }
         } else if self.flexible {
             self.head.put_u8(0);
         } else {
@@ -198,14 +204,15 @@ mod tests {
                 cut: false,
             }
         };
-        let partition = |topic: &TopicKey, index, error, aborted, batches| PartitionAnswer {
+        let partition = |topic: &TopicKey, index, error, aborted: bool, batches| PartitionAnswer {
             topic: topic.clone(),
             index,
             error,
             high_watermark: 900,
             last_stable_offset: if aborted { 900 } else { -1 },
             log_start_offset: 5,
-            aborted,
+            aborted: aborted
+                .then(|| (0..2).map(|at| AbortedTransaction { producer_id: 7, first_offset: at }).collect()),
             preferred_replica: if index == 200 { 3 } else { -1 },
             leader: (error == 6).then_some((2, 9)),
             batches,
@@ -227,6 +234,10 @@ mod tests {
         endpoints: &[NodeEndpoint],
     ) -> Vec<u8> {
         let told = if version >= LEADER_HINTS { endpoints.to_vec() } else { Vec::new() };
+        let aborted = |it: &AbortedTransaction| {
+            let listed = kafka_protocol::messages::fetch_response::AbortedTransaction::default();
+            listed.with_producer_id(it.producer_id.into()).with_first_offset(it.first_offset)
+        };
         let partition = |partition: &PartitionAnswer| {
             PartitionData::default()
                 .with_partition_index(partition.index)
@@ -234,7 +245,7 @@ mod tests {
                 .with_high_watermark(partition.high_watermark)
                 .with_last_stable_offset(partition.last_stable_offset)
                 .with_log_start_offset(partition.log_start_offset)
-                .with_aborted_transactions(partition.aborted.then(Vec::new))
+                .with_aborted_transactions(partition.aborted.as_ref().map(|all| all.iter().map(aborted).collect()))
                 .with_preferred_read_replica(if version >= 11 {
                     partition.preferred_replica.into()
                 } else {

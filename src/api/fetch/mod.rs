@@ -6,9 +6,8 @@
 //! - An incremental fetch reads all partitions of its session ([`crate::read::sessions`]) and returns those that
 //!   changed. A fetch that does not continue its session gets FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH
 //!   or FETCH_SESSION_TOPIC_ID_ERROR, and the client starts a new session.
-//! - A transaction's records are written only when it commits. So both isolation levels read the same records, and the
-//!   last stable offset equals the high watermark. The list of aborted transactions is empty with read_committed and
-//!   null otherwise, as in Kafka.
+//! - With read_committed a fetch stops at the last stable offset, and lists the aborted transactions in what it
+//!   returns. Otherwise that list is null, as in Kafka. Only transactions in send order make the two levels differ.
 //! - An error in a partition ends the wait at once, unless the partition is merely unknown. The first batch is returned
 //!   whatever its size.
 //! - Shortly after a response that hit a byte limit, a fetch waits less than it allows (`connection::backlog`). Kafka
@@ -46,7 +45,7 @@ use super::{Api, Call, Encoded, Malformed, Reply, errors};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
 use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
-use crate::read::{Answered, Fetch, FetchPartition, Fetched, ReadPiece, SegmentError, Share};
+use crate::read::{Fetch, FetchPartition, Isolation, PartitionRead, ReadPiece, Reads, SegmentError, Share};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::acl::Operation;
@@ -100,7 +99,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let reads_here = !rack.is_empty() && call.api.names_leaders() && call.api.settings.rack_aware_reads;
     let mut context = ResponseContext {
         version,
-        read_committed: request.isolation_level == 1,
+        isolation: Isolation::of(request.isolation_level),
         redirect: redirect(call.api, role, reads_here, rack),
         follows: matches!(role, PartitionRole::Follows(_)),
         caught_up: true,
@@ -126,7 +125,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         fetch.wait_max = Duration::ZERO;
     }
     if fetch.partitions.is_empty() || context.redirect.is_some() {
-        let looked_up = call.api.reader.look_up(&fetch.partitions);
+        let looked_up = call.api.reader.look_up_stable(&fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
             metrics::fetch_answered(began.elapsed());
             context.read(call.api, role, &requested);
@@ -138,7 +137,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
     let held = api.settings.fetch_lockstep.then(|| api.lockstep.on_fetch(call.caller, &fetch, began.into())).flatten();
     Ok(Reply::later(async move {
-        let Answered { mut fetched, share, waited } = read(&api, fetch, held, began).await;
+        let Reads { mut fetched, share, waited } = read(&api, (fetch, context.isolation), held, began).await;
         if let Some(partitions) = again {
             context.caught_up = recheck(&api, &partitions, &mut fetched).await;
         }
@@ -151,7 +150,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
 }
 
 /// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
-async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -> Answered {
+async fn read(api: &Api, (mut fetch, isolation): (Fetch, Isolation), held: Option<Hold>, began: Instant) -> Reads {
     let mut held_for = Duration::ZERO;
     if let Some(held) = held {
         let in_time = held.over().await;
@@ -160,9 +159,9 @@ async fn read(api: &Api, mut fetch: Fetch, held: Option<Hold>, began: Instant) -
         held_for = began.elapsed();
         fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
     }
-    let mut answered = api.reader.fetch(fetch).await;
+    let mut answered = api.reader.fetch_at(fetch, isolation).await;
     answered.waited += held_for;
-    let found = || answered.iter().flat_map(|found| &found.result);
+    let found = || answered.fetched.iter().flat_map(|found| &found.result);
     if found().any(|batches| batches.cut) {
         api.backlog.seen(Instant::now());
     }
@@ -182,13 +181,13 @@ fn certain(api: &Api, role: PartitionRole) -> bool {
 /// Rechecks the partitions whose fetch offset is past the end, after waiting for this leader to catch up with its
 /// followers. A consumer may have read an entry there that is not applied here yet. Returns false if the wait timed
 /// out.
-async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetched]) -> bool {
-    let behind = |(found, of): (&Fetched, &FetchPartition)| is_behind(found, of.from);
+async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [PartitionRead]) -> bool {
+    let behind = |(found, of): (&PartitionRead, &FetchPartition)| is_behind(found, of.from);
     if !fetched.iter().zip(partitions).any(behind) {
         return true;
     }
     let caught_up = api.cluster.caught_up_with_followers().await;
-    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(api.reader.look_up(partitions)) {
+    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(api.reader.look_up_stable(partitions)) {
         if is_behind(found, of.from) {
             *found = now;
         }
@@ -197,14 +196,14 @@ async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [Fetche
 }
 
 /// Returns whether the fetch offset is above this node's high watermark.
-fn is_behind(found: &Fetched, from: Offset) -> bool {
+fn is_behind(found: &PartitionRead, from: Offset) -> bool {
     found.bounds.is_some_and(|bounds| from > bounds.high_watermark)
 }
 
 /// What all partitions of a response have in common.
 struct ResponseContext {
     version: i16,
-    read_committed: bool,
+    isolation: Isolation,
     /// The follower that the consumer should read from instead.
     redirect: Option<BrokerId>,
     /// This node answers as a follower.
@@ -358,7 +357,12 @@ fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicParti
     }
 }
 
-fn respond(sessions: &Sessions, requested: FetchParams, fetched: Vec<Fetched>, context: &ResponseContext) -> Encoded {
+fn respond(
+    sessions: &Sessions,
+    requested: FetchParams,
+    fetched: Vec<PartitionRead>,
+    context: &ResponseContext,
+) -> Encoded {
     let FetchParams { principal, session, partitions } = requested;
     let mut fetched = fetched.into_iter();
     let answer_one = |requested: &PartitionParams| {
@@ -399,10 +403,10 @@ fn out_of_range(context: &ResponseContext) -> E {
 }
 
 fn read_part(
-    fetched: &mut impl Iterator<Item = Fetched>,
+    fetched: &mut impl Iterator<Item = PartitionRead>,
     from: Offset,
     context: &ResponseContext,
-) -> Result<Fetched, E> {
+) -> Result<PartitionRead, E> {
     let fetched = fetched.next().expect("a fetch answers every partition in order");
     match &fetched.result {
         Ok(_) => match fetched.bounds {
@@ -430,14 +434,15 @@ fn read_part(
 }
 
 /// Builds one partition of the response. With an error all offsets are −1, as in Kafka.
-fn answer(requested: &PartitionParams, read: Result<Fetched, E>, context: &ResponseContext) -> PartitionAnswer {
+fn answer(requested: &PartitionParams, read: Result<PartitionRead, E>, context: &ResponseContext) -> PartitionAnswer {
     let (fetched, error) = match read {
         Ok(fetched) => (Some(fetched), None),
         Err(error) => (None, Some(error)),
     };
     let bounds = fetched.as_ref().and_then(|fetched| fetched.bounds);
     let high_watermark = bounds.map_or(-1, |bounds| bounds.high_watermark.0);
-    let batches = fetched.and_then(|fetched| fetched.result.ok()).unwrap_or_default();
+    let last_stable_offset = fetched.as_ref().map_or(-1, |fetched| fetched.last_stable_offset.0);
+    let (batches, aborted) = fetched.map(|it| (it.fetched.result.unwrap_or_default(), it.aborted)).unwrap_or_default();
     if let Some(metrics) = requested.metrics.as_ref().filter(|_| batches.bytes > 0) {
         metrics.fetched_bytes.increment(batches.bytes as u64);
         metrics.fetched_records.increment(batches.records);
@@ -450,9 +455,9 @@ fn answer(requested: &PartitionParams, read: Result<Fetched, E>, context: &Respo
         index,
         error: error.map_or(0, |error| errors::told(error, ApiKey::Fetch)),
         high_watermark,
-        last_stable_offset: high_watermark,
+        last_stable_offset,
         log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start_offset.0),
-        aborted: context.read_committed,
+        aborted: (context.isolation == Isolation::ReadCommitted).then_some(aborted),
         preferred_replica: context.redirect.filter(|_| error.is_none()).map_or(-1, |replica| replica.0),
         leader: view.map(|view| (view.leader.0, view.leader_epoch)),
         batches,

@@ -12,7 +12,7 @@
 //! - A batch that follows a transiently refused one gets a retriable error, not a sequence error (`connection::gaps`).
 //! - A batch that is staged in an open transaction has no offset until the commit. Its base offset is reported as −1,
 //!   or as minus the record count for clients that add each record's index to it. Kafka Streams and Kafka Connect get a
-//!   lower bound instead.
+//!   lower bound instead. In a topic with send order, the batch has its real offset.
 //! - Every record is validated, and MaxTimestamp is set from the records (`records`). With
 //!   `katomic.produce.validation=uncompressed`, a compressed batch is decompressed only if it lacks a MaxTimestamp, or
 //!   its topic is compacted, deduplicated or has another codec.

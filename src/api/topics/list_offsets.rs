@@ -1,7 +1,7 @@
 //! ListOffsets (key 2), versions 1–10, and OffsetForLeaderEpoch (key 23), versions 2–4.
 //!
-//! - ListOffsets v2 adds the isolation level. Both levels see the high watermark, since the log holds no open
-//!   transactions. v4 adds leader epochs, and v10 a timeout for tiered storage (KIP-1075).
+//! - ListOffsets v2 adds the isolation level. With read_committed the latest offset is the last stable offset, and a
+//!   search finds nothing at or above it. v4 adds leader epochs, and v10 a timeout for tiered storage (KIP-1075).
 //! - Special timestamps: from v7, −3 finds the record with the greatest timestamp (KIP-734). From v8, −4 finds the
 //!   earliest local offset (KIP-405). From v9, −5 finds the last archived offset of a topic that is or was
 //!   tiered (KIP-1005), or else returns −1.
@@ -32,9 +32,10 @@ use crate::api::view::PartitionRole;
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
 use crate::config::log_throttle::LogThrottle;
-use crate::read::{Bounds, SegmentError};
+use crate::read::{Isolation, SegmentError, Stable};
 use crate::state::Machine;
 use crate::state::partitions::Partition;
+use crate::types::records::aborted::END_OF_RECORDS_TAG;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
 
 /// Limits the number of concurrent timestamp searches.
@@ -97,13 +98,14 @@ fn may_be_evicted(api: &Api, topic: &str) -> bool {
 }
 
 fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffsetsResponse {
-    let times = times_named(&request);
+    let (times, isolation) = (times_named(&request), Isolation::of(request.isolation_level));
     let topics = request.topics.into_iter().map(|topic| {
         let times = &times[&topic.name];
         let partitions = topic.partitions.iter().map(|part| {
             let response = ListOffsetsPartitionResponse::default().with_partition_index(part.partition_index);
             let is_once = times[&part.partition_index] == 1;
-            let found = if is_once { lookup.list(&topic.name, part, version) } else { Err(E::InvalidRequest) };
+            let found =
+                if is_once { lookup.list(&topic.name, part, (version, isolation)) } else { Err(E::InvalidRequest) };
             match found {
                 Ok((timestamp, offset, epoch)) => {
                     let epoch = if version >= 4 { epoch } else { -1 };
@@ -234,17 +236,25 @@ impl Lookup {
         self.still_true(partition.end_offset_for(part.leader_epoch, current))
     }
 
-    fn list(&self, topic: &str, part: &ListOffsetsPartition, version: i16) -> Result<Found, E> {
+    fn list(
+        &self,
+        topic: &str,
+        part: &ListOffsetsPartition,
+        (version, isolation): (i16, Isolation),
+    ) -> Result<Found, E> {
         let (at, partition, current) = self.partition(topic, part.partition_index, part.current_leader_epoch)?;
         let segments = self.api.reader.segments();
         let visible = self.visible.ok_or(E::NotLeaderOrFollower)?;
-        let bounds: Bounds = segments.bounds(at, visible).map_err(|error| failed(&error))?;
+        let Stable { bounds, last_stable_offset, .. } =
+            segments.stable(at, visible, false).map_err(|it| failed(&it))?;
+        let is_committed = isolation == Isolation::ReadCommitted;
         check_timestamp(part.timestamp, version)?;
         let is_cold = is_search(part) && may_be_evicted(&self.api, topic);
         if is_cold && self.has_store_failed.get() {
             return Err(E::KafkaStorageError);
         }
         let by_record = |found: Result<Option<(i64, Offset)>, SegmentError>| match found {
+            Ok(Some((_, offset))) if is_committed && offset >= last_stable_offset => Ok((-1, -1, -1)),
             Ok(Some((timestamp, offset))) => Ok((timestamp, offset.0, epoch_of(&partition, offset))),
             Ok(None) => Ok((-1, -1, -1)),
             Err(error) => {
@@ -258,6 +268,11 @@ impl Lookup {
         };
         let tiered = || segments.tiered_offsets(at, visible).map_err(|error| failed(&error));
         let found = match part.timestamp {
+            LATEST if part.unknown_tagged_fields.contains_key(&END_OF_RECORDS_TAG) => {
+                let end = self.api.log.read(|machine| machine.end_of_records(at));
+                Ok((-1, end.ok_or(E::UnknownTopicOrPartition)?.0, current))
+            }
+            LATEST if is_committed => Ok((-1, last_stable_offset.0, current)),
             LATEST => Ok((-1, bounds.high_watermark.0, current)),
             EARLIEST => Ok(first(bounds.log_start_offset)),
             EARLIEST_LOCAL => Ok(first(tiered()?.0)),

@@ -31,6 +31,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::resources::faults::{Fault, NOT_CONTROLLER, fault};
+use super::resources::level::check_level;
 use super::resources::tiering;
 use super::resources::values::{Value, of_brokers, topic_values};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
@@ -163,10 +164,10 @@ fn plan_one(
             Err(message) => return refuse(E::InvalidConfig, message),
         }
     }
-    let check_tiering =
-        |()| tiering::check(&topic.name, &configs.iter().cloned().collect(), machine, &settings.running.read());
+    let wanted = configs.iter().cloned().collect();
+    let check_tiering = |()| tiering::check(&topic.name, &wanted, machine, &settings.running.read());
     let checked = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    if let Err(message) = checked.and_then(check_tiering) {
+    if let Err(message) = checked.and_then(|()| check_level(&topic.name, &wanted, machine)).and_then(check_tiering) {
         return refuse(E::InvalidConfig, message);
     }
     Ok(NewTopic { id: fresh_topic_id(), name: topic.name.to_string(), partitions, configs })

@@ -20,6 +20,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, enco
 use super::output::warn;
 use crate::config::address::Address;
 use crate::state::topics::RESTORE_STATE;
+use crate::types::records::aborted::END_OF_RECORDS_TAG;
 
 /// The default Kafka port.
 const PORT: u16 = 9092;
@@ -340,13 +341,38 @@ pub const EARLIEST: i64 = -2;
 /// The ListOffsets timestamp for the log end offset.
 pub const LATEST: i64 = -1;
 
+/// Which offset counts as the latest one of a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum End {
+    HighWatermark,
+    /// What a `read_committed` consumer can reach. A search by time finds nothing from there on.
+    LastStableOffset,
+    /// The offset from which there are only markers and aborted records.
+    OfRecords,
+}
+
 /// Sends ListOffsets with the timestamp `of`. Returns each partition's offset or error code.
 pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) -> Result<Vec<Result<i64, i16>>, String> {
-    let partition = |index: &i32| ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(of);
+    offsets_until(client, topic, partitions, (of, End::HighWatermark))
+}
+
+/// Does the same for a log that has this end.
+pub fn offsets_until(
+    client: &mut Client,
+    topic: &str,
+    partitions: &[i32],
+    (of, end): (i64, End),
+) -> Result<Vec<Result<i64, i16>>, String> {
+    let tags = || (end == End::OfRecords).then(|| (END_OF_RECORDS_TAG, Bytes::new())).into_iter().collect();
+    let partition = |index: &i32| {
+        let partition = ListOffsetsPartition::default().with_partition_index(*index);
+        partition.with_timestamp(of).with_unknown_tagged_fields(tags())
+    };
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
         .with_partitions(partitions.iter().map(partition).collect());
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let request = request.with_isolation_level(i8::from(end == End::LastStableOffset));
     let response = client.request(&request, 7)?;
     let found = response.topics.iter().flat_map(|topic| &topic.partitions);
     let offset = |index: &i32| {

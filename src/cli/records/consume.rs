@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use clap::Args;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::format::{Format, print};
 use super::position::{Position, Range};
-use crate::cli::client::{Client, RETRY_AFTER, check, is_transient, topic_name};
+use crate::cli::client::{Client, End, LATEST, RETRY_AFTER, check, is_transient, offsets, topic_name};
 use crate::cli::group::{self, Committed};
 use crate::cli::output::{Output, distinct, warn};
+use crate::types::records::aborted::AbortedTransaction;
 use crate::types::records::reader::{RECORD_BYTES_MAX, Record, read_from};
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -130,8 +131,7 @@ pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Re
                     continue;
                 }
                 let (before, mut out) = (cursor.next, Vec::new());
-                let records = data.records.clone().unwrap_or_default();
-                let read = check(data.error_code, None).and_then(|()| printer.read(&place, cursor, records, &mut out));
+                let read = check(data.error_code, None).and_then(|()| printer.read(&place, cursor, data, &mut out));
                 printer.is_open &= out.is_empty() || print(&out)?;
                 if let Err(error) = read {
                     unreadable.push(format!("{}-{} from offset {}: {error}", place.0, place.1, cursor.next));
@@ -171,10 +171,14 @@ fn cursors(
     let (mut cursors, mut too_short) = (Cursors::new(), Vec::new());
     for topic in distinct(&args.names) {
         let partitions = client.partitions(topic, &args.partition)?;
-        let firsts = range.from.unwrap_or(Position::AfterStart(0)).find(client, topic, &partitions)?;
-        let lasts = range.until.map(|until| until.find(client, topic, &partitions)).transpose()?;
+        let mut find = |position: Position| position.find_until(client, topic, &partitions, End::LastStableOffset);
+        let firsts = find(range.from.unwrap_or(Position::AfterStart(0)))?;
+        let lasts = range.until.map(find).transpose()?;
+        // An offset behind an open transaction is valid, although nothing can be read there yet.
+        let high_watermarks = offsets(client, topic, &partitions, LATEST)?;
         for (at, (partition, first)) in partitions.into_iter().zip(firsts).enumerate() {
-            let (place, start, end) = ((topic.clone(), partition), first.log_start, first.log_end);
+            let (place, start, stable) = ((topic.clone(), partition), first.log_start, first.log_end);
+            let end = high_watermarks[at].unwrap_or(stable);
             let mut next = first.offset;
             if let Some(&offset) = committed.get(&place).filter(|offset| **offset >= 0) {
                 next = offset.clamp(start, end.max(start));
@@ -191,7 +195,7 @@ fn cursors(
                     .push(format!("offset {next} is before the start of {topic}-{partition}, which is at {start}"));
             } else {
                 let until = lasts.as_ref().map_or(i64::MAX, |lasts| lasts[at].offset);
-                cursors.insert(place, Cursor { next, end: if args.follow { until } else { until.min(end) } });
+                cursors.insert(place, Cursor { next, end: if args.follow { until } else { until.min(stable) } });
             }
         }
     }
@@ -240,11 +244,15 @@ impl Printer<'_, '_> {
         &mut self,
         place: &(String, i32),
         cursor: &mut Cursor,
-        records: Bytes,
+        data: &PartitionData,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let (end, mut is_at_end) = (cursor.end, false);
-        let read = read_from((&place.0, place.1), records, &mut cursor.next, RECORD_BYTES_MAX, |record| {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let aborted =
+            aborted.map(|it| AbortedTransaction { producer_id: it.producer_id.0, first_offset: it.first_offset });
+        let (records, aborted) = (data.records.clone().unwrap_or_default(), &mut aborted.collect());
+        let read = read_from((&place.0, place.1), records, aborted, &mut cursor.next, RECORD_BYTES_MAX, |record| {
             is_at_end = record.offset >= end;
             let is_wanted = self.wants_more() && !is_at_end;
             if is_wanted {

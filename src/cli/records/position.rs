@@ -5,7 +5,7 @@ use std::time::Duration;
 // It checks and converts dates from 1970 to 9999, which covers Kafka's timestamps.
 use x509_cert::der::DateTime;
 
-use crate::cli::client::{Client, EARLIEST, LATEST, offsets, refusal};
+use crate::cli::client::{Client, EARLIEST, End, LATEST, offsets_until, refusal};
 use crate::cli::output::warn;
 
 const EXPECTED: &str = "expected start, end, an offset, +N after the start, -N before the end, a date such as \
@@ -53,11 +53,25 @@ impl Position {
     /// # Errors
     /// If the broker refuses that for any of them.
     pub fn find(self, client: &mut Client, topic: &str, partitions: &[i32]) -> Result<Vec<Found>, String> {
+        self.find_until(client, topic, partitions, End::HighWatermark)
+    }
+
+    /// Does the same for a reader that sees the log up to `end`.
+    ///
+    /// # Errors
+    /// If the broker refuses that for any of the partitions.
+    pub fn find_until(
+        self,
+        client: &mut Client,
+        topic: &str,
+        partitions: &[i32],
+        end: End,
+    ) -> Result<Vec<Found>, String> {
         let mut list = |of: i64| -> Result<Vec<i64>, String> {
             let named = |(offset, partition): (Result<i64, i16>, &i32)| {
                 offset.map_err(|code| refusal(code, Some(&format!("{topic}-{partition}"))).unwrap_or_default())
             };
-            offsets(client, topic, partitions, of)?.into_iter().zip(partitions).map(named).collect()
+            offsets_until(client, topic, partitions, (of, end))?.into_iter().zip(partitions).map(named).collect()
         };
         let timed = if let Self::Time(time) = self { list(time)? } else { Vec::new() };
         // The log end is read last, because it keeps advancing.

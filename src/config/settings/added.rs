@@ -3,8 +3,9 @@
 //! Their descriptions are in `BROKER_SETTINGS`.
 
 use super::Row;
-use super::text::Place::{Flag, Long, Text};
+use super::text::Place::{Flag, Long, OneOf, Text};
 use crate::config::limits::RECEIPT_MS_DEFAULT;
+use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 
 /// The setting behind `--pandaproxy-addr`.
 pub(crate) const HTTP_PROXY_ADDR: &str = "katomic.http.proxy.addr";
@@ -19,6 +20,7 @@ pub(crate) const REGISTRY_AUTHORIZATION: &str = "katomic.registry.authorization"
 pub(super) const TABLE: &[Row] = &[
     // A node repeats a request with a key by itself, which a shorter time would make unsafe.
     ("katomic.atomic.receipt.ms", |s| Long(&mut s.others.added.receipt_ms, 60_000..=i64::MAX)),
+    (DEFAULT_TXN_ORDER, |s| OneOf(&mut s.others.added.txn_order, TXN_ORDERS)),
     (HTTP_PROXY_ADDR, |s| Text(&mut s.others.added.http_proxy_addr, 0..=4_096)),
     (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
     (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
@@ -35,6 +37,7 @@ pub(crate) struct Added {
     pub registry_addr: String,
     pub registry_authorization: bool,
     pub restartable_id_prefixes: String,
+    pub txn_order: &'static str,
 }
 
 impl Default for Added {
@@ -46,6 +49,7 @@ impl Default for Added {
             registry_addr: String::new(),
             registry_authorization: false,
             restartable_id_prefixes: String::new(),
+            txn_order: TXN_ORDERS[0],
         }
     }
 }

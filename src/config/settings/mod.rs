@@ -276,6 +276,11 @@ impl Settings {
         if let Some(name) = first.filter(|_| self.feature_level_max == 0) {
             return Err(ConfigError::bad("katomic.feature.level.max", "0", &format!("at least 1 to follow {name}")));
         }
+        if self.others.added.txn_order == "send" && self.feature_level_max < 2 {
+            let (level, expected) =
+                (self.feature_level_max.to_string(), "at least 2 to follow katomic.default.txn.order");
+            return Err(ConfigError::bad("katomic.feature.level.max", &level, expected));
+        }
         if self.txn_staging != "auto" && !self.others.added.restartable_id_prefixes.trim().is_empty() {
             let expected = "auto to follow katomic.txn.restartable.id.prefixes";
             return Err(ConfigError::bad("katomic.txn.staging", self.txn_staging, expected));

@@ -48,7 +48,7 @@ enum Again {
     Memory(usize),
     /// No leader has answered, or it gave this transient error.
     Leader(Option<E>),
-    /// It passed only compacted offsets.
+    /// It passed only markers, aborted records or compacted offsets.
     Moved,
     /// There are records, but they are still being downloaded.
     Pending,
@@ -170,7 +170,7 @@ fn fill(mut page: Page, response: &FetchResponse, cursors: &mut [Cursor], share:
             Some(error) if is_transient(error) => again = Some(Again::Leader(Some(error))),
             Some(error) if page.is_empty() => return Ok(Found::Refused(at, error)),
             Some(_) => {}
-            None => match page.add(place, data.records.clone().unwrap_or_default(), next, share) {
+            None => match page.add(place, data, next, share) {
                 Err(Stop::Memory(bytes)) if page.is_empty() => return Err(Again::Memory(bytes)),
                 Err(Stop::Failed(failure)) if page.is_empty() => return Ok(Found::Unreadable(at, failure)),
                 Err(Stop::Full | Stop::Memory(_)) => break,

@@ -1,7 +1,7 @@
 //! Writes fetched records as the JSON list of one response, within its byte limit and the memory that is free.
 
 use base64::Engine;
-use bytes::Bytes;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use metrics::counter;
 use serde_json::value::RawValue;
 
@@ -10,6 +10,7 @@ use super::media::Format;
 use crate::http::body::{self, Share};
 use crate::http::json::BASE64;
 use crate::http::reply::{Failure, Reply};
+use crate::types::records::aborted::AbortedTransaction;
 use crate::types::records::reader::{Record, read_from};
 
 /// The size of a response at which it takes no further record.
@@ -54,9 +55,19 @@ impl Page {
     }
 
     /// Adds a partition's records from the offset `next` on, and moves `next` past them.
-    pub fn add(&mut self, place: (&str, i32), batches: Bytes, next: &mut i64, share: &mut Share) -> Result<(), Stop> {
+    pub fn add(
+        &mut self,
+        place: (&str, i32),
+        data: &PartitionData,
+        next: &mut i64,
+        share: &mut Share,
+    ) -> Result<(), Stop> {
         let (opening, mut result) = (format!(r#"{{"topic":{},"key":"#, serde_json::Value::from(place.0)), Ok(()));
-        let read = read_from(place, batches, next, DECOMPRESSED_BYTES_MAX, |record| {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let aborted =
+            aborted.map(|it| AbortedTransaction { producer_id: it.producer_id.0, first_offset: it.first_offset });
+        let batches = data.records.clone().unwrap_or_default();
+        let read = read_from(place, batches, &mut aborted.collect(), next, DECOMPRESSED_BYTES_MAX, |record| {
             result = self.push(&opening, record, share);
             result.is_ok()
         });

@@ -3,6 +3,7 @@
 //! The view is built again for another topic id or log start, and after a gap in new offsets: a node that has installed
 //! a checkpoint may have missed tombstones. Until the new view is complete, the old one serves reads by id.
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use super::Registry;
 use crate::api::Api;
 use crate::config::log_throttle::LogThrottle;
 use crate::http::body;
-use crate::read::{Bounds, Fetch, FetchPartition, ReadPiece};
+use crate::read::{Fetch, FetchPartition, Isolation, ReadPiece, Span};
 use crate::registry::{Remark, TOPIC, View};
+use crate::types::records::aborted::AbortedFilter;
 use crate::types::records::reader::{read_from, take_batch};
 use crate::types::{Offset, TopicId, TopicPartition};
 
@@ -37,8 +39,8 @@ pub(super) fn topic_id(api: &Api) -> Option<TopicId> {
 #[derive(Default)]
 struct Follower {
     view: View,
-    /// The partition's bounds when this view was begun. `None` asks for a new view.
-    begun: Option<Bounds>,
+    /// The partition's log start offset and last stable offset when this view was begun. `None` asks for a new view.
+    begun: Option<Range<i64>>,
 }
 
 /// Follows the topic until `stop` turns true.
@@ -68,7 +70,7 @@ pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<A
                 );
             }
             sleep(POLL).await;
-        } else if follower.begun.is_some_and(|begun| follower.view.end >= begun.high_watermark.0) {
+        } else if follower.begun.as_ref().is_some_and(|begun| follower.view.end >= begun.end) {
             publish(&store.views, &follower.view);
         }
         // A fetch from memory does not wait.
@@ -107,11 +109,12 @@ fn report(offset: i64, remark: Remark) {
     }
 }
 
-/// Returns whether compaction has left no record from an offset on. A fetch is also empty while it waits for the store.
-fn is_emptied(api: &Api, partition: TopicPartition, from: Offset) -> bool {
+/// Returns whether compaction has left no record in these offsets. A fetch is also empty while it waits for the store.
+fn is_emptied(api: &Api, partition: TopicPartition, offsets: Range<i64>) -> bool {
     let (segments, pin) = (api.reader.segments(), api.reader.segments().pin());
-    let read = || segments.read_local(partition, pin.visible()?, from, 1, true).ok()?;
-    tokio::task::block_in_place(read).is_some_and(|read| read.bytes == 0 && !read.cut)
+    let span = Span { from: offsets.start, until: offsets.end, bytes_max: 1, at_least_one: true };
+    let read = || segments.read_local(partition, pin.visible()?, span).ok()?;
+    tokio::task::block_in_place(read).is_some_and(|(read, _)| read.bytes == 0 && !read.cut)
 }
 
 impl Follower {
@@ -119,42 +122,43 @@ impl Follower {
     async fn step(&mut self, api: &Api, topic: TopicId) -> Result<(), String> {
         let partition = TopicPartition { topic, partition: 0 };
         let partitions = vec![FetchPartition { partition, from: Offset(self.view.end), bytes_max: FETCH_BYTES_MAX }];
-        let Some(bounds) = api.reader.look_up(&partitions).pop().and_then(|it| it.bounds) else {
+        let found = api.reader.look_up_stable(&partitions).pop();
+        let Some(stable) = found.and_then(|it| Some(it.bounds?.log_start_offset.0..it.last_stable_offset.0)) else {
             // The topic is just being created or deleted.
             sleep(PAUSE).await;
             return Ok(());
         };
-        let is_same =
-            |begun: &Bounds| self.view.topic == Some(topic) && begun.log_start_offset == bounds.log_start_offset;
-        let Some(begun) = self.begun.filter(is_same) else {
-            *self = Self { view: self.view.restarted(Some(topic), bounds.log_start_offset.0), begun: Some(bounds) };
+        let is_same = |begun: &Range<i64>| self.view.topic == Some(topic) && begun.start == stable.start;
+        let Some(begun) = self.begun.clone().filter(is_same) else {
+            *self = Self { view: self.view.restarted(Some(topic), stable.start), begun: Some(stable) };
             return Ok(());
         };
         let fetch = Fetch { partitions, wait_max: POLL, bytes_min: 1, bytes_max: FETCH_BYTES_MAX, may_be_ahead: false };
-        let mut answered = api.reader.fetch(fetch).await;
-        let Some(fetched) = answered.fetched.pop().filter(|it| it.bounds.is_some()) else { return Ok(()) };
-        let (batches, before) = (fetched.result.map_err(|error| error.to_string())?, self.view.end);
+        let mut answered = api.reader.fetch_at(fetch, Isolation::ReadCommitted).await;
+        let Some(read) = answered.fetched.pop().filter(|it| it.bounds.is_some()) else { return Ok(()) };
+        let (batches, before) = (read.fetched.result.map_err(|error| error.to_string())?, self.view.end);
         let reads_files = batches.pieces.iter().any(|piece| matches!(piece, ReadPiece::File(_)));
         let count = body::compute(if reads_files { usize::MAX } else { batches.bytes }, || {
-            self.apply(batches.concat().map_err(|error| error.to_string())?, begun.high_watermark.0)
+            let batches = batches.concat().map_err(|error| error.to_string())?;
+            self.apply(batches, read.aborted.into_iter().collect(), begun.end)
         })?;
-        if batches.bytes == 0 && before < bounds.high_watermark.0 && is_emptied(api, partition, Offset(before)) {
-            self.view.end = bounds.high_watermark.0;
+        if batches.bytes == 0 && before < stable.end && is_emptied(api, partition, before..stable.end) {
+            self.view.end = stable.end;
         }
-        if count < self.view.end - before.max(begun.high_watermark.0) {
+        if count < self.view.end - before.max(begun.end) {
             self.begun = None;
         }
         Ok(())
     }
 
     /// Applies the batches of a fetch. Returns for how many offsets from `counted_from` on they have a record.
-    fn apply(&mut self, mut batches: Bytes, counted_from: i64) -> Result<i64, String> {
+    fn apply(&mut self, mut batches: Bytes, mut aborted: AbortedFilter, counted_from: i64) -> Result<i64, String> {
         let mut count = 0;
         while let Some(batch) = take_batch(&mut batches)? {
             let mut next = self.view.end;
             // A small compressed batch can hold much.
             let read = body::compute(if batch.codec() != 0 { usize::MAX } else { 0 }, || {
-                read_from((TOPIC, 0), batch.bytes().clone(), &mut next, RECORD_BYTES_MAX, |record| {
+                read_from((TOPIC, 0), batch.bytes().clone(), &mut aborted, &mut next, RECORD_BYTES_MAX, |record| {
                     let applied =
                         self.view.apply(record.offset, record.content.key.unwrap_or_default(), record.content.value);
                     applied.unwrap_or_else(|remark| report(record.offset, remark));

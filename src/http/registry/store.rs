@@ -19,9 +19,9 @@ use crate::registry::{Code, Error, Record, TOPIC, View};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::groups::{GroupHeader, StoredGroup};
-use crate::types::TopicId;
 use crate::types::acl::REGISTRY_PRINCIPAL;
 use crate::types::atomic::{AtMost, Blob, WireCondition, WireRecord, WireRequest, WireResponse};
+use crate::types::{TopicId, TopicPartition};
 
 /// The first versions with tagged fields.
 const LIST_OFFSETS_VERSION: i16 = 6;
@@ -173,6 +173,10 @@ impl Store {
         } else if view.topic != topic_id(api) {
             return Ok(Appended::Overtaken);
         }
+        let first = view.topic.map(|topic| TopicPartition { topic, partition: 0 });
+        if first.is_some_and(|of| api.log.read(|machine| machine.open().first_offset(of).is_some())) {
+            return Err(unavailable(&format!("a producer has an open transaction in the topic {TOPIC}")));
+        }
         let frame = atomic::frame(session, &request(view.end, records), records.iter().map(Record::bytes).sum());
         let sent = Instant::now();
         match atomic::decide(session, &frame, true).await {
@@ -210,7 +214,8 @@ async fn ask(session: &mut Session) -> Option<Target> {
     let topic = ListOffsetsTopic::default().with_name(TopicName(TOPIC.into())).with_partitions(vec![latest]);
     let topic = topic.with_unknown_tagged_field(TOPIC_ID_TAG, Bytes::new());
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let frame = session.frame(&request, LIST_OFFSETS_VERSION);
+    // The view has committed records only, so it cannot pass an open transaction.
+    let frame = session.frame(&request.with_isolation_level(1), LIST_OFFSETS_VERSION);
     let topic = session.ask::<ListOffsetsRequest>(&frame).await.ok()?.topics.pop()?;
     let id = topic.unknown_tagged_fields.get(&TOPIC_ID_TAG).map(|field| postcard::from_bytes::<Option<TopicId>>(field));
     let partition = topic.partitions.first()?;

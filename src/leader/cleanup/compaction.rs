@@ -74,7 +74,11 @@ fn due_compaction(machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Opt
         // A new default has made it compacted, but compaction needs all segments on the disk.
         return None;
     }
-    let (ratio, last) = dirty(&facts.segments, Thresholds::of(topic)?, now_ms)?;
+    // The first segment with an open transaction is left out like the active one, and so are all after it.
+    let open_from = machine.open().first_offset(facts.of);
+    let stable = facts.segments.partition_point(|segment| open_from.is_none_or(|open_from| segment.next <= open_from));
+    let segments = facts.segments.get(..=stable).unwrap_or(&facts.segments);
+    let (ratio, last) = dirty(segments, Thresholds::of(topic)?, now_ms)?;
     let delete_retention_ms = setting(topic, "delete.retention.ms")?;
     Some((ratio, Compact { of: facts.of, upto: last.next, delete_retention_ms }))
 }

@@ -25,6 +25,7 @@ fn leader_scripts_match_their_golden_output() {
         "auto",
         "replicated",
         "restartable",
+        "send_order",
         "atomic",
         "rounds",
         "init",

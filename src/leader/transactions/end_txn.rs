@@ -53,8 +53,7 @@ impl Leader {
         }
         let Some(state) = state else { unreachable!("validated above") };
         let tv1 = request.version < END_TXN_TV2;
-        let txn_caller =
-            TxnCaller { producer: request.producer, tv1, class: Class::Coordinator, connection: caller.connection };
+        let txn_caller = TxnCaller::new(caller, Class::Coordinator, request.producer, tv1);
         if !self.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }

@@ -20,6 +20,7 @@ mod queries;
 mod queue;
 mod replicated;
 mod restartable;
+mod send_order;
 pub(super) mod stage;
 mod staged_offsets;
 pub(super) mod writes;
@@ -110,15 +111,6 @@ impl Transaction {
         };
         self.pending_end.as_ref().is_some_and(|pending_end| pending_end.unknown)
             || self.stage.as_ref().is_some_and(is_unknown)
-    }
-
-    /// Returns whether this request must wait for a proposal in flight.
-    fn must_wait(&self, request: &Request) -> bool {
-        let ends = matches!(request, Request::EndTxn(_) | Request::InitProducerId(_));
-        let is_writing = |stage: &Stage| {
-            matches!(stage.begin, Begin::Proposed(_)) || stage.steps.as_ref().is_some_and(Steps::is_writing)
-        };
-        self.pending_end.is_some() || ends && self.stage.as_ref().is_some_and(is_writing)
     }
 
     /// Counts the requests that wait in the queue, for the EndTxn in flight, or for a step.
@@ -287,6 +279,15 @@ pub(super) struct TxnCaller {
     pub class: Class,
     /// The connection on which it arrived.
     pub connection: ConnectionId,
+    /// Whether it is a Produce with a batch in send order.
+    pub appends: bool,
+}
+
+impl TxnCaller {
+    /// Describes a request that appends nothing.
+    pub fn new(caller: &Caller, class: Class, producer: ProducerIdAndEpoch, tv1: bool) -> Self {
+        Self { producer, tv1, class, connection: caller.connection, appends: false }
+    }
 }
 
 /// Returns the id's replicated state if `producer` is its current producer id and epoch.
@@ -319,7 +320,8 @@ impl Leader {
         newest || !txn_caller.tv1
     }
 
-    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction.
+    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction, and one
+    /// that appends makes it a logged one.
     pub(super) fn open_stage(
         &mut self,
         cx: &mut EventContext<'_>,
@@ -346,7 +348,7 @@ impl Leader {
             if lost {
                 stage.abort(AbortCause::LeaderLost);
                 self.aborts.report(id, AbortCause::LeaderLost);
-            } else if !self.opens_in_memory(cx, id, txn_caller.tv1) {
+            } else if txn_caller.appends || !self.opens_in_memory(cx, id, txn_caller.tv1) {
                 stage.steps = Some(Steps::default());
             }
             let promotion_ms = self.promotion_ms(&stage).filter(|_| !lost);
@@ -355,6 +357,10 @@ impl Leader {
             if let Some(check_ms) = promotion_ms {
                 self.transactions.check_promotion_at(id, check_ms);
             }
+        }
+        if txn_caller.appends {
+            // The request's acknowledgement proposes the step.
+            self.begin_promotion(id);
         }
         let has_grant = txn_caller.tv1 && self.has_tv1_grant(cx, id);
         let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");

@@ -48,6 +48,8 @@ pub struct StagingSettings {
     pub restartable_id_prefixes: Vec<String>,
     /// `katomic.atomic.receipt.ms` of this node.
     pub(crate) receipt_ms: i64,
+    /// `katomic.default.txn.order=send` on this node.
+    pub(crate) is_send_order_default: bool,
     /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
     pub(crate) super_users: std::collections::BTreeSet<String>,
 }
@@ -60,6 +62,7 @@ impl Default for StagingSettings {
             txn_bytes_max: limits::TXN_BYTES_DEFAULT,
             restartable_id_prefixes: Vec::new(),
             receipt_ms: limits::RECEIPT_MS_DEFAULT,
+            is_send_order_default: false,
             super_users: [].into(),
         }
     }
@@ -210,7 +213,10 @@ impl Leader {
         let transaction = self.transactions.entry(id);
         let stage = transaction.live();
         let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
-        let short = commit && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
+        // A transaction in send order is always logged, so memory would only cost the next one a promotion.
+        let short = commit
+            && cx.machine.open().get(id).is_none()
+            && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
         let activity = &mut transaction.activity;
         activity.short_commits = match (eligible, in_memory, short) {
             (true, true, _) => BUSY_AFTER_COMMITS,

@@ -1,8 +1,9 @@
 //! Promotion: moves an open transaction from the leader's memory to the Raft log.
 //!
-//! It happens when the transaction outgrows one entry, when the memory budget is full, and before a planned stop. Under
-//! `auto` it also happens when the client falls silent or the transaction stays open for long. The stage's content
-//! becomes its first steps ([`super::replicated`]), and later acknowledgements wait until those are applied.
+//! It happens when the transaction outgrows one entry, when the memory budget is full, before a batch in send order,
+//! and before a planned stop. Under `auto` it also happens when the client falls silent or the transaction stays open
+//! for long. The stage's content becomes its first steps ([`super::replicated`]), and later acknowledgements wait until
+//! those are applied.
 
 use std::sync::Arc;
 
@@ -67,6 +68,15 @@ impl Leader {
 
     /// Starts the promotion. Returns false if the stage is not in memory, or an entry of its id is in flight.
     fn promote(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
+        let has_begun = self.begin_promotion(id);
+        if has_begun {
+            self.write_step(cx, id);
+        }
+        has_begun
+    }
+
+    /// Does the same, but leaves it to the caller to propose the first step.
+    pub(super) fn begin_promotion(&mut self, id: &str) -> bool {
         let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
         let ready = |stage: &Stage| stage.steps.is_none() && matches!(stage.begin, Begin::Absent | Begin::Applied(_));
         if transaction.pending_end.is_some() || !transaction.live().is_some_and(ready) {
@@ -75,7 +85,6 @@ impl Leader {
         transaction.activity.reset();
         self.transactions.update(id, Stage::promote);
         self.staging_stats.promotions += 1;
-        self.write_step(cx, id);
         true
     }
 }

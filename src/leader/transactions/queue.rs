@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use super::Queued;
 use super::handover::HandoverState;
+use super::stage::Begin;
+use super::stage::steps::Steps;
 use crate::config::limits;
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{EventContext, Leader};
+use crate::state::Machine;
 use crate::types::Refusal;
 
 impl Leader {
@@ -37,9 +40,9 @@ impl Leader {
             if let Some(pending_end) = pending_end.filter(|pending_end| pending_end.is_same(&request)) {
                 return pending_end.waiters.push(token);
             }
-            if !transaction.queue.is_empty() || transaction.must_wait(&request) {
+            if !transaction.queue.is_empty() || self.must_wait(cx.machine, &id, &request) {
                 let caller = caller.clone();
-                return transaction.queue.push_back(Queued { caller, token, request });
+                return self.transactions.entry(&id).queue.push_back(Queued { caller, token, request });
             }
         }
         self.run(cx, &id, caller, token, request);
@@ -59,11 +62,27 @@ impl Leader {
                 pending_end.waiters.push(next.token);
                 continue;
             }
-            if transaction.must_wait(&next.request) {
-                return transaction.queue.push_front(next);
+            if self.must_wait(cx.machine, id, &next.request) {
+                return self.transactions.entry(id).queue.push_front(next);
             }
             self.run(cx, id, &next.caller, next.token, next.request);
         }
+    }
+
+    /// Returns whether a request must wait for a proposal in flight.
+    fn must_wait(&self, machine: &Machine, id: &str, request: &Request) -> bool {
+        let Some(transaction) = self.transactions.by_id.get(id) else { return false };
+        let stage = transaction.stage.as_ref();
+        let is_beginning = stage.is_some_and(|stage| matches!(stage.begin, Begin::Proposed(_)));
+        transaction.pending_end.is_some()
+            || match request {
+                Request::EndTxn(_) | Request::InitProducerId(_) => {
+                    is_beginning || stage.and_then(|stage| stage.steps.as_ref()).is_some_and(Steps::is_writing)
+                }
+                // The promotion must know whether there is a begin marker.
+                Request::Produce(produce) => is_beginning && self.appends(machine, id, produce),
+                _ => false,
+            }
     }
 
     /// Refuses all queued requests of the id.

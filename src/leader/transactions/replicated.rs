@@ -20,7 +20,7 @@ use crate::leader::produce::dedupe::deduplicate_step;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Response, Token};
 use crate::leader::{EventContext, Leader, Ticket};
-use crate::state::command::{Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
+use crate::state::command::{AppendStep, Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
 
 impl Transactions {
@@ -58,7 +58,11 @@ impl Transactions {
 }
 
 /// Returns the entry for a step. At feature level 0 nothing is promoted, and the step's log index stamps its offsets.
-fn step_command(level: FeatureLevel, stamped: StampedStep) -> Command {
+fn step_command(level: FeatureLevel, stamped: StampedStep, appended: usize) -> Command {
+    if appended > 0 {
+        let appended = u32::try_from(appended).expect("an entry has far fewer batches");
+        return Command::AppendStep(AppendStep { step: stamped, appended });
+    }
     if level >= FeatureLevel::RESTARTS {
         return Command::StampedStep(stamped);
     }
@@ -125,14 +129,18 @@ impl Leader {
         // At feature level 0 a step must name the index of the first one.
         let may_overlap = stage.is_live() && level >= FeatureLevel::RESTARTS;
         while let Some(steps) = stage.steps.as_mut().filter(|steps| steps.is_due(may_overlap)) {
-            let (stamped, acks) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
+            let (stamped, waiters) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
             let Some(mut stamped) = stamped else {
-                return steps.after_last(acks).into_iter().for_each(|(token, response)| cx.reply(token, response));
+                return steps
+                    .after_last(waiters.acks)
+                    .into_iter()
+                    .for_each(|(token, response)| cx.reply(token, response));
             };
             self.stats.duplicates += deduplicate_step(cx, &mut stamped.step.batches, &mut stage.logged_keys);
             steps.note_proposed(&stamped.step.batches);
-            let ticket = self.proposals.propose(cx, step_command(level, stamped), Purpose::Step(id.clone()));
-            steps.note_in_flight(ticket, acks);
+            let command = step_command(level, stamped, waiters.parts.len());
+            let ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
+            steps.note_in_flight(ticket, waiters);
         }
     }
 
@@ -150,6 +158,9 @@ impl Leader {
         let Some(stage) = self.stage_of_step(id, ticket) else { return };
         let live = stage.is_live();
         let Some(steps) = &mut stage.steps else { return };
+        if let Outcome::Appended(results) = outcome {
+            steps.note_appended(ticket, results);
+        }
         for (token, response) in steps.note_ended(ticket) {
             cx.reply_applied(token, response);
         }

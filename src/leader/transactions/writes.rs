@@ -2,8 +2,8 @@
 //! transactional Produce.
 //!
 //! A transaction that the broker has aborted acknowledges everything and stores nothing. Only its EndTxn fails, because
-//! some clients reset their sequences after a failed Produce and then commit. For the same reason a transactional
-//! Produce never returns UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The exception is a transaction over the
+//! some clients reset their sequences after a failed Produce and then commit. For the same reason a staged batch
+//! never gets UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The exception is a transaction over the
 //! size limit: its Produce is refused too, so that the client stops sending.
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Leader {
         token: Token,
         request: AddPartitionsToTxn,
     ) {
-        let txn_caller = coordinator(caller, request.producer, true);
+        let txn_caller = TxnCaller::new(caller, Class::Coordinator, request.producer, true);
         if !self.enter(cx, id, token, txn_caller) {
             return;
         }
@@ -60,7 +60,7 @@ impl Leader {
         token: Token,
         request: &AddOffsetsToTxn,
     ) {
-        let txn_caller = coordinator(caller, request.producer, true);
+        let txn_caller = TxnCaller::new(caller, Class::Coordinator, request.producer, true);
         if !self.enter(cx, id, token, txn_caller) {
             return;
         }
@@ -79,7 +79,7 @@ impl Leader {
         request: TxnOffsetCommit,
     ) {
         let tv1 = request.version <= TXN_OFFSET_COMMIT_TV1_MAX;
-        let txn_caller = TxnCaller { class: Class::Offsets, ..coordinator(caller, request.producer, tv1) };
+        let txn_caller = TxnCaller::new(caller, Class::Offsets, request.producer, tv1);
         let group = request.member.group.clone();
         if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
             return self.refuse_producer(cx, token, refusal);
@@ -143,14 +143,18 @@ impl Leader {
             let parts = validated.into_iter().map(|part| part.map(|_| unreachable!("none was accepted")));
             return self.answer_opened(cx, id, token, Response::Produced(parts.collect()));
         };
-        let txn_caller = TxnCaller { producer, tv1, class: Class::Produce, connection: caller.connection };
+        let txn_caller = TxnCaller::new(caller, Class::Produce, producer, tv1);
         if !self.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }
+        let txn_caller = TxnCaller { appends: self.appends(cx.machine, id, &request), ..txn_caller };
         let mut parts = Vec::with_capacity(validated.len());
         for (number, ((at, batch), producer_epoch)) in request.batches.iter().zip(validated).enumerate() {
             let keys = request.keys.get(&number);
-            parts.push(producer_epoch.and_then(|_| self.stage_batch(cx, id, (caller, txn_caller), (*at, batch), keys)));
+            parts.push(
+                producer_epoch
+                    .and_then(|_| self.stage_batch(cx, id, (caller, txn_caller, (token, number)), (*at, batch), keys)),
+            );
         }
         self.bound_staged(cx, id);
         self.acknowledge(cx, id, token, Response::Produced(parts));
@@ -158,7 +162,7 @@ impl Leader {
 
     /// Opens the transaction for a TV2 Produce whose batches were all refused, so that its EndTxn finds one.
     fn open_empty(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
-        let txn_caller = TxnCaller { producer, tv1: false, class: Class::Produce, connection: caller.connection };
+        let txn_caller = TxnCaller::new(caller, Class::Produce, producer, false);
         if validate_producer(cx.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, txn_caller) {
             // If this fails there is no transaction, and the batches keep their own errors.
             let _opened = self.open_stage(cx, id, txn_caller);
@@ -174,7 +178,7 @@ impl Leader {
         token: Token,
         producer: ProducerIdAndEpoch,
     ) {
-        let txn_caller = TxnCaller { producer, tv1: true, class: Class::Produce, connection: caller.connection };
+        let txn_caller = TxnCaller::new(caller, Class::Produce, producer, true);
         if self.transactions.live(id).is_some_and(|stage| stage.producer == producer) && self.is_in_time(id, txn_caller)
         {
             self.abort_stage(cx, id, AbortCause::Denied);
@@ -197,7 +201,7 @@ impl Leader {
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        (caller, txn_caller): (&Caller, TxnCaller),
+        (caller, txn_caller, part): (&Caller, TxnCaller, (Token, usize)),
         (at, batch): (TopicPartition, &RecordBatch),
         keys: Option<&SentKeys>,
     ) -> Result<Acked, Refusal> {
@@ -215,6 +219,9 @@ impl Leader {
             && !self.produces.admission.may_begin_staged(cx.now.mono_ms, at, batch)
         {
             return Err(Refusal::Overloaded);
+        }
+        if txn_caller.appends && stage.is_live() && self.has_send_order(cx.machine, id, at) {
+            return self.append_batch(cx, id, (txn_caller, part), (at, batch));
         }
         let principal = self.settings.principal_bytes_max.map(|_| caller.principal.clone());
         let insert = |stage: &mut Stage| {
@@ -288,10 +295,6 @@ impl Leader {
         }
         self.promote_if_large(cx, id);
     }
-}
-
-fn coordinator(caller: &Caller, producer: ProducerIdAndEpoch, tv1: bool) -> TxnCaller {
-    TxnCaller { producer, tv1, class: Class::Coordinator, connection: caller.connection }
 }
 
 /// Validates one offset of a commit.

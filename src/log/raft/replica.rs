@@ -41,6 +41,7 @@ impl Replica {
     /// Creates a replica from `machine`. `segments` must contain the same entries.
     pub fn new(machine: Machine, segments: Segments, membership: StoredMembership) -> Self {
         configure(&segments, &machine, machine.topics().iter().map(|topic| &topic.id));
+        segments.resume_transactions(machine.open().oldest());
         if let Some((index, _)) = machine.applied() {
             segments.publish(index);
         }
@@ -79,7 +80,10 @@ impl Replica {
     pub fn install(&self, machine: Machine, membership: StoredMembership, installed: Option<Installed>) {
         let mut place = self.machine.write();
         match (installed, machine.applied()) {
-            (Some(installed), _) => self.segments.adopt(installed),
+            (Some(installed), _) => {
+                installed.resume_transactions(machine.open().oldest());
+                self.segments.adopt(installed);
+            }
             (None, Some((index, _))) => self.segments.publish(index),
             (None, None) => {}
         }

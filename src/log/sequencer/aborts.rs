@@ -1,9 +1,14 @@
-//! Logs the transactions that the leader aborts, at a bounded rate, and publishes where transactions are kept.
+//! Logs the transactions that the leader aborts, at a bounded rate, and publishes where transactions are kept. Also
+//! bounds the memory of the partitions' lists of aborted transactions.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 use super::Sequencer;
-use crate::leader::AbortCause;
+use crate::config::limits::{ABORTED_ROWS_MAX, CROWDED_ABORTED_ROWS};
+use crate::config::log_throttle::LogThrottle;
+use crate::leader::request::Request;
+use crate::leader::{AbortCause, Leader};
+use crate::state::Machine;
 
 /// Lines within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
 const LINES_PER_WINDOW: u32 = 200;
@@ -58,6 +63,32 @@ impl AbortLog {
 }
 
 impl Sequencer {
+    /// Tells the leader which partitions of a transactional Produce have too many aborted transactions for send order.
+    pub(super) fn limit_aborted_rows(&self, leader: &mut Leader, machine: &Machine, request: &Request) {
+        static CROWDED: LogThrottle = LogThrottle::new();
+        let (Request::Produce(produce), segments) = (request, self.replica.segments()) else { return };
+        if segments.aborted_rows() < ABORTED_ROWS_MAX {
+            return leader.clear_crowded();
+        }
+        for (of, _) in produce.batches.iter().filter(|_| produce.transactional_id.is_some()) {
+            let rows = segments.aborted_rows_of(*of);
+            let is_crowded = rows > CROWDED_ABORTED_ROWS;
+            if leader.set_crowded(*of, is_crowded)
+                && is_crowded
+                && let Some(left_out) = CROWDED.allow()
+            {
+                tracing::warn!(
+                    topic = machine.topics().get(of.topic).map(|topic| topic.name.as_str()),
+                    partition = of.partition,
+                    rows,
+                    left_out,
+                    "a partition has too many aborted transactions, and takes new ones in commit order until \
+                     retention or compaction removes them"
+                );
+            }
+        }
+    }
+
     /// Publishes the counts of logged, promoted and aborted transactions, and of the receipts of atomic writes.
     pub(in crate::log) fn publish_staging_metrics(&self) {
         let stats = self.state.lock().leader.staging_stats();
@@ -65,6 +96,7 @@ impl Sequencer {
         counter!("katomic_txn_promotions_total").absolute(stats.promotions);
         counter!("katomic_dedupe_stored_duplicates_total").absolute(stats.stored_duplicates);
         gauge!("katomic_txn_logged_bytes").set(stats.logged_bytes as f64);
+        gauge!("katomic_txn_aborted_rows").set(self.replica.segments().aborted_rows() as f64);
         for (cause, count) in AbortCause::ALL.into_iter().zip(stats.aborts) {
             counter!("katomic_txn_broker_aborts_total", "cause" => cause.name()).absolute(count);
         }
@@ -84,6 +116,10 @@ pub(crate) fn describe_metrics() {
         "Receipts of atomic writes that were removed before they expired, because their memory was full"
     );
     describe_gauge!("katomic_txn_logged_bytes", Unit::Bytes, "Bytes that open transactions hold in the Raft log");
+    describe_gauge!(
+        "katomic_txn_aborted_rows",
+        "Aborted send-order transactions that this node lists, once for each partition; the limit is 1,048,576"
+    );
     describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were staged in the Raft log");
     describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
     describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");

@@ -62,18 +62,19 @@ impl Sequencer {
         if is_full && requested > 0 {
             self.refused_bytes.fetch_max(requested as u64, Ordering::Relaxed);
         }
-        is_full && !(self.ends_spilled_stage(request) && segments.has_room_to_end_stage())
+        is_full && !(self.ends_stored_transaction(request) && segments.has_room_to_end_stage())
     }
 
-    /// Returns whether a request ends a transaction that is on disk. Its commit has reserved space, and its abort frees
-    /// space.
-    fn ends_spilled_stage(&self, request: &Request) -> bool {
+    /// Returns whether a request ends a transaction that is on disk. The commit of a spilled stage has reserved space,
+    /// and its abort frees space. One in send order needs only its markers, and consumers wait for them.
+    fn ends_stored_transaction(&self, request: &Request) -> bool {
         let transactional_id = match request {
             Request::EndTxn(end) => Some(&end.transactional_id),
             Request::InitProducerId(init) => init.transactional_id.as_ref(),
             _ => None,
         };
-        transactional_id.is_some_and(|id| self.replica.read().has_spilled_stage(id))
+        let machine = self.replica.read();
+        transactional_id.is_some_and(|id| machine.has_spilled_stage(id) || machine.open().get(id).is_some())
     }
 }
 

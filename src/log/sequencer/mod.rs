@@ -234,7 +234,10 @@ impl Sequencer {
         state.next_token += 1;
         state.waiting.insert(token, Waiting { sender, end_txn });
         state.handling = handling;
-        self.event(&mut state, |leader, machine, now| leader.handle(machine, now, caller, token, request));
+        self.event(&mut state, |leader, machine, now| {
+            self.limit_aborted_rows(leader, machine, &request);
+            leader.handle(machine, now, caller, token, request)
+        });
         receiver
     }
 

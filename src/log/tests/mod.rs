@@ -34,6 +34,7 @@ mod moving;
 mod rebuild;
 mod repair;
 mod samples;
+mod send_order;
 mod space;
 mod suite;
 

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use super::*;
 use crate::state::command::{ConfigChange, ConfigResource};
 
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !is_so().await {
         assert!(began.elapsed() < LONG, "{what} in time");
@@ -25,7 +25,7 @@ fn is_trimmed(node: &TestNode) -> bool {
     node.log.read(|machine| machine.topics().partition(PARTITION).unwrap().log_start_offset == Offset(1))
 }
 
-fn leave_free(faulty: &FaultyDisk, bytes: u64) {
+pub(super) fn leave_free(faulty: &FaultyDisk, bytes: u64) {
     faulty.set_capacity(u64::MAX);
     faulty.set_capacity(u64::MAX - faulty.free_bytes(Path::new(DIR)).unwrap() + bytes);
 }

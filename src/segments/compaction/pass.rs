@@ -1,5 +1,9 @@
 //! Runs one compaction. It maps each key in the uncompacted segments to its last offset, and then drops the older
 //! records. If the keys exceed the memory limit, it makes further passes over the log, with the same result.
+//!
+//! Aborted batches are dropped, and neither they nor markers supersede a key. A commit marker expires like a tombstone.
+//! An abort marker stays: a running fetch may still report its transaction, and the client would then hide the next
+//! one.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,6 +17,7 @@ use crate::segments::Shared;
 use crate::segments::format::segment::{Compacted, Kind, Segment};
 use crate::segments::format::walk::{Fault, Rules, Walk};
 use crate::segments::manifest::is_no_space;
+use crate::segments::partition::aborted::AbortedRanges;
 use crate::segments::repair::damage::is_damage;
 use crate::segments::writer::queue::Job;
 use crate::types::records::{Filtered, Keyed, each_key, sift};
@@ -56,6 +61,7 @@ pub(super) struct Passes<'a> {
     /// The last offset of each key. A key is stored as the first 16 bytes of its BLAKE3 hash, so that an entry's size
     /// does not depend on the key's length.
     keys: HashMap<Key, i64>,
+    aborted: AbortedRanges,
     /// The number of drafts that were started. `draft` is the unfinished one.
     drafts: u32,
     draft: Option<Draft>,
@@ -79,7 +85,9 @@ impl<'a> Passes<'a> {
         // Segments that were finished before a restart are not read again, so they may hold an undecodable batch.
         let done = |segment: &Segment| segment.compacted.by == work.pending.index.0;
         let unread = work.partition.files.lock().live().iter().any(done);
+        let aborted = work.partition.tail.lock().transactions.aborted.clone();
         Self {
+            aborted: aborted.by_producer(work.pending.upto),
             shared,
             work,
             sources,
@@ -130,6 +138,9 @@ impl<'a> Passes<'a> {
             }
             let Some(mut batches) = self.open(at)? else { continue };
             while let Some(batch) = self.next(at, &mut batches)? {
+                if batch.is_control() || self.aborted.contain(&batch) {
+                    continue;
+                }
                 let mut found = Vec::new();
                 let base = batch.base_offset();
                 let noted = each_key(&batch, COMPACTION_UNPACKED_BYTES_MAX, |Keyed { offset_delta, key, .. }| {
@@ -263,6 +274,13 @@ impl<'a> Passes<'a> {
         let Compacted { by, horizon_ms, .. } = self.sources[at].segment.compacted;
         let tombstones_go = by > 0 && horizon_ms <= self.work.pending.now_ms && !self.unread;
         let base = batch.base_offset();
+        if batch.is_control() {
+            let stays = batch.is_abort_marker() || !tombstones_go;
+            return if stays { Filtered::Whole } else { Filtered::Nothing };
+        }
+        if self.aborted.contain(batch) {
+            return Filtered::Nothing;
+        }
         let stays = |Keyed { offset_delta, key, has_value }: Keyed<'_>| {
             let offset = base + offset_delta;
             if until.is_some_and(|until| offset >= until) {

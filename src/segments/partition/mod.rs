@@ -9,6 +9,7 @@
 //! and readers clone references. Under `files`, the writer publishes what it has written, and readers copy a segment's
 //! metadata.
 
+pub(super) mod aborted;
 mod archived;
 pub(super) mod scans;
 pub(super) mod staged_run;
@@ -23,10 +24,11 @@ use parking_lot::Mutex;
 
 use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
-use super::{Bounds, ReadBatches};
+use super::{Bounds, ReadBatches, Span};
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::types::record_batch::PATCHED_BYTES;
 use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition};
+use aborted::TailTransactions;
 pub(super) use archived::Archived;
 pub(crate) use archived::Evictable;
 use staged_run::{StagedRun, is_hidden};
@@ -123,8 +125,8 @@ impl TailItem {
 /// The result of reading from the tail.
 #[derive(Debug)]
 pub(super) enum TailRead {
-    /// The batches, possibly none.
-    Found(ReadBatches),
+    /// The batches, possibly none, and the offset after them.
+    Found(ReadBatches, i64),
     /// The offset is in the partition's files. Read them up to the given offset.
     InFiles(i64),
     /// The offset is in the part of this run that is not copied yet.
@@ -146,12 +148,19 @@ pub(super) struct Tail {
     batches: VecDeque<TailItem>,
     /// How many of those are staged runs.
     staged_runs: usize,
+    pub transactions: TailTransactions,
 }
 
 impl Tail {
     /// Creates an empty tail for a log whose files end at offset `end`.
     pub(super) fn new(log_start: i64, end: i64) -> Self {
-        Self { log_start, earlier_starts: Vec::new(), end, batches: VecDeque::new(), staged_runs: 0 }
+        let transactions = TailTransactions::default();
+        Self { log_start, earlier_starts: Vec::new(), end, batches: VecDeque::new(), staged_runs: 0, transactions }
+    }
+
+    /// Sets where the oldest open transaction begins, as of the items that are pushed next.
+    pub(super) fn set_open_from(&mut self, open_from: Option<Offset>) {
+        self.transactions.set_open_from(self.end, open_from.map(|offset| offset.0));
     }
 
     /// Appends an item.
@@ -213,36 +222,37 @@ impl Tail {
         }
     }
 
-    /// Reads batches, starting with the one that contains `from`.
-    pub(super) fn read(&self, visible: LogIndex, from: i64, bytes_max: usize, at_least_one: bool) -> TailRead {
+    /// Reads the batches of a span.
+    pub(super) fn read(&self, visible: LogIndex, Span { from, until, bytes_max, at_least_one }: Span) -> TailRead {
         let high_watermark = self.high_watermark(visible);
         if from < self.log_start(visible) || from > high_watermark {
             return TailRead::OutOfRange;
         }
-        if from == high_watermark {
-            return TailRead::Found(ReadBatches::default());
+        let until = until.min(high_watermark);
+        if from >= until {
+            return TailRead::Found(ReadBatches::default(), from);
         }
         if from < self.begin() {
-            return TailRead::InFiles(self.begin());
+            return TailRead::InFiles(self.begin().min(until));
         }
         let first = self.count_before(from);
         if let Some(TailItem::Staged(run)) = self.batches.get(first) {
             let copied = run.copied();
             return if from < copied { TailRead::InFiles(copied) } else { TailRead::Staged(run.clone()) };
         }
-        let (mut bytes, mut cut) = (0, false);
-        let taken = self.batches.range(first..).take_while(|item| item.index() <= visible).map_while(|item| {
+        let (mut bytes, mut cut, mut next) = (0, false, from);
+        let taken = self.batches.range(first..).take_while(|item| item.base() < until).map_while(|item| {
             // A staged run ends the read as the limit does: the reader gets it with its next fetch.
             let fitting = item.as_batch().filter(|batch| {
                 let is_first = bytes == 0;
                 bytes += batch.records.size_bytes();
                 bytes <= bytes_max || (is_first && at_least_one)
             });
-            cut = fitting.is_none();
+            (cut, next) = (fitting.is_none(), fitting.map_or(next, |batch| batch.next));
             fitting
         });
         let read = patched(taken);
-        TailRead::Found(ReadBatches { cut, ..read })
+        TailRead::Found(ReadBatches { cut, ..read }, next)
     }
 
     /// Calls `visit` with up to `count` visible items from offset `from` on. Returns the offset to continue from, which
@@ -303,6 +313,7 @@ impl Tail {
             self.staged_runs -= usize::from(front.as_batch().is_none());
             self.batches.pop_front();
         }
+        self.transactions.evict(self.begin());
         if self.batches.capacity() > 4 * self.batches.len().max(4) {
             self.batches.shrink_to(2 * self.batches.len());
         }

@@ -2,8 +2,11 @@
 
 use super::Reading;
 use crate::segments::partition::TailRead;
-use crate::segments::{ReadBatches, SegmentError, Segments};
+use crate::segments::{ReadBatches, SegmentError, Segments, Span};
 use crate::types::{LogIndex, Offset, TopicPartition};
+
+/// Batches, and the offset from which the next read continues.
+type Read = (ReadBatches, i64);
 
 impl Segments {
     /// Reads whole batches, starting with the one that contains `from`, up to about `bytes_max`. If `at_least_one` is
@@ -21,49 +24,49 @@ impl Segments {
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<ReadBatches, SegmentError> {
-        let read = self.read_where(partition, visible, from, (bytes_max, at_least_one), true)?;
-        Ok(read.expect("a read that may download always has a result"))
+        Ok(self.read_span(partition, visible, Span::new(from, bytes_max, at_least_one))?.0)
     }
 
-    /// Reads like [`Segments::read`], but returns None if the first batch would have to be downloaded.
+    /// Reads a span as [`Segments::read`] does.
+    pub(crate) fn read_span(&self, of: TopicPartition, visible: LogIndex, span: Span) -> Result<Read, SegmentError> {
+        Ok(self.read_where(of, visible, span, true)?.expect("a read that may download always has a result"))
+    }
+
+    /// Reads a span, but returns None if the first batch would have to be downloaded.
     pub(crate) fn read_local(
         &self,
-        partition: TopicPartition,
+        of: TopicPartition,
         visible: LogIndex,
-        from: Offset,
-        bytes_max: usize,
-        at_least_one: bool,
-    ) -> Result<Option<ReadBatches>, SegmentError> {
-        self.read_where(partition, visible, from, (bytes_max, at_least_one), false)
+        span: Span,
+    ) -> Result<Option<Read>, SegmentError> {
+        self.read_where(of, visible, span, false)
     }
 
     fn read_where(
         &self,
         partition: TopicPartition,
         visible: LogIndex,
-        from: Offset,
-        (bytes_max, at_least_one): (usize, bool),
+        span: Span,
         may_download: bool,
-    ) -> Result<Option<ReadBatches>, SegmentError> {
+    ) -> Result<Option<Read>, SegmentError> {
         let partition = self.find(partition, visible)?;
-        let mut read = ReadBatches::default();
-        let mut from = from.0;
+        let (mut read, mut from) = (ReadBatches::default(), span.from);
         loop {
-            let bytes_left = bytes_max.saturating_sub(read.bytes);
-            let at_least_one = at_least_one && read.bytes == 0;
-            let in_tail = partition.tail.lock().read(visible, from, bytes_left, at_least_one);
+            let bytes_max = span.bytes_max.saturating_sub(read.bytes);
+            let at_least_one = span.at_least_one && read.bytes == 0;
+            let in_tail = partition.tail.lock().read(visible, Span { from, bytes_max, at_least_one, ..span });
             let until = match in_tail {
                 TailRead::OutOfRange => return Err(SegmentError::OffsetOutOfRange),
-                TailRead::Found(more) => {
+                TailRead::Found(more, next) => {
                     read.extend(more);
-                    return Ok(Some(read));
+                    return Ok(Some((read, next)));
                 }
                 TailRead::InFiles(until) => until,
                 TailRead::Staged(run) => {
-                    let (more, next) = self.read_staged(&partition, &run, from, bytes_left, at_least_one)?;
+                    let (more, next) = self.read_staged(&partition, &run, from, bytes_max, at_least_one)?;
                     read.extend(more);
                     if read.cut {
-                        return Ok(Some(read));
+                        return Ok(Some((read, next)));
                     }
                     from = next;
                     continue;
@@ -73,19 +76,18 @@ impl Segments {
             let opened = Reading::open(&self.shared, &partition, segment).transpose();
             let Some(opened) = opened else { continue };
             if !may_download && opened.as_ref().is_ok_and(Reading::is_cold) {
-                return Ok((read.bytes > 0).then_some(ReadBatches { cut: true, ..read }));
+                return Ok((read.bytes > 0).then_some((ReadBatches { cut: true, ..read }, from)));
             }
-            let (more, next) = match opened.and_then(|reading| reading.read(from, until, bytes_left, at_least_one)) {
+            let (more, next) = match opened.and_then(|reading| reading.read(from, until, bytes_max, at_least_one)) {
                 Err(SegmentError::Damaged { .. } | SegmentError::Io { .. }) if read.bytes > 0 => {
-                    return Ok(Some(ReadBatches { cut: true, ..read }));
+                    return Ok(Some((ReadBatches { cut: true, ..read }, from)));
                 }
                 result => result?,
             };
             read.extend(more);
             // Stop if the limit was reached inside the segment. Otherwise continue in the next segment or in the tail.
             if next < until && next < segment.next {
-                read.cut = true;
-                return Ok(Some(read));
+                return Ok(Some((ReadBatches { cut: true, ..read }, next)));
             }
             from = next;
         }
@@ -103,11 +105,21 @@ impl Segments {
         bytes_max: usize,
         at_least_one: bool,
     ) -> Result<Option<ReadBatches>, SegmentError> {
-        let partition = self.find(partition, visible)?;
-        let in_tail = partition.tail.lock().read(visible, from.0, bytes_max, at_least_one);
+        let read = self.read_tail(partition, visible, Span::new(from, bytes_max, at_least_one))?;
+        Ok(read.map(|(batches, _)| batches))
+    }
+
+    /// Reads a span, but returns None if a file would have to be read.
+    pub(crate) fn read_tail(
+        &self,
+        of: TopicPartition,
+        visible: LogIndex,
+        span: Span,
+    ) -> Result<Option<Read>, SegmentError> {
+        let in_tail = self.find(of, visible)?.tail.lock().read(visible, span);
         match in_tail {
             TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
-            TailRead::Found(read) => Ok(Some(read)),
+            TailRead::Found(read, next) => Ok(Some((read, next))),
             TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
         }
     }

@@ -6,6 +6,7 @@
 mod by_offset;
 pub(super) mod by_time;
 pub(super) mod slices;
+pub(super) mod span;
 pub(super) mod staged;
 pub(super) mod timestamps;
 pub(super) mod unstamped;

@@ -9,6 +9,7 @@ mod linked;
 mod model;
 mod repair;
 mod roll;
+mod send_order;
 mod space;
 mod staged;
 mod time;

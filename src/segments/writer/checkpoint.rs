@@ -29,6 +29,7 @@ impl Writer {
             return Err(stop);
         }
         let manifest = manifest::Manifest { topics: self.manifest_topics() };
+        self.count_aborted_rows();
         let early = |source| manifest::WriteError { path: self.files().dir().to_owned(), source, sync: false };
         let result = state().map_err(early).and_then(|state| {
             let content = Checkpoint { applied, raft, state: state.into(), received: false, written: None };
@@ -66,7 +67,14 @@ impl Writer {
         }
     }
 
+    pub(super) fn count_aborted_rows(&self) {
+        let rows = self.partitions.values().map(|partition| partition.aborted_rows()).sum();
+        self.shared.aborted_rows.store(rows, Ordering::Relaxed);
+    }
+
+    /// Lists the partitions as they are now, and removes the rows of aborted transactions that their files have lost.
     fn manifest_topics(&self) -> Vec<manifest::Topic> {
+        let least = self.shared.pins.least();
         let mut topics: Vec<manifest::Topic> = Vec::with_capacity(self.rolls.len());
         for (id, partition) in &self.partitions {
             if topics.last().is_none_or(|topic| topic.id != id.topic) {
@@ -75,6 +83,7 @@ impl Writer {
             }
             // The tail's log start offset may be ahead of this checkpoint.
             let (log_start, end) = self.bounds[id];
+            let aborted = partition.prune_aborted(least, end);
             let list = partition.files.lock();
             let entry = manifest::Partition {
                 partition: id.partition,
@@ -83,6 +92,7 @@ impl Writer {
                 segments: list.live().to_vec(),
                 pending: list.pending.iter().copied().collect(),
                 archived: list.live().iter().filter_map(|it| Some((it.base, *list.archived.get(&it.base)?))).collect(),
+                aborted,
             };
             topics.last_mut().expect("just pushed").partitions.push(entry);
         }

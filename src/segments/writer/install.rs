@@ -207,6 +207,7 @@ impl Writer {
                 list.archived = entry.archived.clone();
                 list.pending = entry.pending.iter().copied().collect();
             }
+            partition.tail.lock().transactions.aborted = entry.aborted.clone();
             partitions.insert(id, Arc::new(partition));
         }
         self.removals.forget_segments_of(&partitions);
@@ -222,6 +223,7 @@ impl Writer {
         self.bounds = partitions.iter().map(|(id, partition)| (*id, super::bounds_of(partition))).collect();
         self.compactions.begin_again(&partitions);
         self.partitions = partitions;
+        self.count_aborted_rows();
         self.dirty.clear();
         self.dirty_folders.clear();
         self.written.clear();

@@ -117,6 +117,7 @@ impl Command {
             Command::ProduceBehind(produce) => &produce.batches,
             Command::Fused(fused) | Command::StampedFused(_, fused) => &fused.batches,
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
+            Command::AppendStep(append) => &append.step.step.batches,
             Command::Atomic(atomic) => &atomic.writes.batches,
             without_batches!() => &[],
         }
@@ -131,6 +132,7 @@ impl Command {
             Command::ProduceBehind(produce) => &mut produce.batches,
             Command::Fused(fused) | Command::StampedFused(_, fused) => &mut fused.batches,
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &mut step.batches,
+            Command::AppendStep(append) => &mut append.step.step.batches,
             Command::Atomic(atomic) => &mut atomic.writes.batches,
             without_batches!() => &mut [],
         }

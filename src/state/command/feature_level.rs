@@ -23,6 +23,8 @@ impl FeatureLevel {
     pub const TIERED_OFFSETS: Self = Self(2);
     /// Atomic writes with their receipts, and grants for TV1.
     pub(crate) const ATOMIC: Self = Self(2);
+    /// Transactions in send order.
+    pub(crate) const SEND_ORDER: Self = Self(2);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::TIERED_OFFSETS;
 }
@@ -80,6 +82,7 @@ impl Command {
             | Command::Group(_) => FeatureLevel::RESTARTS,
             Command::RaiseTieredOffsets(_) => FeatureLevel::TIERED_OFFSETS,
             Command::Atomic(_) | Command::ExpireReceipts(_) => FeatureLevel::ATOMIC,
+            Command::AppendStep(_) => FeatureLevel::SEND_ORDER,
         }
     }
 }

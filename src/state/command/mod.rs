@@ -19,8 +19,8 @@ use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatc
 pub use batch::Batch;
 pub use feature_level::FeatureLevel;
 pub use stage_effects::StageEffects;
-pub(crate) use stage_effects::{BatchRef, CommittedRun, Location};
-pub use step::{MemberOffsets, StagingMember, StampedStep, TxnStep, chunks_crc};
+pub(crate) use stage_effects::{AbortedRow, BatchRef, CommittedRun, Location};
+pub use step::{AppendStep, MemberOffsets, StagingMember, StampedStep, TxnStep, chunks_crc};
 
 /// A command with the leader's time. Replicas apply it without any other input.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -110,6 +110,8 @@ pub enum Command {
     Atomic(atomic::Atomic),
     /// Removes the oldest receipts of atomic writes that have expired by this time.
     ExpireReceipts(i64),
+    /// Adds data to a replicated stage, and appends batches of its transaction to their partitions.
+    AppendStep(AppendStep),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -466,6 +468,8 @@ pub enum Outcome {
     Fused(Result<(), Refusal>),
     /// Atomic.
     Atomic(atomic::AtomicResult),
+    /// An AppendStep that was accepted: one result per batch for a partition, in order. A refused one has `Staged`.
+    Appended(Vec<Result<ProduceOutcome, Refusal>>),
 }
 
 /// Compacts the segments of a partition that end at or before an offset.

@@ -1,6 +1,9 @@
-//! The effects of an entry on the stages whose batches are on disk (`stage_storage.rs`).
+//! The effects of an entry on the transactions whose batches are on disk: in a hidden partition (`stage_storage.rs`),
+//! or in their own partitions (`open.rs`).
 
 use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use super::Appended;
 use crate::types::{Offset, TopicId, TopicPartition};
@@ -38,7 +41,19 @@ pub(crate) struct CommittedRun {
     pub batches: Arc<Vec<BatchRef>>,
 }
 
-/// What an entry did to spilled stages. The segments follow it.
+/// An aborted transaction in a send-order partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AbortedRow {
+    pub producer_id: i64,
+    /// The offset of its first record.
+    pub first_offset: i64,
+    /// The offset of its marker.
+    pub marker_offset: i64,
+    /// The lowest offset that was not stable after the marker. No later row begins below it.
+    pub stable_offset: i64,
+}
+
+/// What an entry did to spilled stages and to open partitions. The segments follow it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StageEffects {
     /// Batches for hidden partitions. A hidden partition is created by its first batch.
@@ -47,6 +62,10 @@ pub struct StageEffects {
     pub(crate) committed: Vec<CommittedRun>,
     /// Hidden topics whose stage has ended.
     pub(crate) released: Vec<TopicId>,
+    /// The first offset of a partition's oldest open transaction, where it may have changed. The last value counts.
+    pub(crate) open_from: Vec<(TopicPartition, Option<Offset>)>,
+    /// Transactions that got an abort marker, in offset order.
+    pub(crate) aborted: Vec<(TopicPartition, AbortedRow)>,
 }
 
 impl StageEffects {

@@ -42,6 +42,24 @@ pub struct StampedStep {
     pub partial: bool,
 }
 
+/// A step with batches for send-order partitions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AppendStep {
+    /// The step, which must not be partial.
+    pub step: StampedStep,
+    /// How many of its last batches go to their partitions, and not into the stage.
+    pub appended: u32,
+}
+
+impl AppendStep {
+    /// Returns the batches for the stage, and those for the partitions.
+    pub(crate) fn split(&self) -> (&[Batch], &[Batch]) {
+        let batches = &self.step.step.batches;
+        batches.split_at(batches.len().saturating_sub(self.appended as usize))
+    }
+}
+
 /// The offsets of one TxnOffsetCommit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberOffsets {

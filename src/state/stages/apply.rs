@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{ReplicatedStage, Run};
 use crate::state::At;
-use crate::state::command::{FeatureLevel, StagingMember, StampedStep, TxnStep};
+use crate::state::command::{Batch, FeatureLevel, StagingMember, StampedStep, TxnStep};
 use crate::state::transactions::Transactions;
 use crate::types::{LogIndex, Refusal};
 
@@ -43,22 +43,27 @@ impl Transactions {
     pub(in crate::state) fn apply_step(&mut self, at: At, step: &TxnStep) -> Result<(), Refusal> {
         let known = self.current(&step.transactional_id, step.producer)?;
         let may_begin = known.open_begin.is_none();
-        self.append_step(at, step, may_begin, FeatureLevel::INITIAL).map(drop)
+        self.append_step(at, (step, &step.batches), may_begin, FeatureLevel::INITIAL).map(drop)
     }
 
     /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
+    /// `staged` holds those of its batches that go into the stage.
     pub(in crate::state) fn apply_stamped_step(
         &mut self,
         at: At,
         stamped: &StampedStep,
+        staged: &[Batch],
         level: FeatureLevel,
     ) -> Result<(), Refusal> {
         let StampedStep { step, offsets, partial } = stamped;
         let id = &step.transactional_id;
         let known = self.current(id, step.producer)?;
+        if *partial && self.stages.open.get(id).is_some() {
+            return Err(Refusal::InvalidTxnState);
+        }
         let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
         let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
-        let stage = self.append_step(at, step, may_begin, level)?;
+        let stage = self.append_step(at, (step, staged), may_begin, level)?;
         for newer in offsets.iter().filter(|_| !step.doomed) {
             stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
         }
@@ -83,7 +88,7 @@ impl Transactions {
     fn append_step(
         &mut self,
         at: At,
-        step: &TxnStep,
+        (step, staged): (&TxnStep, &[Batch]),
         may_begin: bool,
         level: FeatureLevel,
     ) -> Result<&mut ReplicatedStage, Refusal> {
@@ -100,12 +105,13 @@ impl Transactions {
         let begun = || Arc::new(ReplicatedStage::begin(at, step.producer));
         // Update in place: a stage has many steps, and is copied only while a checkpoint shares it.
         let stage = Arc::make_mut(self.stages.by_id.entry(step.transactional_id.clone()).or_insert_with(begun));
-        stage.take(at, step);
+        stage.take(at, step, staged);
         let storage = &mut self.stages.extension.storage;
         if step.doomed {
             storage.release(stage.stage_id);
+            self.stages.open.end(&step.transactional_id, false);
         } else {
-            storage.store(stage, step.batches.len(), has_level_1);
+            storage.store(stage, staged.len(), has_level_1);
         }
         Ok(stage)
     }

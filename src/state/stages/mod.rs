@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use super::command::TxnStep;
 use super::command::{Batch, Location, StagingMember};
+use super::open::Open;
 use super::ordered::ordered;
 use super::producers::{Producers, sequences_between};
 use super::stage_storage::StageStorage;
@@ -61,6 +62,9 @@ pub struct Stages {
     run: Option<Run>,
     #[serde(skip)]
     pub(super) extension: StagesExtension,
+    /// What the stages have appended in send order. State format 11 stores it.
+    #[serde(skip)]
+    pub(super) open: Open,
 }
 
 impl Stages {
@@ -109,11 +113,12 @@ impl Stages {
         }
     }
 
-    /// Removes the stage of an id.
+    /// Removes the stage of an id, and aborts its open partitions.
     pub(super) fn remove(&mut self, transactional_id: &str) {
         if let Some(stage) = self.by_id.remove(transactional_id) {
             self.extension.storage.release(stage.stage_id);
             self.extension.details.remove(transactional_id);
+            self.open.end(transactional_id, false);
         }
     }
 

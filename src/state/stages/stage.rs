@@ -55,7 +55,7 @@ impl ReplicatedStage {
         Chunks { stage_id: self.stage_id, count: self.count, crc: self.crc }
     }
 
-    pub(super) fn take(&mut self, at: At, step: &TxnStep) {
+    pub(super) fn take(&mut self, at: At, step: &TxnStep, staged: &[Batch]) {
         self.count += 1;
         self.crc = chunks_crc(self.crc, &step.batches);
         if step.doomed {
@@ -66,7 +66,7 @@ impl ReplicatedStage {
         for GroupOffsets { group, offsets } in &step.offsets {
             self.replace_offsets(group, at.index, offsets);
         }
-        self.batches.extend(step.batches.iter().cloned());
+        self.batches.extend_from_slice(staged);
     }
 
     pub(super) fn abort(&mut self) {

@@ -375,7 +375,7 @@ impl Script {
     fn outcome(&self, outcome: &Outcome) -> String {
         match outcome {
             Outcome::Done => "done".into(),
-            Outcome::Produced(results) => lines(results, |ok| {
+            Outcome::Produced(results) | Outcome::Appended(results) => lines(results, |ok| {
                 let time =
                     if ok.log_append_time_ms < 0 { String::new() } else { format!(" time {}", ok.log_append_time_ms) };
                 format!("written at {}{time}", ok.base_offset.0)

@@ -3,6 +3,7 @@
 //! The results are the same on every node of one build. Recompressed bytes may differ between builds with different
 //! codec libraries.
 
+pub(crate) mod aborted;
 pub(crate) mod partitioner;
 pub(crate) mod reader;
 pub(crate) mod validate;

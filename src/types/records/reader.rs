@@ -1,13 +1,13 @@
 //! Reads the batches of a fetch and their records, without an allocation per record.
 //!
-//! Compressed records are read as a stream, so a reader holds one record, whatever its batch decompresses to. A
-//! partition has only committed transactions, so there are no aborted records to skip.
+//! Compressed records are read as a stream, so a reader holds one record, whatever its batch decompresses to.
 
 use std::io::{self, BufReader, Read};
 
 use bytes::Bytes;
 
 use super::Walk;
+use super::aborted::AbortedFilter;
 use super::writer::Content;
 use crate::types::checksum::crc32c;
 use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
@@ -62,13 +62,15 @@ fn first_size(batches: &[u8]) -> Option<usize> {
 }
 
 /// Passes the records of one partition's fetch to `take`, from the offset `next` on, until it returns false. `next`
-/// moves past each record that was taken, and past the offsets that compaction has emptied.
+/// moves past each record that was taken, and past markers, aborted batches and the offsets that compaction has
+/// emptied.
 ///
 /// # Errors
 /// If a batch is damaged, or a wanted record or a snappy block decompresses to more than `bytes_max`.
 pub(crate) fn read_from(
     place: (&str, i32),
     mut batches: Bytes,
+    aborted: &mut AbortedFilter,
     next: &mut i64,
     bytes_max: usize,
     mut take: impl FnMut(&Record<'_>) -> bool,
@@ -77,7 +79,7 @@ pub(crate) fn read_from(
         // A batch is returned whole, so it may start before the requested offset.
         let offsets = (batch.base_offset(), *next);
         let advance = |record: &Record<'_>| take(record).then(|| *next = record.offset + 1).is_some();
-        let has_records = !batch.is_control() && batch.record_count() > 0;
+        let has_records = !aborted.hides(&batch) && batch.record_count() > 0;
         if has_records && !walk(place, &batch, offsets, bytes_max, advance).map_err(|it| describe(&it, bytes_max))? {
             break;
         }
@@ -186,7 +188,8 @@ mod tests {
     fn read(batch: &RecordBatch, mut next: i64, count: usize) -> Result<(Vec<i64>, i64), String> {
         let mut offsets = Vec::new();
         let take = |record: &Record<'_>| (offsets.len() < count).then(|| offsets.push(record.offset)).is_some();
-        read_from(("t", 0), batch.bytes().clone(), &mut next, 1 << 20, take).map(|()| (offsets, next))
+        read_from(("t", 0), batch.bytes().clone(), &mut AbortedFilter::default(), &mut next, 1 << 20, take)
+            .map(|()| (offsets, next))
     }
 
     #[test]

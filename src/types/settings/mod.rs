@@ -33,6 +33,13 @@ pub(crate) const BATCH_BYTES_MAX: usize = 100 << 20;
 /// The greatest batch at feature level 0. Nodes of the first release can neither receive nor store a larger one.
 pub(crate) const FIRST_RELEASE_BATCH_BYTES_MAX: usize = 16 << 20;
 
+/// The topic setting that chooses between commit order and send order.
+pub(crate) const TXN_ORDER: &str = "katomic.txn.order";
+/// The broker setting with its default.
+pub(crate) const DEFAULT_TXN_ORDER: &str = "katomic.default.txn.order";
+/// Their values. The first is the default.
+pub(crate) const TXN_ORDERS: &[&str] = &["commit", "send"];
+
 /// The cluster's defaults for topic settings, by the names of the topic settings. `None` if there are none.
 pub type TopicDefaults = Option<Arc<BTreeMap<String, String>>>;
 
@@ -333,8 +340,8 @@ pub fn broker_setting(name: &str) -> Option<&'static Setting> {
 
 /// Returns the topic settings that the replicated state takes defaults for, each with its broker setting.
 ///
-/// Only the leader reads the retention limits and `max.message.bytes`, so their defaults are looked up where they are
-/// used. That also works at feature level 0.
+/// Only the leader reads the retention limits, `max.message.bytes` and `katomic.txn.order`, so their defaults are
+/// looked up where they are used. That also works at feature level 0.
 pub(crate) fn inherited() -> impl Iterator<Item = (&'static str, &'static str)> {
     const NAMES: &str = "cleanup.policy compression. delete.retention.ms local.retention. max.compaction. \
                          message.timestamp. min. redpanda.remote.write redpanda.storage.mode segment.bytes \
@@ -360,12 +367,18 @@ pub fn check_topic_config(name: &str, value: &str) -> Result<(), String> {
 /// A message worded like that of Kafka's `LogConfig.validateValues`.
 pub fn check_together<'a>(configs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), String> {
     let (mut min_lag_ms, mut max_lag_ms) = (0, i64::MAX);
+    let (mut has_send_order, mut is_deduplicated) = (false, false);
     for (name, value) in configs {
         match name {
             "min.compaction.lag.ms" => set(&mut min_lag_ms, value.trim()),
             "max.compaction.lag.ms" => set(&mut max_lag_ms, value.trim()),
+            TXN_ORDER => has_send_order = value.trim() == "send",
+            "katomic.dedupe.header" => is_deduplicated = !value.trim().is_empty(),
             _ => {}
         }
+    }
+    if has_send_order && is_deduplicated {
+        return Err(format!("A topic with katomic.dedupe.header has commit order, so {TXN_ORDER} cannot be send."));
     }
     if min_lag_ms <= max_lag_ms {
         return Ok(());

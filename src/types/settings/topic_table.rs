@@ -2,7 +2,7 @@
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio, Replicas};
-use super::{BATCH_BYTES_MAX, Setting, SettingType, Valid};
+use super::{BATCH_BYTES_MAX, DEFAULT_TXN_ORDER, Setting, SettingType, TXN_ORDER, TXN_ORDERS, Valid};
 
 const fn setting(
     name: &'static str,
@@ -128,6 +128,14 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Any,
         None,
         "Set by `katomic topic restore` while it copies the topic. Other clients wait meanwhile.",
+    ),
+    setting(
+        TXN_ORDER,
+        String,
+        Some(TXN_ORDERS[0]),
+        OneOf(TXN_ORDERS),
+        Some(DEFAULT_TXN_ORDER),
+        "When a transaction's records get their offsets: at the commit, or at the send, as in Kafka.",
     ),
     setting(
         "leader.replication.throttled.replicas",

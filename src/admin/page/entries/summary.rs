@@ -53,6 +53,7 @@ pub(super) fn staged(command: &Command) -> Option<(&str, &[Batch])> {
         Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => {
             Some((&step.transactional_id, &step.batches))
         }
+        Command::AppendStep(append) => Some((&append.step.step.transactional_id, append.split().0)),
         Command::TxnChunk(chunk) => Some((&chunk.transactional_id, &chunk.batches)),
         _ => None,
     }
@@ -68,7 +69,10 @@ impl Summary {
             Stored::Command(stored) => {
                 let kind = summary.add_command(&stored.command)?;
                 summary.time_ms = Some(stored.now_ms);
-                summary.add_batches(stored.command.batches());
+                summary.add_batches(match &stored.command {
+                    Command::AppendStep(append) => append.split().1,
+                    other => other.batches(),
+                });
                 kind
             }
         };
@@ -104,6 +108,10 @@ impl Summary {
             Command::TxnBegin(_) | Command::TxnChunk(_) | Command::TxnStep(_) | Command::StampedStep(_) => return None,
             Command::Produce(_) | Command::ProduceBehind(_) => "produce",
             Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => self.add_commit(commit),
+            Command::AppendStep(append) => {
+                self.transactional_id = Some(append.step.step.transactional_id.clone());
+                "transaction_send"
+            }
             Command::TxnAbort(abort) => {
                 self.transactional_id = Some(abort.transactional_id.clone());
                 "transaction_abort"

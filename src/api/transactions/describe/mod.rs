@@ -9,9 +9,9 @@
 //!   CompleteAbort even before its client aborts it.
 //! - DescribeTransactions returns the start time of an open transaction, and −1 otherwise; Kafka returns the start of
 //!   the last one. Group offsets are not stored in a partition, so no partition is listed for them.
-//! - DescribeProducers lists the producers that have written to a partition's log. A transaction is not in that log
-//!   before it commits, so `current_txn_start_offset` is always −1 and `find-hanging` finds nothing. There are no
-//!   transaction markers, so `coordinator_epoch` is −1. An in-sync follower answers too, like Kafka's replicas.
+//! - DescribeProducers lists the producers that have written to a partition's log. Only a transaction in send order is
+//!   in that log before it commits, and has a `current_txn_start_offset`. `coordinator_epoch` is always −1. An in-sync
+//!   follower answers too, like Kafka's replicas.
 //! - A repeated id or partition is answered once.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +38,7 @@ use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{Request, Response};
 use crate::leader::transactions::describe::{DescribedTransaction, ListedTransactions};
 use crate::state::Machine;
+use crate::state::open::Open;
 use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::pattern::{Alphabet, whole_match};
@@ -225,8 +226,9 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
     for topic in request.topics {
         requested.entry(topic.name).or_default().extend(topic.partition_indexes);
     }
-    let (located, all) = api.log.read(|machine| (located(&requested, machine), machine.producers().clone()));
-    let mut found = by_partition(&all, located.values().copied().collect());
+    let (located, all, open) =
+        api.log.read(|machine| (located(&requested, machine), machine.producers().clone(), machine.open().clone()));
+    let mut found = by_partition(&all, &open, located.values().copied().collect());
     let leads = match role {
         PartitionRole::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
         PartitionRole::Follows(_) => false,
@@ -241,7 +243,7 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
             return Err(E::InvalidTopicException);
         }
         match located.get(&(name.clone(), number)) {
-            Some(of) => Ok(found.remove(of).unwrap_or_default()),
+            Some(of) => Ok(found.remove(of).unwrap_or_default().into_values().collect()),
             None if leads => Err(E::UnknownTopicOrPartition),
             // This follower may not have applied the topic's creation yet.
             None => Err(E::NotLeaderOrFollower),
@@ -264,11 +266,22 @@ fn located(
 }
 
 /// Collects the producers of the `wanted` partitions in a single pass over all producers.
-fn by_partition(all: &Producers, wanted: BTreeSet<TopicPartition>) -> BTreeMap<TopicPartition, Vec<ProducerState>> {
-    let mut found: BTreeMap<TopicPartition, Vec<ProducerState>> = BTreeMap::new();
+fn by_partition(
+    all: &Producers,
+    open: &Open,
+    wanted: BTreeSet<TopicPartition>,
+) -> BTreeMap<TopicPartition, BTreeMap<i64, ProducerState>> {
+    let mut found: BTreeMap<TopicPartition, BTreeMap<i64, ProducerState>> = BTreeMap::new();
     for (id, producer) in all.iter() {
         for (of, state) in producer.partitions.iter().filter(|(of, _)| wanted.contains(of)) {
-            found.entry(*of).or_default().push(producer_state(id, state));
+            found.entry(*of).or_default().insert(id, producer_state(id, state));
+        }
+    }
+    for transaction in open.iter() {
+        let id = transaction.producer.producer_id;
+        for (of, open) in transaction.partitions.iter().filter(|(of, _)| wanted.contains(of)) {
+            let state = producer_state(id, &open.sequences).with_current_txn_start_offset(open.first_offset.0);
+            found.entry(*of).or_default().insert(id, state);
         }
     }
     found

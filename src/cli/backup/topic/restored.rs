@@ -11,12 +11,13 @@ use std::time::Duration;
 use super::{Fallible, Progress};
 use crate::disk::Disk;
 use crate::log::offline::restore::segment_options;
-use crate::segments::Segments;
+use crate::segments::{Segments, Span};
 use crate::state::Machine;
 use crate::state::command::OffsetWrite;
 use crate::state::topics::Topic;
 use crate::types::record_batch::LENGTH_PREFIX_BYTES;
 use crate::types::records::Walk;
+use crate::types::records::aborted::AbortedFilter;
 use crate::types::varint::put_signed;
 use crate::types::{Offset, RecordBatch, TopicPartition, codec};
 
@@ -105,7 +106,8 @@ impl Restored {
         Ok(content)
     }
 
-    /// Visits the batches of a partition, each without gaps and with its records' old offsets.
+    /// Visits the committed batches of a partition, each without gaps and with its records' old offsets. The restore
+    /// has aborted the open transactions.
     pub fn each_batch(
         &self,
         partition: i32,
@@ -115,8 +117,10 @@ impl Restored {
             (TopicPartition { topic: self.topic.id, partition }, &self.topic.partitions[partition as usize]);
         let (visible, mut from) =
             (self.segments.visible().ok_or("the restore has applied nothing")?, bounds.log_start_offset);
+        let list = self.segments.stable(of, visible, true)?.aborted.unwrap_or_default();
         while from < bounds.next_offset {
-            let mut bytes = self.segments.read(of, visible, from, READ_BYTES, true)?.concat()?;
+            let (batches, next) = self.segments.read_span(of, visible, Span::new(from, READ_BYTES, true))?;
+            let (mut bytes, mut aborted) = (batches.concat()?, AbortedFilter::from_iter(list.within(from.0, next)));
             if bytes.is_empty() {
                 break;
             }
@@ -124,6 +128,9 @@ impl Restored {
                 let size = LENGTH_PREFIX_BYTES + u32::from_be_bytes(*length) as usize;
                 let batch = RecordBatch::stored(bytes.split_to(size));
                 from = Offset(batch.base_offset() + i64::from(batch.offset_count()));
+                if aborted.hides(&batch) {
+                    continue;
+                }
                 let (batch, offsets) = without_gaps(batch, bounds.log_start_offset.0)?;
                 if !offsets.is_empty() {
                     visit(batch, &offsets)?;

@@ -199,13 +199,14 @@ pub fn each<'a>(
         for (of, committed) in &state.offsets {
             let Some((topic, partition)) = only.partition(machine, *of) else { continue };
             let kept = RetentionLimits::by(node, machine, topic);
-            if is_at_risk(kept, partition, committed.offset) {
+            let position = machine.position(*of, committed.offset);
+            if is_at_risk(kept, partition, position) {
                 at_risk.push((*of, group, committed.offset));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
                     visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
                 }
             } else {
-                let window = window_not_at_risk(kept, partition, committed.offset);
+                let window = window_not_at_risk(kept, partition, position);
                 visit(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
             }
         }

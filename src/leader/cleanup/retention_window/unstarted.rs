@@ -88,7 +88,7 @@ fn most_urgent(
             if read.unstarted(of).next().is_none() {
                 continue;
             }
-            let start = partition.log_start_offset;
+            let start = machine.position(of, partition.log_start_offset);
             let window = if is_at_risk(kept, partition, start) {
                 let (segments, times) = segments_of(kept, (read.topic, partition), (of, &[start]), now_ms, facts_at);
                 segments.window(start, times.first().copied().flatten())

@@ -134,7 +134,9 @@ impl Admission {
     /// Records a batch that got a retriable error before validation, so that later batches do not overtake it.
     pub fn wait_for(&mut self, machine: &Machine, now_ms: u64, at: TopicPartition, batch: &RecordBatch) {
         let may_begin = |producer: ProducerIdAndEpoch| match batch.is_transactional() {
-            true => machine.producers().may_skip(producer),
+            true => {
+                machine.producers().may_skip(producer) || machine.producers().at(producer.producer_id, at).is_none()
+            }
             false => self.known(machine, producer.producer_id, at).is_none(),
         };
         if batch.producer().is_some_and(may_begin) {
@@ -224,13 +226,7 @@ pub(in crate::leader) fn duplicate(
     batch: &RecordBatch,
     offset: Offset,
 ) -> ProduceOutcome {
-    let log_append_time = machine.topics().get(at.topic).is_some_and(|topic| topic.settings.log_append_time);
-    let written = machine.producers().at(batch.producer_id(), at).and_then(|state| state.find(batch));
-    ProduceOutcome {
-        base_offset: offset,
-        log_append_time_ms: written.filter(|_| log_append_time).map_or(-1, |written| written.timestamp_ms),
-        log_start_offset: machine.topics().partition(at).map_or(Offset(-1), |partition| partition.log_start_offset),
-    }
+    machine.acknowledge_retry(at, machine.producers().at(batch.producer_id(), at), batch, offset)
 }
 
 /// Returns the ack for a staged batch.

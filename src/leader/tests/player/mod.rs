@@ -61,6 +61,7 @@
 //! raise                   every member supports the latest feature level
 //! group_entries           treats group membership entries like other proposals; by default they are hidden
 //! log a-0                 shows a partition's records
+//! stable a-0              shows its last stable offset, the end of its records and its log end
 //! keys                    shows the number of remembered deduplication keys
 //! aborts                  shows the aborts since the last call
 //! show ID | grant ID | placed | offsets GROUP | outbox | stats | deadline
@@ -243,6 +244,7 @@ impl Player {
             }
             "epoch_max" => self.machine.transactions.set_epoch_max(line.number(0)),
             "log" => return self.show_log(words[0]),
+            "stable" => return self.show_stable(words[0]),
             "show" => return self.show_id(words[0]),
             "offsets" => return self.show_offsets(words[0]),
             "stats" => return format!("{:?}", self.leader.stats()).replace("LeaderStats ", ""),

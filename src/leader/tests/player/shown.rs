@@ -255,6 +255,11 @@ impl Player {
                 let step = TxnStep { offsets: offsets.collect(), ..stamped.step.clone() };
                 format!("{}{}", self.step_told(&step), if stamped.partial { " partial" } else { "" })
             }
+            Command::AppendStep(append) => {
+                let ((staged, appended), mut stamped) = (append.split(), append.step.clone());
+                stamped.step.batches = staged.to_vec();
+                format!("{} append{}", self.command(&Command::StampedStep(stamped)), self.batches(appended))
+            }
             Command::TxnCommitAndGrant(commit) => {
                 format!("{} and grant", self.command(&Command::TxnCommit(commit.clone())))
             }
@@ -297,6 +302,15 @@ impl Player {
         let of = self.partition(word);
         let one = |appended: &Appended| {
             let batch = &appended.records;
+            if batch.is_control() {
+                let result = if batch.is_abort_marker() { "ABORT" } else { "COMMIT" };
+                return format!(
+                    "{} {}/{} {result}\n",
+                    appended.base_offset.0,
+                    batch.producer_id(),
+                    batch.producer_epoch()
+                );
+            }
             let deduplicated = |of: TopicPartition| {
                 let topic = self.machine.topics().get(of.topic)?;
                 topic.settings.dedupe_header.as_ref().map(|_| ids_told(batch))
@@ -311,6 +325,17 @@ impl Player {
         };
         let shown: String = self.appended.iter().filter(|appended| appended.to == of).map(one).collect();
         if shown.is_empty() { format!("{word} is empty") } else { shown }
+    }
+
+    pub(super) fn show_stable(&self, word: &str) -> String {
+        let (of, machine) = (self.partition(word), &self.machine);
+        let [stable, records, end] = [
+            machine.last_stable_offset(of),
+            machine.end_of_records(of),
+            machine.topics().partition(of).map(|it| it.next_offset),
+        ]
+        .map(|offset| offset.expect("the partition exists").0);
+        format!("last stable offset {stable}, records end at {records}, log end {end}")
     }
 
     pub(super) fn show_id(&self, id: &str) -> String {

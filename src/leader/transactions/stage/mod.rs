@@ -217,6 +217,20 @@ impl Stage {
         inserted
     }
 
+    /// Returns the order of its batches in a partition, if it has any there.
+    pub fn has_send_order(&self, at: TopicPartition) -> Option<bool> {
+        self.partitions.get(&at).map(|partition| partition.has_send_order)
+    }
+
+    /// Queues a batch in send order. It counts against no limit, because no node keeps it for the commit.
+    pub fn append(&mut self, machine: &Machine, to: TopicPartition, batch: &RecordBatch, part: (Token, usize)) {
+        let producer = self.producer;
+        let partition = self.partitions.entry(to).or_insert_with(|| StagedPartition::new(machine, producer, to));
+        partition.note_appended(batch.base_sequence(), batch.last_sequence());
+        let steps = self.steps.as_mut().expect("a request that appends has made the stage a logged one");
+        steps.arrive(Arrival::Appended(Batch::new(to, batch), part));
+    }
+
     fn count_batch(&mut self, batch: &Batch) {
         let keys = batch.keys.as_ref().map(|keys| &keys.keys);
         let bytes = batch.records_len as usize + keys.map_or(0, |keys| keys.size_bytes());

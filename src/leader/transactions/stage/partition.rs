@@ -48,6 +48,8 @@ pub(super) struct StagedPartition {
     pub batches: Vec<Batch>,
     /// The lowest and highest sequence acknowledged, whether stored or not. An abort reports this range as skipped.
     acknowledged: Option<(i64, i64)>,
+    /// Its batches are appended by their steps. It then has no spans, and apply checks the sequences.
+    pub has_send_order: bool,
 }
 
 fn distance(anchor: i32, sequence: i32) -> i64 {
@@ -66,7 +68,7 @@ impl StagedPartition {
         // If nothing is written in this epoch, an aborted transaction may have used any sequences.
         let unknown = written.is_none() && machine.producers().may_skip(producer);
         let aborted = aborted.or_else(|| unknown.then_some((0, i64::from(SEQUENCE_WINDOW))));
-        Self { anchor, aborted, spans: Vec::new(), batches: Vec::new(), acknowledged: None }
+        Self { anchor, aborted, spans: Vec::new(), batches: Vec::new(), acknowledged: None, has_send_order: false }
     }
 
     /// Returns how far the batch's first sequence is from the anchor.
@@ -78,9 +80,23 @@ impl StagedPartition {
     pub fn acknowledge(&mut self, batch: &RecordBatch) -> (i64, i64) {
         let first = self.start_of(batch);
         let last = first + i64::from(batch.last_offset_delta());
+        self.cover(first, last);
+        (first, last)
+    }
+
+    fn cover(&mut self, first: i64, last: i64) {
         let (low, high) = self.acknowledged.unwrap_or((first, last));
         self.acknowledged = Some((low.min(first), high.max(last)));
-        (first, last)
+    }
+
+    /// Notes sequences that were sent in send order, for an abort. Those of committed transactions are left out, or
+    /// the abort would let a late retry be stored again.
+    pub fn note_appended(&mut self, first_sequence: i32, last_sequence: i32) {
+        self.has_send_order = true;
+        let first = distance(self.anchor, first_sequence);
+        if first < i64::from(SEQUENCE_WINDOW) {
+            self.cover(first, first + distance(first_sequence, last_sequence));
+        }
     }
 
     /// Inserts a batch in sequence order. `kept` is the batch to hold in memory, if the stage is not logged.

@@ -24,6 +24,10 @@ impl Stage {
                 self.logged_keys.entry(batch.to).or_default().extend(keys.kept().map(|(_, key)| key));
             }
         }
+        for (to, open) in machine.open().get(id).iter().flat_map(|open| &open.partitions) {
+            let partition = self.partitions.entry(*to).or_insert(StagedPartition::new(machine, kept.producer, *to));
+            partition.note_appended(open.first_sequence, open.sequences.last_sequence().unwrap_or(open.first_sequence));
+        }
         self.add_partitions(kept.partitions.iter().copied());
         kept.groups.iter().for_each(|group| self.add_group(&group.as_str().into()));
         for staged in &kept.offsets {

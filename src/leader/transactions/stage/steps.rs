@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use crate::config::limits;
 use crate::leader::Ticket;
-use crate::leader::request::{Response, Token};
+use crate::leader::request::{Acked, Response, Token};
 use crate::leader::transactions::stage::StagedOffset;
-use crate::state::command::{Batch, Chunks, MemberOffsets, StagedOffsets, StagingMember, StampedStep, TxnStep};
+use crate::state::command::{
+    Batch, Chunks, MemberOffsets, ProduceOutcome, StagedOffsets, StagingMember, StampedStep, TxnStep,
+};
 use crate::state::transactions::chunks_crc;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, TopicPartition};
 
@@ -18,6 +20,8 @@ pub(in crate::leader) enum Arrival {
     Group(Arc<str>),
     Offset(StagedOffset),
     Batch(Batch),
+    /// A batch in send order, and the part of a response that gets its result.
+    Appended(Batch, Part),
     Abort,
     /// Causes a first step, even an empty one.
     Opening,
@@ -35,7 +39,7 @@ impl Arrival {
             Arrival::Offset(StagedOffset { write, member, .. }) => {
                 member.group.len() + member.member_id.len() + write.metadata.len()
             }
-            Arrival::Batch(batch) => batch.size_bytes(),
+            Arrival::Batch(batch) | Arrival::Appended(batch, _) => batch.size_bytes(),
             Arrival::Partition(_) | Arrival::Abort => 0,
             Arrival::Ack(..) | Arrival::Opening | Arrival::Promoted => return 0,
         };
@@ -49,6 +53,17 @@ const IN_FLIGHT_MAX: usize = 8;
 
 /// Responses that wait for a step.
 type Acks = Vec<(Token, Response)>;
+
+/// A request, and the index of one of its batches.
+type Part = (Token, usize);
+
+/// What waits for one step.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Waiters {
+    pub acks: Acks,
+    /// One for each of its batches in send order, which are its last ones.
+    pub parts: Vec<Part>,
+}
 
 /// The steps of one stage. The queue is bounded by the requests that wait for it
 /// ([`limits::QUEUED_PER_TRANSACTIONAL_ID_MAX`]), and none is accepted after a step has timed out.
@@ -68,7 +83,7 @@ pub(in crate::leader) struct Steps {
     /// The log does not have everything that was acknowledged from memory yet.
     pub promoting: bool,
     /// The steps in flight, in log order.
-    in_flight: VecDeque<(Ticket, Acks)>,
+    in_flight: VecDeque<(Ticket, Waiters)>,
     /// A step in flight timed out.
     pub unknown: bool,
     /// Why a step was lost. The stage is reset to the log's state once no other step is in flight.
@@ -120,7 +135,7 @@ impl Steps {
 
     /// Counts the responses that wait for steps.
     pub fn acks(&self) -> usize {
-        self.acks + self.in_flight.iter().map(|(_, acks)| acks.len()).sum::<usize>()
+        self.acks + self.in_flight.iter().map(|(_, waiters)| waiters.acks.len()).sum::<usize>()
     }
 
     /// Returns whether a step is in flight.
@@ -148,7 +163,7 @@ impl Steps {
     /// Makes responses that need no new step wait for the last one in flight. Returns them if there is none.
     pub fn after_last(&mut self, mut acks: Acks) -> Acks {
         if let Some((_, waiting)) = self.in_flight.back_mut() {
-            waiting.append(&mut acks);
+            waiting.acks.append(&mut acks);
         }
         acks
     }
@@ -161,7 +176,7 @@ impl Steps {
     /// Takes all responses that wait for steps.
     pub fn take_acks(&mut self) -> Acks {
         self.acks = 0;
-        let mut acks: Acks = self.in_flight.iter_mut().flat_map(|(_, acks)| std::mem::take(acks)).collect();
+        let mut acks: Acks = self.in_flight.iter_mut().flat_map(|(_, it)| std::mem::take(&mut it.acks)).collect();
         for arrival in std::mem::take(&mut self.waiting) {
             match arrival {
                 Arrival::Ack(token, response) => acks.push((token, response)),
@@ -175,7 +190,12 @@ impl Steps {
     ///
     /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the response
     /// to EndTxn depends on whether a transaction is open.
-    pub fn take(&mut self, id: &str, producer: ProducerIdAndEpoch, mut capacity: usize) -> (Option<StampedStep>, Acks) {
+    pub fn take(
+        &mut self,
+        id: &str,
+        producer: ProducerIdAndEpoch,
+        mut capacity: usize,
+    ) -> (Option<StampedStep>, Waiters) {
         let mut step = TxnStep {
             transactional_id: id.to_owned(),
             producer,
@@ -188,6 +208,7 @@ impl Steps {
             batches: Vec::new(),
         };
         let (mut offsets, mut acks, mut is_empty) = (Vec::new(), Vec::new(), true);
+        let (mut appended, mut parts) = (Vec::new(), Vec::new());
         while let Some(next) = self.waiting.pop_front() {
             let cost = next.size_bytes();
             // An item larger than the entry size limit gets a step of its own.
@@ -202,6 +223,10 @@ impl Steps {
                 Arrival::Group(group) => step.groups.push(group.to_string()),
                 Arrival::Offset(offset) => push_offset(&mut offsets, offset),
                 Arrival::Batch(batch) => step.batches.push(batch),
+                Arrival::Appended(batch, part) => {
+                    appended.push(batch);
+                    parts.push(part);
+                }
                 Arrival::Abort => step.doomed = true,
                 Arrival::Opening => {}
                 Arrival::Promoted => self.partial = false,
@@ -209,8 +234,9 @@ impl Steps {
             }
         }
         self.acks -= acks.len();
+        step.batches.append(&mut appended);
         let is_needed = !is_empty || self.is_unopened();
-        (is_needed.then_some(StampedStep { step, offsets, partial: self.partial }), acks)
+        (is_needed.then_some(StampedStep { step, offsets, partial: self.partial }), Waiters { acks, parts })
     }
 
     /// Counts a step with these batches.
@@ -220,8 +246,35 @@ impl Steps {
     }
 
     /// Notes the ticket of the step that was counted last, and the responses that wait for it.
-    pub fn note_in_flight(&mut self, ticket: Ticket, acks: Acks) {
-        self.in_flight.push_back((ticket, acks));
+    pub fn note_in_flight(&mut self, ticket: Ticket, waiters: Waiters) {
+        self.in_flight.push_back((ticket, waiters));
+    }
+
+    /// Puts the results of a step's batches in send order into their responses. A large request spans several steps,
+    /// so its response may wait for a later one.
+    pub fn note_appended(&mut self, ticket: Ticket, results: &[Result<ProduceOutcome, Refusal>]) {
+        let step = self.in_flight.iter_mut().find(|(other, _)| *other == ticket);
+        let parts = step.map(|(_, waiters)| std::mem::take(&mut waiters.parts)).unwrap_or_default();
+        let mut results = results.iter();
+        for of_request in parts.chunk_by(|one, next| one.0 == next.0) {
+            let mut response = self.response_mut(of_request[0].0);
+            for ((_, number), result) in of_request.iter().zip(&mut results) {
+                if let Some(Response::Produced(response)) = &mut response {
+                    response[*number] = result.map(Acked::Written);
+                }
+            }
+        }
+    }
+
+    /// Returns the response that waits for a request, unless the request has been refused meanwhile.
+    fn response_mut(&mut self, wanted: Token) -> Option<&mut Response> {
+        let in_flight = self.in_flight.iter_mut().flat_map(|(_, waiters)| &mut waiters.acks);
+        let queued = self.waiting.iter_mut().filter_map(|arrival| match arrival {
+            Arrival::Ack(token, response) => Some((*token, response)),
+            _ => None,
+        });
+        let mut all = in_flight.map(|(token, response)| (*token, response)).chain(queued);
+        all.find(|(token, _)| *token == wanted).map(|(_, response)| response)
     }
 
     /// Returns whether this step is in flight.
@@ -234,7 +287,7 @@ impl Steps {
         let at = self.in_flight.iter().position(|(other, _)| *other == ticket);
         let ended = at.and_then(|at| self.in_flight.remove(at));
         self.unknown &= self.is_writing();
-        ended.map(|(_, acks)| acks).unwrap_or_default()
+        ended.map(|(_, waiters)| waiters.acks).unwrap_or_default()
     }
 
     /// Notes that a step was applied at `index`.

@@ -4,6 +4,7 @@ use super::setting;
 use crate::types::settings::Setting;
 use crate::types::settings::SettingType::{Boolean, Int, Long, String};
 use crate::types::settings::Valid::{Any, OneOf};
+use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 
 pub(super) const OWN: &[Setting] = &[
     setting(
@@ -35,6 +36,13 @@ pub(super) const OWN: &[Setting] = &[
         None,
         OneOf(&["unset", "local", "tiered"]),
         "The default of redpanda.storage.mode: unset, local or tiered.",
+    ),
+    setting(
+        DEFAULT_TXN_ORDER,
+        String,
+        Some(TXN_ORDERS[0]),
+        OneOf(TXN_ORDERS),
+        "The default of katomic.txn.order, for existing topics too: commit or send.",
     ),
     setting("katomic.delete.topic.protected", String, Some(""), Any, "Topics that cannot be deleted."),
     setting(
