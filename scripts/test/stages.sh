@@ -48,6 +48,8 @@ stage instructions      180 on_release scripts/instructions.sh
 stage openapi            90 on_release scripts/openapi.sh
 stage crashes           150 on_release scripts/crash.sh --seconds 60 --seed "$seed"
 stage faults            240 on_release scripts/faults.sh --seconds 90 --seed "$seed" --patience 120
+stage faults-commit     240 on_release scripts/faults.sh --seconds 60 --seed "$seed" --patience 120 --order commit
+stage million-aborts    180 on_release cargo test --locked --test wire a_million_aborts -- --ignored --nocapture
 stage backup            300 on_release scripts/backup.sh quick
 # The first time it builds librdkafka.
 stage outbox            480 on_release timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "$seed"
@@ -78,7 +80,7 @@ stage faults-seed-4          - on_release scripts/faults.sh --seconds 720 --seed
 stage faults-seed-5          - on_release scripts/faults.sh --seconds 720 --seed 5 --pace 60 --patience 150
 stage faults-five-nodes      - on_release scripts/faults.sh --nodes 5 --seconds 300 --seed 7 --pace 60 --patience 150
 stage faults-replicated      - on_release scripts/faults.sh --seconds 300 --seed 6 --pace 60 --patience 150 -- --set katomic.txn.staging=replicated
-stage faults-memory          - on_release scripts/faults.sh --seconds 300 --seed 8 --pace 60 --patience 150 -- --set katomic.txn.staging=memory
+stage faults-memory          - on_release scripts/faults.sh --seconds 300 --seed 8 --pace 60 --patience 150 --order commit -- --set katomic.txn.staging=memory
 stage lasting-faults         - on_release scripts/faults.sh --lasting --seconds 0 --seed 1 --pace 60 --patience 150
 stage lasting-five-nodes     - on_release scripts/faults.sh --lasting --nodes 5 --seconds 0 --seed 2 --pace 60 --patience 150
 stage crashes-long           - on_release scripts/crash.sh --seconds 600 --seed 7
@@ -117,6 +119,8 @@ stage mirror                 - on_release compat-tests/mirror/run.sh
 stage mirror-exactly-once    - on_release compat-tests/mirror/run.sh --exactly-once
 stage status-page            - on_release scripts/status_page.sh
 stage upstream-suites        - on_release compat-tests/run.sh upstream
+stage upstream-send-order    - on_release env TXN_ORDER=send compat-tests/run.sh upstream/franz-go upstream/librdkafka upstream/rust-rdkafka
+stage apps-send-order        - on_release compat-tests/apps/run.sh all --restarts 10 --set katomic.default.txn.order=send
 # Four nodes with 8 GiB each, and their logs.
 stage join                   - on_release scripts/join.sh
 # Only that every run gives figures. No test depends on how fast the machine is.

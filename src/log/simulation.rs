@@ -1,5 +1,6 @@
 //! What the simulator observes and controls inside a node. Built with the `simulation` feature only.
 
+use std::ops::Range;
 use std::time::Duration;
 
 pub use super::archive::backup::catalog::Restorable;
@@ -9,7 +10,7 @@ pub use super::offline::restore::{RestoreError, RestoreOptions, RestoreReport, T
 pub use super::peers::store_report::StoreReport;
 pub use super::raft::applied::{Applied, take_applied};
 use super::{Archiving, Log};
-use crate::segments::Segments;
+use crate::segments::{Segments, Stable};
 use crate::store::{BLOCK_BYTES, Store, StoreError};
 use crate::types::{Offset, TopicPartition};
 
@@ -48,6 +49,37 @@ pub fn archiving_with(store: Store, is_tiering: bool, backup_retention: Option<D
 pub fn is_cold(segments: &Segments, of: TopicPartition, from: Offset) -> bool {
     let offsets = segments.visible().and_then(|visible| segments.tiered_offsets(of, visible).ok());
     offsets.is_some_and(|(first_local, _)| from < first_local)
+}
+
+/// What a `read_committed` fetch learns of a partition before it reads.
+#[derive(Debug)]
+pub struct Stability {
+    /// The first offset.
+    pub log_start_offset: i64,
+    /// The offset below which every transaction has ended.
+    pub last_stable_offset: i64,
+    /// The offset after the last batch.
+    pub high_watermark: i64,
+    stable: Stable,
+}
+
+impl Stability {
+    /// Returns the producer ids and first offsets that a fetch of these offsets lists as aborted.
+    pub fn aborted(&self, offsets: Range<i64>) -> Vec<(i64, i64)> {
+        let listed = self.stable.aborted.iter().flat_map(|list| list.within(offsets.start, offsets.end));
+        listed.map(|aborted| (aborted.producer_id, aborted.first_offset)).collect()
+    }
+}
+
+/// Returns None if the node does not have the partition.
+pub fn stability(segments: &Segments, of: TopicPartition) -> Option<Stability> {
+    let stable = segments.stable(of, segments.visible()?, true).ok()?;
+    Some(Stability {
+        log_start_offset: stable.bounds.log_start_offset.0,
+        last_stable_offset: stable.last_stable_offset.0,
+        high_watermark: stable.bounds.high_watermark.0,
+        stable,
+    })
 }
 
 /// Lists the entries that the backup in `store` can restore. Blocks, so call it from a simulated thread.

@@ -172,6 +172,11 @@ impl Node {
         })
     }
 
+    /// Returns what a `read_committed` fetch would learn of a partition.
+    pub fn stability(&self, at: TopicPartition) -> Option<simulation::Stability> {
+        simulation::stability(&self.open.as_ref()?.segments, at)
+    }
+
     /// Returns whether a read from this offset on would need the object store.
     pub fn is_cold(&self, at: TopicPartition, from: i64) -> bool {
         self.open.as_ref().is_some_and(|open| simulation::is_cold(&open.segments, at, Offset(from)))

@@ -12,20 +12,21 @@ use katomic::store::faulty::FaultyStore;
 use katomic::types::{Offset, TopicId};
 
 use super::clients::atomic::AtomicWriter;
+use super::clients::committed::CommittedReader;
 use super::clients::core::{Protocol, Style};
 use super::clients::pipeline::Worker;
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::faults::{Fault, strike};
-use super::invariants::restores;
+use super::invariants::{everything_ends, restores};
 use super::lasting::change_members;
 use super::mutants::Mutant;
 use super::node::NodeId;
-use super::records::Record;
+use super::records::{BatchNumber, Record};
 use super::run::{Summary, style};
 use super::trace;
 use super::walk::steps::Plan;
-use super::walk::{self, Batch, Cluster, Contents, Health, MACHINES, NodeSettings, Partition, pairs};
+use super::walk::{self, Batch, Cluster, Contents, Health, MACHINES, NO_RECORD, NodeSettings, Partition, pairs};
 use super::world::{PROBE, RESTARTABLE, Setup, Staging, World, address, settings};
 
 /// What the keys of the security settings that change at run time begin with.
@@ -62,7 +63,8 @@ pub fn run(seed: u64, plan: &Plan, is_verbose: bool) -> Summary {
 }
 
 fn batches(records: &[Record]) -> Vec<Batch> {
-    records.iter().map(|record| (record.base..record.next, record.number.0)).collect()
+    let content = |number: BatchNumber| if number == BatchNumber::ABORT { NO_RECORD } else { number.0 };
+    records.iter().map(|record| (record.base..record.next, content(record.number))).collect()
 }
 
 impl Simulated {
@@ -112,6 +114,7 @@ impl Cluster for Simulated {
             world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), tv1)));
             world.add(Box::new(AtomicWriter::new(None)));
             world.add(Box::new(Plain::new()));
+            world.add(Box::new(CommittedReader));
             let worker = world.add(Box::new(Worker::fused("fused", "f".into()).reading_oracle()));
             world.client_ids.insert(worker, "outbox.f".into());
         }
@@ -274,6 +277,7 @@ impl Cluster for Simulated {
 
     fn read(&mut self, (topic, partition): Partition, from: i64) -> Vec<Batch> {
         let (leader, of) = (self.leader(), self.world.partition(topic, partition));
+        everything_ends::read_committed(&mut self.world, leader);
         // A read that needs the store has its result a moment later.
         let records = self.world.read(leader, of, from, 10_000).or_else(|| {
             self.world.run_ms(2);

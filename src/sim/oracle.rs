@@ -13,6 +13,7 @@ use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outco
 use katomic::types::{ProducerIdAndEpoch, TopicPartition};
 
 use super::invariants;
+use super::invariants::markers::SendOrder;
 use super::node::NodeId;
 use super::records::{BatchNumber, Record, record};
 
@@ -101,6 +102,11 @@ pub struct Counts {
     pub atomic_writes: u64,
     pub unmet: u64,
     pub restarted: u64,
+    pub commit_markers: u64,
+    pub abort_markers: u64,
+    pub switches_while_open: u64,
+    pub held_back_reads: u64,
+    pub filtered_reads: u64,
 }
 
 /// See the module.
@@ -112,6 +118,7 @@ pub struct Oracle {
     pub states: Option<Vec<Machine>>,
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
     pub txns: Vec<Txn>,
+    pub send_order: SendOrder,
     pub batches: BTreeMap<BatchNumber, Sent>,
     /// What each group has committed, by the log.
     pub committed: BTreeMap<Reading, i64>,
@@ -240,7 +247,9 @@ impl Oracle {
         }
         for (at, record) in &records {
             invariants::dense_offsets::appended(self, *at, *record);
-            invariants::duplicate::appended(self, *at, *record, index);
+            if !record.number.is_marker() {
+                invariants::duplicate::appended(self, *at, *record, index);
+            }
             self.logs.entry(*at).or_default().push(*record);
         }
         self.follow(applied, &records);
@@ -250,8 +259,8 @@ impl Oracle {
 
     /// What the entry means for transactions, groups and producer ids.
     fn follow(&mut self, applied: &Applied, records: &[(TopicPartition, Record)]) {
-        let numbers: Vec<BatchNumber> = records.iter().map(|(_, record)| record.number).collect();
-        invariants::whole_transaction::appended(self, applied, &numbers);
+        let numbers = invariants::markers::applied(self, applied, records);
+        invariants::whole_transaction::committed(self, applied, &numbers);
         for number in &numbers {
             if let Some(meaning) = self.batches.get(number).and_then(|sent| sent.meaning.clone()) {
                 self.outputs.entry((meaning.group, meaning.of)).or_default().insert(meaning.offset);

@@ -9,6 +9,16 @@ use katomic::types::{ProducerIdAndEpoch, RecordBatch};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchNumber(pub u64);
 
+impl BatchNumber {
+    /// The two kinds of markers, which the broker writes.
+    pub const COMMIT: Self = Self(u64::MAX);
+    pub const ABORT: Self = Self(u64::MAX - 1);
+
+    pub fn is_marker(self) -> bool {
+        self >= Self::ABORT
+    }
+}
+
 /// A batch in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
@@ -18,6 +28,8 @@ pub struct Record {
     pub next: i64,
     /// The batch's number.
     pub number: BatchNumber,
+    /// The producer id of a transactional batch or a marker.
+    pub producer_id: Option<i64>,
 }
 
 /// Stands in front of a batch's number, so that the number can be found in a file.
@@ -59,22 +71,31 @@ pub fn numbers_in(bytes: &[u8]) -> Vec<BatchNumber> {
     numbers.map(|mut number| BatchNumber(number.get_u32().into())).collect()
 }
 
-/// Returns the number of a batch.
-fn number_of(batch: &[u8]) -> BatchNumber {
-    BatchNumber((&batch[HEADER_BYTES + 4..]).get_u32().into())
+/// Reads a batch as a client does, without the product's code. Panics if it is damaged.
+fn parse(batch: &[u8], base: i64) -> Record {
+    assert_eq!((&batch[17..]).get_u32(), crc32c::crc32c(&batch[21..]), "wrong read: a damaged batch is served");
+    let (is_transactional, is_control) = (batch[22] & 0x10 != 0, batch[22] & 0x20 != 0);
+    let number = match is_control {
+        // The marker's type ends the key of its only record.
+        true => [BatchNumber::ABORT, BatchNumber::COMMIT][usize::from(batch[HEADER_BYTES + 8])],
+        false => BatchNumber((&batch[HEADER_BYTES + 4..]).get_u32().into()),
+    };
+    let producer_id = is_transactional.then(|| (&batch[43..]).get_i64());
+    Record { base, next: base + i64::from((&batch[23..]).get_i32()) + 1, number, producer_id }
 }
 
 /// Parses what a read returned. Panics if a batch is damaged.
 pub fn records_in(bytes: &Bytes) -> Vec<Record> {
-    let parse = |batch: &[u8]| {
-        assert!(RecordBatch::check(bytes.slice_ref(batch)).is_ok(), "wrong read: a damaged batch is served");
-        let base = (&batch[..]).get_i64();
-        Record { base, next: base + i64::from((&batch[23..]).get_i32()) + 1, number: number_of(batch) }
+    let mut rest = &bytes[..];
+    let next = || {
+        let length = 12 + rest.get(8..12)?.get_u32() as usize;
+        let batch = rest.split_off(..length).expect("wrong read: a part of a batch is served");
+        Some(parse(batch, (&batch[..]).get_i64()))
     };
-    bytes.chunks(HEADER_BYTES + 8).map(parse).collect()
+    std::iter::from_fn(next).collect()
 }
 
 /// Converts a batch that an applied entry appended into a [`Record`].
 pub fn record(appended: &Appended) -> Record {
-    Record { base: appended.base_offset.0, next: appended.next_offset.0, number: number_of(appended.records.bytes()) }
+    Record { next: appended.next_offset.0, ..parse(appended.records.bytes(), appended.base_offset.0) }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::clients::admin::Admin;
 use super::clients::atomic::AtomicWriter;
+use super::clients::committed::CommittedReader;
 use super::clients::core::{AfterAbort, Protocol, Style};
 use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
@@ -98,6 +99,7 @@ fn populate(world: &mut World) {
     }
     world.add(Box::new(Plain::new()));
     world.add(Box::new(Plain::new()));
+    world.add(Box::new(CommittedReader));
     for (name, protocol) in [("p1", Protocol::Tv1), ("p2", Protocol::Tv2), ("p3", Protocol::Tv2)] {
         let style = style(world, protocol);
         let hasty = world.rng.chance(500);

@@ -105,6 +105,11 @@ fn simulated_fault_runs_keep_all_invariants_and_reach_minimum_coverage() {
         ("partial steps", mean(|run| run.counts.partial_steps), 1.0),
         ("entries of the archiver", mean(|run| run.counts.archive_changes), 5.0),
         ("reads of evicted segments", mean(|run| run.counts.cold_reads), 3.0),
+        ("commit markers", mean(|run| run.counts.commit_markers), 50.0),
+        ("abort markers", mean(|run| run.counts.abort_markers), 10.0),
+        ("changes of the order during a transaction", mean(|run| run.counts.switches_while_open), 0.5),
+        ("reads that an open transaction holds back", mean(|run| run.counts.held_back_reads), 20.0),
+        ("reads that skip aborted batches", mean(|run| run.counts.filtered_reads), 20.0),
         ("restores", mean(|run| run.counts.restores), 0.5),
     ] {
         assert!(mean >= least, "only {mean} {what} per seed");
@@ -117,6 +122,7 @@ fn operators_walks_on_a_simulated_cluster_match_the_model() {
     let summaries = must_hold(Kind::Walk(0), from..from + count);
     assert!(summaries.iter().all(|walk| walk.counts.committed > 10 && walk.counts.acked > 10), "a walk had no load");
     assert!(summaries.iter().all(|walk| walk.counts.fused_commits > 0), "a walk had no fused commit");
+    assert!(summaries.iter().any(|walk| walk.counts.filtered_reads > 0), "no walk had send order");
 }
 
 #[test]

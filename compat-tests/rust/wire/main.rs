@@ -52,6 +52,7 @@ mod reloading;
 mod retention;
 mod retention_window;
 mod security;
+mod send_order;
 mod sessions;
 mod settings;
 mod tiering;

@@ -176,7 +176,7 @@ fn a_produce_over_the_transaction_size_limit_gets_policy_violation() {
 }
 
 /// Stages an offset of the topic's first partition, on behalf of a member of generation 1 or of none.
-fn stage_offset(producer: &mut Producer, of: (&m::GroupId, &m::TopicName), member: Option<&StrBytes>, offset: i64) {
+pub fn stage_offset(producer: &mut Producer, of: (&m::GroupId, &m::TopicName), member: Option<&StrBytes>, offset: i64) {
     let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
     let request = m::TxnOffsetCommitRequest::default()
         .with_transactional_id(producer.id.clone())

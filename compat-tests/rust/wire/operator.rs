@@ -9,8 +9,9 @@ mod losses;
 mod one_round;
 mod real;
 #[path = "../../../src/sim/rng.rs"]
-mod rng;
+pub mod rng;
 mod schemas;
+mod send_order;
 mod site;
 mod topic_restore;
 #[path = "../../../src/sim/walk/mod.rs"]

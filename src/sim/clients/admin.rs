@@ -1,7 +1,8 @@
-//! An admin client. It creates the topics of a run, and repeatedly deletes and recreates the topic `temp`.
+//! An admin client. It creates the topics of a run, and repeatedly deletes and recreates the topic `temp`. Half of the
+//! topics have send order, and it switches the order of `out` now and then.
 
 use katomic::leader::request::{Request, Response};
-use katomic::state::command::NewTopic;
+use katomic::state::command::{ConfigChange, ConfigResource, NewTopic};
 use katomic::types::{Refusal, TopicId};
 
 use super::super::store;
@@ -10,6 +11,11 @@ use super::{Class, Client, Session, Tag};
 
 /// The names and partition counts of the topics.
 const TOPICS: [(&str, i32); 3] = [("in", 3), ("out", 3), ("temp", 2)];
+
+/// Draws a value of `katomic.txn.order`.
+fn order(world: &mut World) -> (String, String) {
+    ("katomic.txn.order".to_owned(), ["commit", "send"][world.rng.index(2)].to_owned())
+}
 
 /// The state of the admin client.
 #[derive(Debug, Default)]
@@ -24,7 +30,8 @@ impl Admin {
         self.created += 1;
         let mut id = [0; 16];
         (id[0], id[15]) = (name.len() as u8, self.created);
-        let configs = if world.setup.has_store { store::topic_settings(name) } else { Vec::new() };
+        let mut configs = if world.setup.has_store { store::topic_settings(name) } else { Vec::new() };
+        configs.push(order(world));
         let topic = NewTopic { id: TopicId(id), name: name.to_owned(), partitions, configs };
         session.ask(world, Class::Coordinator, Tag::Create, Request::CreateTopics(vec![topic]));
     }
@@ -44,6 +51,11 @@ impl Client for Admin {
             return;
         }
         self.waits_until_us = world.now_us + world.rng.between(200_000, 2_000_000);
+        if world.rng.chance(250) {
+            let ((name, value), resource) = (order(world), ConfigResource::Topic(world.topics["out"].0));
+            let request = Request::AlterConfigs(vec![ConfigChange { resource, name, value: Some(value) }]);
+            return session.ask(world, Class::Coordinator, Tag::Alter, request);
+        }
         match world.topics.get("temp") {
             None => self.create(world, session, TOPICS[2].0, TOPICS[2].1),
             Some((id, _)) => {
@@ -67,6 +79,9 @@ impl Client for Admin {
             }
             (Tag::Delete, _, Response::Topics(_)) => {
                 world.topics.remove("temp");
+            }
+            (Tag::Alter, _, response) if !matches!(response, Response::Refused(_)) => {
+                world.oracle.counts.switches_while_open += u64::from(world.oracle.send_order.has_open());
             }
             (tag, _, response) => panic!("{tag:?} was answered with {response:?}"),
         }

@@ -18,6 +18,7 @@ use katomic::state::command::OffsetWrite;
 use katomic::types::record_batch::sequence_plus;
 use katomic::types::{Offset, ProducerIdAndEpoch, Refusal, TopicPartition};
 
+use super::super::invariants::lost_write;
 use super::super::oracle::{Consumed, End, Meaning, Offsets};
 use super::super::records::{BatchNumber, batch};
 use super::super::world::World;
@@ -71,6 +72,8 @@ struct Part {
     sequence: i32,
     count: i32,
     step: Step,
+    /// Whether it was sent before an earlier batch of its partition was acknowledged.
+    is_early: bool,
 }
 
 /// The planned content of a transaction.
@@ -178,7 +181,7 @@ impl Core {
             let group = plan.offsets.as_ref().map(|(member, _)| member.group.clone());
             let meaning = output.zip(group).map(|((of, offset), group)| Meaning { group, of, offset });
             world.oracle.sent(batch, Some(number), meaning);
-            parts.push(Part { to, number: batch, sequence, count, step: Step::Todo });
+            parts.push(Part { to, number: batch, sequence, count, step: Step::Todo, is_early: false });
         }
         let write = |(of, _, next): &Consumed| OffsetWrite {
             of: *of,
@@ -280,8 +283,9 @@ impl Core {
             let chosen: Vec<usize> = [Some(first), second.filter(|at| in_order(*at))].into_iter().flatten().collect();
             let mut batches = Vec::new();
             for at in &chosen {
-                let part = &mut txn.parts[*at];
+                let (earlier, [part, ..]) = txn.parts.split_at_mut(*at) else { unreachable!("it was found there") };
                 part.step = Step::Sent;
+                part.is_early = earlier.iter().any(|other| other.to == part.to && other.step != Step::Done);
                 batches.push((part.to, batch(Some(pair), part.sequence, part.count, true, part.number)));
             }
             let version = if tv2 { 12 } else { 9 };
@@ -379,7 +383,13 @@ impl Core {
             let Some(txn) = &mut self.txn else { return };
             match result {
                 Ok(Acked::Staged { .. }) => txn.parts[*at].step = Step::Done,
-                Ok(Acked::Written(_)) => panic!("{}: a batch of an open transaction is told to be written", self.id),
+                Ok(Acked::Written(outcome)) => {
+                    let part = &mut txn.parts[*at];
+                    lost_write::open_batch(&world.oracle, part.number, part.to, outcome.base_offset.0);
+                    part.step = Step::Done;
+                }
+                // In send order, it has overtaken a batch that is being retried.
+                Err(Refusal::OutOfOrderSequenceNumber) if txn.parts[*at].is_early => txn.parts[*at].step = Step::Todo,
                 Err(Refusal::UnknownTopicOrPartition) => {
                     txn.parts[*at].step = Step::Done;
                     txn.must_abort = true;

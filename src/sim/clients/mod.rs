@@ -5,6 +5,7 @@
 
 pub mod admin;
 pub mod atomic;
+pub mod committed;
 pub mod core;
 pub mod membership;
 pub mod pipeline;

@@ -38,6 +38,7 @@ pub enum Tag {
     Commit,
     Create,
     Delete,
+    Alter,
 }
 
 #[derive(Debug)]

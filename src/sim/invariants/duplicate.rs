@@ -8,7 +8,9 @@ use super::super::records::Record;
 /// A batch is appended at an index.
 pub fn appended(oracle: &mut Oracle, at: TopicPartition, record: Record, index: u64) {
     let sent = oracle.batches.get_mut(&record.number).expect("only what was sent is written");
-    if let Some(first) = sent.written.replace((at, record, index)) {
+    // A late copy of an aborted TV1 batch may open a transaction. `whole_transaction` checks that it never commits.
+    let first = sent.written.replace((at, record, index));
+    if let Some(first) = first.filter(|(at, first, _)| !oracle.send_order.is_aborted(*at, first.base)) {
         panic!("duplicate: {:?} at {first:?} and again at {index}: {record:?}", record.number);
     }
 }

@@ -6,6 +6,7 @@ use katomic::log::Log;
 use super::super::clients::Actor;
 use super::super::node::{Node, NodeId};
 use super::super::world::World;
+use super::aborted_read;
 
 /// How long each step may take. It includes a pass of the scrub.
 const WITHIN_MS: u64 = 60_000;
@@ -21,8 +22,18 @@ pub fn finish(world: &mut World) {
     assert!(ended, "clients hang: {stuck:#?}; {}", world.describe());
     let is_level = |world: &mut World| world.nodes().all(|node| has_everything(world, node));
     assert!(world.poll_until(WITHIN_MS, is_level), "the replicas do not catch up: {}", world.describe());
+    world.nodes().for_each(|node| read_committed(world, node));
     let state = |node| world.with(node, |log| log.read(|machine| machine.to_bytes()));
     assert!(world.nodes().all(|node| state(node) == state(0)), "replicas diverge: their states differ");
+}
+
+/// Checks what a `read_committed` consumer of every partition gets from a node.
+pub fn read_committed(world: &mut World, node: NodeId) {
+    for at in world.oracle.logs.keys().copied().collect::<Vec<_>>() {
+        if let Some(told) = world.places[node].node.as_ref().and_then(|node| node.stability(at)) {
+            aborted_read::read(&mut world.oracle, at, told.log_start_offset..told.last_stable_offset, &told);
+        }
+    }
 }
 
 /// Waits until every node has evicted the start of the tiered topic, and compares the replicas' records again.

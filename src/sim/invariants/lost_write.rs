@@ -20,3 +20,11 @@ pub fn batch(oracle: &Oracle, number: BatchNumber, to: TopicPartition, offset: i
     let as_told = written.is_some_and(|(at, record, _)| at == to && (offset < 0 || record.base == offset));
     assert!(as_told, "lost write: {number:?} is acknowledged at {offset} of {to:?} and written at {written:?}");
 }
+
+/// A transactional batch was acknowledged in send order.
+pub fn open_batch(oracle: &Oracle, number: BatchNumber, to: TopicPartition, offset: i64) {
+    // The history has no records of topics that were deleted meanwhile.
+    let Some(log) = oracle.logs.get(&to) else { return };
+    let as_told = log.iter().rev().any(|record| record.number == number && (offset < 0 || record.base == offset));
+    assert!(as_told, "lost write: {number:?} is acknowledged at {offset} of {to:?}");
+}

@@ -7,6 +7,7 @@ pub mod duplicate;
 pub mod durable_majority;
 pub mod everything_ends;
 pub mod lost_write;
+pub mod markers;
 pub mod needless_fatal;
 pub mod offsets_together;
 pub mod one_holder;

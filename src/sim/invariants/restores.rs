@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::FutureExt;
 use katomic::disk::{Disk, FaultyDisk};
-use katomic::log::simulation::{self, RestoreError, RestoreOptions, Tiered, Until};
+use katomic::log::simulation::{self, RestoreError, RestoreOptions, Stability, Tiered, Until};
 use katomic::segments::Segments;
 use katomic::simulated::net::Network;
 use katomic::simulated::{Process, spawn_blocking};
@@ -17,9 +17,10 @@ use katomic::types::TopicPartition;
 
 use super::super::disk::DIR;
 use super::super::node::segment_options;
-use super::super::records::{Record, records_in};
+use super::super::records::{BatchNumber, Record, records_in};
 use super::super::trace;
 use super::super::world::World;
+use super::aborted_read;
 
 /// How long the backup, or a restore, may take.
 const WITHIN_MS: u64 = 60_000;
@@ -30,6 +31,7 @@ pub struct Restored {
     index: u64,
     pub machine: Machine,
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
+    stability: BTreeMap<TopicPartition, Stability>,
 }
 
 /// Restores the backup as it is now at both ends and in between, and as a disaster during the faults left it.
@@ -69,7 +71,7 @@ pub fn finish(world: &mut World) {
 fn restore(world: &mut World, source: &Store, until: Until) -> Result<u64, RestoreError> {
     let restored = read(source, until);
     let applied = simulation::take_applied();
-    let Restored { index, machine, logs } = restored?;
+    let Restored { index, machine, logs, stability } = restored?;
     let oracle = &mut world.oracle;
     assert!(index < oracle.canon.len() as u64, "wrong restore: entry {index} was never committed");
     // Every entry is compared as if a further node had applied it.
@@ -84,10 +86,15 @@ fn restore(world: &mut World, source: &Store, until: Until) -> Result<u64, Resto
     assert!(partitions(then).eq(logs.keys().copied()), "wrong restore: the partitions at {index}");
     for (at, found) in &logs {
         let end = then.topics().partition(*at).expect("just compared").next_offset.0;
+        let (found, markers) = found.split_at(found.partition_point(|record| record.base < end));
+        assert!(markers.iter().all(|marker| marker.number == BatchNumber::ABORT), "wrong restore: {markers:?}");
         assert_eq!(found.last().map_or(0, |last| last.next), end, "wrong restore: the end of {at:?} at {index}");
         // The history has no records of topics that were deleted later.
         let is_committed = oracle.logs.get(at).is_none_or(|log| log.starts_with(found));
         assert!(is_committed, "wrong restore: the records of {at:?} at {index}");
+        if oracle.logs.contains_key(at) {
+            aborted_read::restored(oracle, *at, end, &stability[at]);
+        }
     }
     oracle.counts.restores += 1;
     world.trace.mix(index);
@@ -116,13 +123,15 @@ fn restore_and_read(options: &RestoreOptions) -> Result<Restored, RestoreError> 
     let (segments, checkpoint) = Segments::open(Arc::new(faulty.crash()), segment_options())?;
     let machine = Machine::from_bytes(&checkpoint.expect("a restore writes one").state).expect("the state is intact");
     let (visible, mut logs) = (segments.visible().expect("it has a checkpoint"), BTreeMap::new());
+    let mut stability = BTreeMap::new();
     for at in partitions(&machine) {
+        stability.insert(at, simulation::stability(&segments, at).expect("it was listed"));
         let start = machine.topics().partition(at).expect("it was listed").log_start_offset;
         let read = segments.read(at, visible, start, usize::MAX, true)?;
         logs.insert(at, records_in(&read.concat().expect("the disk works")));
     }
     segments.close();
-    Ok(Restored { index: report.last_index, machine, logs })
+    Ok(Restored { index: report.last_index, machine, logs, stability })
 }
 
 /// Runs `work` on a thread of a new process, while the world stands still.

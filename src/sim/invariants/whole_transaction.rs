@@ -1,4 +1,4 @@
-//! A transaction becomes visible whole, in one entry, and only if its client asked to commit it.
+//! A transaction is committed whole, in one entry, and only if its client asked to commit it.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use katomic::log::simulation::Applied;
 use super::super::oracle::{End, Oracle};
 use super::super::records::BatchNumber;
 
-/// Batches were appended at an index.
-pub fn appended(oracle: &mut Oracle, applied: &Applied, numbers: &[BatchNumber]) {
+/// An entry committed these batches: it appended them, or their markers.
+pub fn committed(oracle: &mut Oracle, applied: &Applied, numbers: &[BatchNumber]) {
     let of = |number: &BatchNumber| oracle.batches.get(number).and_then(|sent| sent.txn);
     let touched: BTreeSet<usize> = numbers.iter().filter_map(of).collect();
     for txn in touched {

@@ -1,7 +1,7 @@
 //! Compares the cluster, and a restore of it, with the model. The load is stopped meanwhile.
 
 use super::play::Walk;
-use super::{Batch, Partition};
+use super::{Batch, NO_RECORD, Partition};
 
 const POLL_MS: u64 = 50;
 const WITHIN_MS: u64 = 90_000;
@@ -115,7 +115,8 @@ impl Walk<'_> {
             let ((start, batches), written) = (&restored[&of], self.cluster.written(of));
             self.check_start(of, *start);
             let ends = (batches.last(), written.last());
-            assert!(after(&written, *start) == batches, "wrong restore: {of:?} from {start} on; the ends are {ends:?}");
+            let is_equal = with_records(after(&written, *start)) == with_records(batches);
+            assert!(is_equal, "wrong restore: {of:?} from {start} on; the ends are {ends:?}");
         }
     }
 }
@@ -123,4 +124,9 @@ impl Walk<'_> {
 /// Returns the batches from the one with this offset on.
 fn after(batches: &[Batch], offset: i64) -> &[Batch] {
     &batches[batches.partition_point(|(offsets, _)| offsets.end <= offset)..]
+}
+
+/// Leaves out the final markers, because a restore aborts the transactions that were open.
+fn with_records(batches: &[Batch]) -> &[Batch] {
+    &batches[..batches.iter().rposition(|(_, content)| *content != NO_RECORD).map_or(0, |last| last + 1)]
 }

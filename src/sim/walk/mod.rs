@@ -23,6 +23,9 @@ pub type Partition = (&'static str, i32);
 /// The offsets of a batch, and what identifies its content.
 pub type Batch = (Range<i64>, u64);
 
+/// The content of an offset at which a consumer finds nothing, such as that of an abort marker.
+pub const NO_RECORD: u64 = 0;
+
 /// The log start offset and the batches of each partition.
 pub type Contents = BTreeMap<Partition, (i64, Vec<Batch>)>;
 

@@ -1,7 +1,7 @@
 //! Carries out the steps of a walk, and tells the model.
 
 use super::model::{Bounds, Model};
-use super::steps::{Plan, Step, TOPICS};
+use super::steps::{Plan, SEND_ORDER, Step, TOPICS};
 use super::{Cluster, MACHINES, NodeSettings, Partition};
 
 /// How long the load runs before each step.
@@ -36,6 +36,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     };
     walk.start_all();
     TOPICS.into_iter().zip(plan.topics).for_each(|(topic, settings)| walk.create(topic, settings));
+    TOPICS.into_iter().zip(plan.has_send_order).filter(|it| it.1).for_each(|it| walk.set(Some(it.0), SEND_ORDER));
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
     for step in &plan.steps {

@@ -11,6 +11,14 @@ pub const TOPICS: [&str; 3] = ["out", "in", "temp"];
 pub const TIERED: &str = "remote.storage.enable=true local.retention.bytes=0 remote.log.copy.disable=";
 pub const ARCHIVED: &str = "remote.storage.enable=true local.retention.bytes=";
 pub const DELETED_ON_DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
+pub const SEND_ORDER: &str = "katomic.txn.order=send";
+
+/// The changes of the transactions' order, for a topic and for the cluster.
+const ORDERS: [[&str; 2]; 3] = [
+    [SEND_ORDER, "katomic.default.txn.order=send"],
+    ["katomic.txn.order=commit", "katomic.default.txn.order=send"],
+    ["katomic.txn.order=", "katomic.default.txn.order="],
+];
 
 /// Settings of a topic, each with what turns it off again.
 const OF_TOPIC: [(&str, &str); 12] = [
@@ -106,6 +114,8 @@ pub struct Plan {
     pub settings: NodeSettings,
     /// The first settings of [`TOPICS`].
     pub topics: [&'static str; 3],
+    /// Whether each of them begins in send order.
+    pub has_send_order: [bool; 3],
     pub steps: Vec<Step>,
 }
 
@@ -166,8 +176,14 @@ impl Plan {
         for is_on in [true, false, true].into_iter().take(rng.index(4)) {
             steps.insert(rng.index(steps.len() + 1), Step::Acls(is_on));
         }
+        let has_send_order = TOPICS.map(|_| rng.chance(500));
+        for _ in 0..2 {
+            let topic = Some(pick(rng, &TOPICS)).filter(|_| rng.chance(750));
+            let step = Step::Set(topic, pick(rng, &ORDERS)[usize::from(topic.is_none())]);
+            steps.insert(rng.index(steps.len() + 1), step);
+        }
         let kept = steps.into_iter().enumerate().filter(|(at, _)| skipped >> at & 1 == 0);
-        Self { nodes, settings, topics, steps: kept.map(|(_, step)| step).collect() }
+        Self { nodes, settings, topics, has_send_order, steps: kept.map(|(_, step)| step).collect() }
     }
 }
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::one_round::Sessions;
 use super::site::{ask, found, name};
-use super::walk::Partition;
+use super::walk::{NO_RECORD, Partition};
 use crate::client::{Writer, batch};
 use crate::producing;
 
@@ -27,6 +28,8 @@ pub struct State {
     pub is_on: bool,
     /// The numbers of each partition's records, by offset.
     pub written: BTreeMap<Partition, Vec<u64>>,
+    /// Whether a topic may have send order, so that markers and aborted records take offsets.
+    pub has_send_order: bool,
     pub brokers: Vec<String>,
     /// The machine that answered last.
     pub leader: usize,
@@ -73,6 +76,28 @@ impl State {
         self.written.values_mut().for_each(|numbers| numbers.push(self.number));
     }
 
+    pub fn log_end(&mut self, (topic, partition): Partition) -> usize {
+        let latest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![latest]);
+        let list = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let listed = found("ListOffsets", || self.ask(&list, 4, |it| it.topics[0].partitions[0].error_code));
+        listed.topics[0].partitions[0].offset as usize
+    }
+
+    /// Notes a transaction that has ended. In send order it has a marker, and an aborted record has an offset too.
+    pub fn note_ended(&mut self, is_committed: bool) -> Option<()> {
+        if is_committed {
+            self.note_committed();
+        }
+        for (of, mut numbers) in self.written.clone().into_iter().filter(|_| self.has_send_order).collect::<Vec<_>>() {
+            let (end, hidden) = (self.log_end(of), if is_committed { 1 } else { 2 });
+            assert!([numbers.len(), numbers.len() + hidden].contains(&end), "{of:?} ends at {end}: {numbers:?}");
+            numbers.resize(end, NO_RECORD);
+            self.written.insert(of, numbers);
+        }
+        is_committed.then_some(())
+    }
+
     /// Returns the first response that is not a retriable error.
     pub fn ask<R: Request>(&mut self, request: &R, version: i16, code: fn(&R::Response) -> i16) -> Option<R::Response> {
         let is_final = |error: ResponseError| !error.is_retriable() && error != ResponseError::ConcurrentTransactions;
@@ -84,24 +109,37 @@ impl State {
         })
     }
 
-    /// Returns None unless the transaction is committed. Every seventh is aborted.
+    fn init(&mut self) -> Option<m::InitProducerIdResponse> {
+        let init = m::InitProducerIdRequest::default().with_transactional_id(Some(m::TransactionalId("load".into())));
+        self.ask(&init.with_transaction_timeout_ms(600_000), 4, |it| it.error_code).filter(|it| it.error_code == 0)
+    }
+
     fn transact(&mut self) -> Option<()> {
+        self.transact_around(|| ())
+    }
+
+    /// Calls `meanwhile` before it ends the transaction. Returns None unless that is committed. Every seventh is
+    /// aborted.
+    pub fn transact_around(&mut self, meanwhile: impl FnOnce()) -> Option<()> {
         self.number += 1;
-        let (id, number) = (m::TransactionalId("load".into()), self.number);
-        let init = m::InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
-        let pair = self
-            .ask(&init.with_transaction_timeout_ms(600_000), 4, |it| it.error_code)
-            .filter(|it| it.error_code == 0)?;
+        let (id, number, pair) = (m::TransactionalId("load".into()), self.number, self.init()?);
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
-        for (topic, partition) in self.written.clone().into_keys() {
+        let is_sent = self.written.clone().into_keys().all(|(topic, partition)| {
             let request = producing::request(&name(topic), vec![(partition, keyed(writer, 0, number))]);
             let code = |response: &m::ProduceResponse| response.responses[0].partition_responses[0].error_code;
-            self.ask(&request.with_transactional_id(Some(id.clone())), 12, code).filter(|it| code(it) == 0)?;
+            self.ask(&request.with_transactional_id(Some(id.clone())), 12, code).is_some_and(|it| code(&it) == 0)
+        });
+        let is_committed = is_sent && {
+            meanwhile();
+            let end = m::EndTxnRequest::default().with_transactional_id(id).with_committed(!number.is_multiple_of(7));
+            let end = end.with_producer_id(pair.producer_id).with_producer_epoch(pair.producer_epoch);
+            let code = found("the outcome of a transaction", || self.ask(&end, 5, |it| it.error_code)).error_code;
+            code == 0 && end.committed
+        };
+        if self.has_send_order && !is_committed {
+            found("the abort of a transaction", || self.init());
         }
-        let end = m::EndTxnRequest::default().with_transactional_id(id).with_committed(!number.is_multiple_of(7));
-        let end = end.with_producer_id(pair.producer_id).with_producer_epoch(pair.producer_epoch);
-        let code = found("the outcome of a transaction", || self.ask(&end, 5, |it| it.error_code)).error_code;
-        (code == 0 && end.committed).then(|| self.note_committed())
+        self.note_ended(is_committed)
     }
 }
 

@@ -9,7 +9,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -101,7 +100,7 @@ impl State {
         self.number += 1;
         let is_committed = self.try_transaction().is_some()
             || found("a restartable producer's offset", || self.restart_producer()) == self.number as i64;
-        is_committed.then(|| self.note_committed())
+        self.note_ended(is_committed)
     }
 
     /// Returns the group's offset.
@@ -202,11 +201,7 @@ impl State {
     /// The fused mode may store the records of a batch whose commit has failed.
     fn note_flushed(&mut self) {
         for (of, mut numbers) in self.written.clone() {
-            let latest = ListOffsetsPartition::default().with_partition_index(of.1).with_timestamp(-1);
-            let topic = ListOffsetsTopic::default().with_name(name(of.0)).with_partitions(vec![latest]);
-            let list = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-            let listed = found("ListOffsets", || self.ask(&list, 4, |it| it.topics[0].partitions[0].error_code));
-            numbers.extend((listed.topics[0].partitions[0].offset > numbers.len() as i64).then_some(self.number));
+            numbers.extend((self.log_end(of) > numbers.len()).then_some(self.number));
             self.written.insert(of, numbers);
         }
     }

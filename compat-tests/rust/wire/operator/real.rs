@@ -6,9 +6,10 @@ use kafka_protocol::ResponseError as E;
 use serde_json::Value;
 
 use super::site::{SPARE, Site, ask, copy, found, name, paths};
-use super::walk::{Batch, Cluster, Contents, Health, NodeSettings, Partition, pairs};
+use super::walk::{Batch, Cluster, Contents, Health, NO_RECORD, NodeSettings, Partition, pairs};
 use crate::changing::{DELETE, SET, change};
-use crate::client::{Client, records_of, until};
+use crate::client::{Client, until};
+use crate::send_order::Read;
 use crate::settings::{BROKER, TOPIC};
 use crate::{fetching, offsets, retention};
 
@@ -26,14 +27,14 @@ impl Site {
         found("ListOffsets", || self.offset(self.leader(), of, which))
     }
 
+    /// Reads committed records, and returns one element for each offset from `from` on.
     fn fetch(&self, node: usize, (topic, partition): Partition, from: i64) -> Vec<Batch> {
         let request = fetching::request(&name(topic), &[(partition, from)]).with_max_wait_ms(100);
-        let records = ask(&self.machines[node].kafka, &request, 11)
-            .and_then(|mut it| it.responses.pop()?.partitions.pop()?.records);
-        records_of(records.unwrap_or_default())
-            .into_iter()
-            .map(|(at, value)| (at..at + 1, value.parse().unwrap()))
-            .collect()
+        let response = ask(&self.machines[node].kafka, &request.with_isolation_level(1), 11);
+        let Some(fetched) = response.and_then(|mut it| it.responses.pop()?.partitions.pop()) else { return Vec::new() };
+        let read = Read::of(&fetched);
+        let number = |at| read.records.iter().find(|it| it.0 == at).map_or(NO_RECORD, |it| it.1.parse().unwrap());
+        (from..read.next_offset.unwrap_or(from)).map(|at| (at..at + 1, number(at))).collect()
     }
 
     /// Returns the log start offset of a partition, and all its records.
@@ -137,7 +138,17 @@ impl Cluster for Site {
             pairs(settings).map(|(name, value)| (name, value.map_or(DELETE, |_| SET), value)).collect();
         let ask =
             || change(&mut self.client(), topic.map_or(BROKER, |_| TOPIC), topic.unwrap_or_default(), &changes, 1);
-        found(settings, || Some(ask()).filter(|code| [0, E::InvalidConfig.code()].contains(code))) == 0
+        // A cluster-wide setting gets INVALID_REQUEST below its feature level.
+        let too_early = if settings.contains("default.txn.order") { E::InvalidRequest } else { E::InvalidConfig };
+        let decided = [0, E::InvalidConfig.code(), too_early.code()];
+        let set = || found(settings, || Some(ask()).filter(|code| decided.contains(code))) == 0;
+        let mut is_set = None;
+        if settings.contains("txn.order") {
+            let mut load = self.load.lock();
+            load.has_send_order = true;
+            load.transact_around(|| is_set = Some(set()));
+        }
+        is_set.unwrap_or_else(set)
     }
 
     fn set_acls(&mut self, is_on: bool) {
@@ -229,6 +240,7 @@ impl Cluster for Site {
     fn undelete(&mut self, topic: &'static str) -> bool {
         for (of, numbers) in self.load.lock().written.iter_mut().filter(|(of, _)| of.0 == topic) {
             numbers.drain(..self.listed(*of, EARLIEST) as usize);
+            numbers.retain(|number| *number != NO_RECORD);
         }
         self.must(&format!("topic delete {topic} --if-exists"));
         self.run(&format!("topic restore {topic} --from {}", self.store.display())).unwrap();

@@ -70,3 +70,28 @@ fn an_external_registry_stays_the_only_writer_until_it_leaves_its_group() {
     until("the built-in registry takes over", || node.send("POST /subjects/s/versions", &body(3)).status == 200);
     assert_eq!(register(&node.http, "s", 3), 43);
 }
+
+#[test]
+fn the_registry_reads_only_committed_records_of_a_send_order_topic() {
+    let Some(node) = Node::start(&["katomic.default.txn.order=send"]) else { return };
+    assert_eq!(register(&node.http, "first", "first"), 1);
+    let mut sender = crate::send_order::Sender::new(&node.broker, true);
+    for (subject, id, is_commit) in [("aborted", 7, false), ("committed", 8, true)] {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1 }).to_string();
+        let value = json!({ "subject": subject, "version": 1, "id": id, "schema": schema(subject) }).to_string();
+        let mut batch = crate::compacting::keyed(now_ms(), Compression::None, &[(Some(&key), Some(&value))]);
+        let writer = sender.producer.writer;
+        // The attributes, and then the producer id, epoch and sequence.
+        batch = crate::client::patched(&batch, 22, &[0x10]);
+        batch = crate::client::patched(
+            &batch,
+            43,
+            &[&writer.id.to_be_bytes()[..], &writer.epoch.to_be_bytes(), &[0; 4]].concat(),
+        );
+        assert!(sender.send_batch(&topic(), &batch) > 0);
+        assert_eq!(node.send("GET /subjects", "").ok(), json!(["first"]));
+        sender.end(is_commit);
+    }
+    assert_eq!(register(&node.http, "last", "last"), 9);
+    assert_eq!(node.send("GET /subjects", "").ok(), json!(["committed", "first", "last"]));
+}
