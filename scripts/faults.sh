@@ -4,7 +4,7 @@
 #
 #   scripts/faults.sh [--seconds N] [--seed S] [--faults LIST] [--binary PATH] [--nodes N] [--pace MS]
 #                     [--patience N] [--target katomic|kafka] [--dir DIR] [--keep] [--lasting [--progress-bound N]]
-#                     [-- ARGUMENTS OF cluster.sh up]
+#                     [--order mixed|commit] [-- ARGUMENTS OF cluster.sh up]
 #
 #   --seconds   how long faults go on (default 120, which makes about three minutes in all)
 #   --seed      of the faults and the load (default 1)
@@ -14,6 +14,8 @@
 #   --pace      milliseconds between a client's requests (default 25)
 #   --patience  seconds that a client may stand still once all is well again (default 60): more on a busy machine
 #   --target    kafka holds the checker against Apache Kafka (which does not show a transaction in one step)
+#   --order     mixed (the default) gives three of the five topics of transactions send order, and changes their order
+#               after every fault. With commit, every transaction must become visible in one step
 #   --dir       where the run lives; kept on failure, or with --keep
 #   --lasting   holds one fault at a time for 20 s or more, and demands acknowledged writes meanwhile. Adds latency, slow
 #               syncs, a partial partition, damaged disks and clocks that are days off. Runs every chosen fault at least
@@ -32,7 +34,7 @@ set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
 seconds=120 seed=1 faults= binary=${KATOMIC_BIN:-} nodes=3 pace=25 patience=60 target=katomic dir= keep= more=()
-lasting= bound=
+lasting= bound= order=mixed
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
@@ -44,6 +46,7 @@ while [ $# -gt 0 ]; do
     --patience) patience=${2:?}; shift ;;
     --target) target=${2:?}; shift ;;
     --dir) dir=${2:?}; shift ;;
+    --order) order=${2:?}; shift ;;
     --keep) keep=yes ;;
     --lasting) lasting=yes ;;
     --progress-bound) bound=${2:?}; shift ;;
@@ -96,10 +99,11 @@ if [[ $target = katomic && $clients = *" http "* && ${more[*]:-} != *katomic.fea
 fi
 
 if [ "$target" = kafka ]; then atomic=--no-atomic; else atomic=--atomic; fi
+[[ $target = katomic && ${more[*]:-} != *katomic.feature.level.max=* ]] || order=commit
 echo "faults: target $target, $nodes nodes, $seconds s, seed $seed, in $dir"
 "$cluster" --dir "$dir" up --nodes "$nodes" --target "$target" ${binary:+--binary "$binary"} \
   --set replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector ${more[@]+"${more[@]}"}
 # -B keeps byte code out of the tree. Not exec: the trap above takes the cluster down.
 "$python" -B "$COMPAT/python/faults/$driver" --cluster "$dir" --script "$cluster" --nodes "$nodes" \
-  --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" \
+  --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" --order "$order" \
   ${bound:+--progress-bound "$bound"} "${workloads[@]}"

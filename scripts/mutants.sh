@@ -73,7 +73,7 @@ for name in "${names[@]}"; do
   for seed in $(seq "$tries"); do
     rm -rf "$work/run"
     "$ROOT/scripts/faults.sh" --seconds "$seconds" --seed "$seed" --faults "$faults" --binary "$work/bin/$name" \
-      --dir "$work/run" ${options[@]+"${options[@]}"} ${more[@]+"${more[@]}"} ${settings[@]+-- "${settings[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
+      --dir "$work/run" --order commit ${options[@]+"${options[@]}"} ${more[@]+"${more[@]}"} ${settings[@]+-- "${settings[@]}"} >"$work/out/$name.$seed" 2>&1 </dev/null || true
     # A run that only came to no end proves nothing: the machine may have been slow.
     found=$(sed -n 's/^faults: FAIL[^:]*: //p' "$work/out/$name.$seed" | sed 's/\(, \)\{0,1\}not finished x [0-9]*//; s/^, //')
     if [ -n "$found" ]; then

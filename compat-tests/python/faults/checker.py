@@ -95,9 +95,15 @@ class Final:
 class Checker:
     """Takes the events in order of time, then the end."""
 
-    def __init__(self, atomic=True):
+    def __init__(self, atomic=True, send_order=(), stored=None):
         # Kafka proper lets readers see a transaction partition by partition, and unfinished ones if they ask for it.
         self.atomic = atomic
+        # So does Katomic in these topics. `stored` tells how many records of each transaction they have.
+        self.send_order = set(send_order)
+        held = (value for (topic, _), records in (stored or {}).items() if topic in send_order for _, value in records)
+        self.may_be_held = collections.Counter(map(transaction_of, held))
+        self.can_tell_together = atomic and (stored is not None or not send_order)
+        self.unisolated = collections.defaultdict(set)  # name -> values that it may read before their commit
         self.faults = Faults()
         self.sent, self.acked, self.surely_failed = {}, {}, set()
         self.transactions = {}
@@ -176,11 +182,12 @@ class Checker:
             self.sessions.append((*key, self.open[key]))
         self.open[key].append(offset)
         transaction = self.transactions.get(transaction_of(value))
-        if transaction and transaction.asked is None:
-            if self.atomic or self.isolation.get(name) != "read_uncommitted":
-                self.faults.add("uncommitted read", f"{value} by {name} at {topic}-{partition}@{offset}")
+        if self.isolation.get(name) == "read_uncommitted" and (not self.atomic or topic in self.send_order):
+            self.unisolated[name].add(value)
+        elif transaction and transaction.asked is None:
+            self.faults.add("uncommitted read", f"{value} by {name} at {topic}-{partition}@{offset}")
         if name in self.witness:
-            self.witness[name].read(value)
+            self.witness[name].read(value, topic in self.send_order)
 
     def on_out_of_range(self, time, name, topic, partition, offset):
         self.faults.add("out of range", f"{name}: {topic}-{partition}@{offset}")
@@ -254,7 +261,9 @@ class Checker:
             self.faults.add("lost write", f"{value} was acknowledged")
         places = collections.Counter(self.at.values())
         for value, count in places.items():
-            if count > 1 or counts[value] > 1:
+            # A late copy of an aborted batch may be appended again, in a transaction that never commits.
+            is_aborted = count > 1 and not counts[value] and any(value in read for read in self.unisolated.values())
+            if (count > 1 and not is_aborted) or counts[value] > 1:
                 self.faults.add("duplicate", f"{value} at {max(count, counts[value])} offsets")
         self.visible = set()
         for key, transaction in self.transactions.items():
@@ -287,13 +296,12 @@ class Checker:
             for name, content in final.nodes.items()
         ]
         for name, values in everywhere:
-            loose = not self.atomic and self.isolation.get(name) == "read_uncommitted"
             for value in values:
                 key = transaction_of(value)
                 if key is None:
                     wrong = value in self.surely_failed
                 elif key in self.transactions:
-                    wrong = not loose and not self.transactions[key].may_show()
+                    wrong = value not in self.unisolated.get(name, ()) and not self.transactions[key].may_show()
                 else:
                     wrong = False
                     self.faults.add("never sent", f"{value}, read by {name}")
@@ -370,7 +378,7 @@ class Witness:
         self.before, self.expected = set(), {}
 
     def add(self, what):
-        if self.checker.atomic:
+        if self.checker.can_tell_together:
             self.checker.faults.add("not together", f"{self.name}: {what}")
 
     def look(self, time):
@@ -384,13 +392,17 @@ class Witness:
             if found.get(at, offset) < offset:
                 self.add(f"records that set {at} to {offset} were visible, and its offset was {found[at]}")
 
-    def read(self, value):
+    def lacks(self, key):
+        """How many records of a transaction are unseen, apart from those that an open transaction can hold back."""
+        return self.checker.transactions[key].count - self.checker.may_be_held[key] - self.counts[key]
+
+    def read(self, value, has_send_order):
         key = transaction_of(value)
         transaction = self.checker.transactions.get(key)
         if transaction is None:
             return
-        self.counts[key] += 1
-        if self.counts[key] < transaction.count:
+        self.counts[key] += not has_send_order
+        if self.lacks(key) > 0:
             self.partial.add(key)
         else:
             self.partial.discard(key)
@@ -404,6 +416,6 @@ class Witness:
         for claim in self.expected.items():
             setters = self.checker.by_claim.get(claim)
             # An offset that no transaction sets is a plain commit's.
-            if setters and not any(self.counts[key] >= self.checker.transactions[key].count for key in setters):
+            if setters and all(self.lacks(key) > 0 for key in setters):
                 self.add(f"{claim[0]} was at {claim[1]}, and no transaction that set it was visible: {sorted(setters)}")
         self.before, self.expected = set(), {}

@@ -11,6 +11,7 @@ checked once more: drive.py --cluster DIR --again. The last line is the verdict;
 import argparse
 import collections
 import contextlib
+import itertools
 import json
 import pathlib
 import subprocess
@@ -18,7 +19,7 @@ import sys
 import time
 
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from checker import Checker, Final
 from final import FinalReader
@@ -36,6 +37,8 @@ TOPICS = {
     "faults-out-a": 2,
     "faults-out-b": 2,
 }
+# With --order mixed these begin in send order, and change their order after every fault.
+SEND_ORDER = ("faults-c", "faults-out-a", "faults-out-b")
 NOTHING = {"faults-nothing": 1}
 ROLES = {
     "java-4.4": "own pipe plain source member reader:read_committed reader:read_uncommitted:rack-1 witness",
@@ -63,6 +66,7 @@ class Run:
         self.commands, self.began = commands, 0
         self.bootstrap = self.cluster.call("bootstrap")
         self.not_finished, self.violations = [], []
+        self.orders = itertools.cycle(("send", "commit"))
 
     def note(self, *words):
         now = time.monotonic_ns()
@@ -86,6 +90,16 @@ class Run:
                 if time.monotonic() > end:
                     raise Failed(f"the topics were not created: {error}") from error
                 time.sleep(0.5)
+
+    def switch_order(self):
+        """Transactions are open meanwhile."""
+        if self.options.order != "mixed":
+            return
+        admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
+        entry = ConfigEntry("katomic.txn.order", next(self.orders), incremental_operation=AlterConfigOpType.SET)
+        topics = [ConfigResource("topic", name, incremental_configs=[entry]) for name in SEND_ORDER]
+        alter = lambda: admin.incremental_alter_configs(topics, request_timeout=10).values()  # noqa: E731
+        FinalReader.insist(lambda: [future.result() for future in alter()])
 
     def start_workloads(self):
         roles = {name: ROLES[name].split() for name, *_ in self.commands}
@@ -131,6 +145,7 @@ class Run:
             names, hold = self.nemesis.round()
             self.done.update(names)
             took = self.recover(" + ".join(names))
+            self.switch_order()
             counts = sum((workload.successes for workload in self.workloads), collections.Counter())
             print(
                 f"{time.monotonic() - began:6.1f} s  {' + '.join(names):42} held {hold:4.1f} s  all go on after"
@@ -174,15 +189,17 @@ class Run:
             )
         self.end_phase("PIPES")
         first = reader.read()
-        count = sum(map(len, first.values()))
+        lasts = {at: records[-1][0] for at, records in first.items() if records}
         readers = [
             f"{w.name}-{role.split(':')[0]}{at}"
             for w in self.workloads
             for at, role in enumerate(ROLES[w.name].split())
             if role.startswith(("reader", "witness"))
         ]
-        reads = lambda: sum((w.reads for w in self.workloads), collections.Counter())  # noqa: E731
-        self.awaited("all readers at the end", lambda: all(reads()[name] >= count for name in readers))
+        reached = lambda name, at: max(w.reached.get((name, *at), -1) for w in self.workloads)  # noqa: E731
+        self.awaited(
+            "all readers at the end", lambda: all(reached(name, at) >= lasts[at] for name in readers for at in lasts)
+        )
         self.end_phase("CONSUMERS")
         nodes = {"the leader": first}
         for node in self.cluster.nodes:
@@ -230,9 +247,10 @@ class Run:
 Stored = collections.namedtuple("Stored", "first")
 
 
-def verdict(directory, final, atomic, stored=None):
+def verdict(options, final, stored=None):
     """Holds the histories in a directory against the end, if the run came to it; else against what is stored, if that is known."""
-    checker, report = Checker(atomic), Report()
+    send_order, directory = SEND_ORDER if options.order == "mixed" else (), options.cluster
+    checker, report = Checker(options.atomic, send_order, final.first if final else stored), Report()
     with contextlib.ExitStack() as stack:
         files = [stack.enter_context(open(path)) for path in sorted(pathlib.Path(directory).glob("history-*.tsv"))]
         for event in merged(files):
@@ -248,7 +266,7 @@ def again(options):
     """What a kept run is worth, with the checker as it is now."""
     path = pathlib.Path(options.cluster) / "final.json"
     final = Final.from_json(json.loads(path.read_text())) if path.exists() else None
-    faults, checker, _ = verdict(options.cluster, final, options.atomic)
+    faults, checker, _ = verdict(options, final)
     print("\n".join(faults.told))
     print(f"faults: {dict(faults.kinds) or 'none'} in {len(checker.transactions)} transactions, {len(checker.acked)} acks")
     return 1 if faults.kinds else 0
@@ -270,6 +288,7 @@ def parse():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--faults", default="", help="names, parted by commas; all if none")
     parser.add_argument("--atomic", action=argparse.BooleanOptionalAction, default=True)
+    parser.add_argument("--order", choices=("mixed", "commit"), default="mixed", help="of the topics' transactions")
     parser.add_argument("--patience", type=float, default=60, help="how long a client may stand still once all is well")
     parser.add_argument("--progress-bound", type=float, default=15, help="seconds; only for drive_lasting.py")
     parser.add_argument("--again", action="store_true", help="only check what a kept run left in DIR")
@@ -305,6 +324,7 @@ def main(run_class=Run):
     run, final, broken, stored = run_class(options, commands), None, None, None
     try:
         run.create_topics()
+        run.switch_order()
         run.start_workloads()
         run.recover("the start", max(PATIENCE, run.options.patience))
         run.disturb()
@@ -322,7 +342,7 @@ def main(run_class=Run):
             stored = run.read_stored()
     if final:
         (run.state / "final.json").write_text(json.dumps(final.to_json()))
-    faults, checker, report = verdict(options.cluster, final, options.atomic, stored)
+    faults, checker, report = verdict(options, final, stored)
     for what in filter(None, [broken, *run.not_finished]):
         faults.add("not finished", what)
     for kind, what in run.violations:

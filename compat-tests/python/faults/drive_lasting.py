@@ -72,6 +72,7 @@ class LastingRun(drive.Run):
                 # Drawn even for a fault that is left out, so that the seed gives the others the same draws.
                 draws = random.Random(self.nemesis.dice.random())
                 if choice.name in self.nemesis.faults:
+                    self.switch_order()
                     after = str(choice)
                     self.inject(choice, draws)
                     self.nemesis.await_catch_up()

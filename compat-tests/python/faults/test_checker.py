@@ -75,12 +75,12 @@ def after(word, *more):
     return "\n".join(lines)
 
 
-def faults(history=GOOD, content=CONTENT, offsets=OFFSETS, nodes=None, readers=(), atomic=True, **changed):
-    checker = Checker(atomic)
+def faults(history=GOOD, content=CONTENT, offsets=OFFSETS, nodes=None, readers=(), atomic=True, send=(), **changed):
+    content = copy.deepcopy(content) | changed.pop("put", {})
+    checker = Checker(atomic, send, content)
     events = [parse(line.replace(" ", "\t")) for line in history.splitlines()]
     for event in sorted(events, key=lambda event: event[0]):
         checker.event(*event)
-    content = copy.deepcopy(content) | changed.pop("put", {})
     final = Final(
         {"1": content} | (nodes or {}),
         offsets,
@@ -105,6 +105,16 @@ class Check(unittest.TestCase):
     def test_a_record_of_unknown_fate_may_be_there(self):
         history = after("32 ", "read m plain 0 2 w-plain0.1|2")
         self.assertEqual(faults(history, put={PLAIN: CONTENT[PLAIN] + [(2, "w-plain0.1|2")]}), [])
+
+    def test_only_a_read_uncommitted_reader_of_a_send_order_topic_may_see_an_aborted_record(self):
+        history = after("42 ", "read r b 0 1 p|1|1|2")
+        self.assertEqual(faults(history, send=["b"]), [])
+        self.assertEqual(faults(history, send=["a"]), ["aborted read", "uncommitted read"])
+        self.assertEqual(faults(after("32 ", "read m b 0 1 p|1|1|2"), send=["b"]), ["aborted read", "uncommitted read"])
+
+    def test_only_the_records_of_a_send_order_topic_may_become_visible_late(self):
+        self.assertEqual(faults(without("16 "), send=["b"]), [])
+        self.assertEqual(faults(without("15 "), send=["b"]), ["not together"])
 
     def test_lost_write(self):
         self.assertEqual(faults(put={PLAIN: CONTENT[PLAIN][:1]}), ["lost write"])

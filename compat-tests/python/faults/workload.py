@@ -25,7 +25,8 @@ class Workload:
         state = pathlib.Path(state)
         self.path = state / f"history-{name}.tsv"
         self.log = open(state / f"workload-{name}.log", "w")
-        self.successes, self.reads, self.done = collections.Counter(), collections.Counter(), set()
+        self.successes, self.done = collections.Counter(), set()
+        self.reached = {}  # (reader, topic, partition) -> the last offset that it read
         self.process = subprocess.Popen(
             [*command, name, *arguments],
             stdin=subprocess.PIPE,
@@ -47,7 +48,7 @@ class Workload:
                 words = line.rstrip("\n").split("\t")
                 kind = words[1] if words[1:] else ""
                 if kind == "read":
-                    self.reads[words[2]] += 1
+                    self.reached[words[2], words[3], int(words[4])] = int(words[5])
                 elif kind in SUCCESS:
                     self.successes[kind_of(words[6] if kind == "offset" else words[2])] += 1
                 elif kind == "done":
