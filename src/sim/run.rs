@@ -79,12 +79,13 @@ pub fn style(world: &mut World, protocol: Protocol) -> Style {
         timeout_ms: if world.rng.chance(300) { 1_500 } else { 60_000 },
         offsets_with_records: world.rng.chance(500),
         idles_per_mille: 60,
+        topic: if world.topics.contains_key("sent") && world.rng.chance(500) { "sent" } else { "out" },
     }
 }
 
 fn populate(world: &mut World) {
     world.add(Box::new(Admin::default()));
-    let ready = world.run_until(30_000, |world| world.topics.contains_key("in") && world.topics.contains_key("out"));
+    let ready = world.run_until(30_000, |world| ["in", "out", "sent"].iter().all(|it| world.topics.contains_key(it)));
     assert!(ready, "the topics are not created: {}", world.describe());
     for (name, protocol) in
         [("t1", Protocol::Tv1), ("t2", Protocol::Tv2), ("t3", Protocol::Turns), ("t4", Protocol::Tv1)]
@@ -105,7 +106,8 @@ fn populate(world: &mut World) {
         let hasty = world.rng.chance(500);
         world.add(Box::new(Pipeline::new("eos", name.into(), style, hasty)));
     }
-    let steady = Style { idles_per_mille: 20, ..style(world, Protocol::Tv1) };
+    // Only transactions in commit order stay in memory, where a restartable id matters.
+    let steady = Style { idles_per_mille: 20, topic: "out", ..style(world, Protocol::Tv1) };
     world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), steady)));
     world.add(Box::new(Pipeline::new("restarts", format!("{RESTARTABLE}p").into(), steady, false)));
     for group in [None, Some("atomic"), Some("atomic")] {

@@ -1,5 +1,6 @@
-//! An admin client. It creates the topics of a run, and repeatedly deletes and recreates the topic `temp`. Half of the
-//! topics have send order, and it switches the order of `out` now and then.
+//! An admin client. It creates the topics of a run, and repeatedly deletes and recreates the topic `temp`.
+//!
+//! `out` has commit order. `sent` begins in send order and is switched now and then, and `temp` has either.
 
 use katomic::leader::request::{Request, Response};
 use katomic::state::command::{ConfigChange, ConfigResource, NewTopic};
@@ -10,11 +11,10 @@ use super::super::world::World;
 use super::{Class, Client, Session, Tag};
 
 /// The names and partition counts of the topics.
-const TOPICS: [(&str, i32); 3] = [("in", 3), ("out", 3), ("temp", 2)];
+const TOPICS: [(&str, i32); 4] = [("in", 3), ("out", 3), ("sent", 3), ("temp", 2)];
 
-/// Draws a value of `katomic.txn.order`.
-fn order(world: &mut World) -> (String, String) {
-    ("katomic.txn.order".to_owned(), ["commit", "send"][world.rng.index(2)].to_owned())
+fn order(is_send: bool) -> (String, String) {
+    ("katomic.txn.order".to_owned(), if is_send { "send" } else { "commit" }.to_owned())
 }
 
 /// The state of the admin client.
@@ -31,7 +31,7 @@ impl Admin {
         let mut id = [0; 16];
         (id[0], id[15]) = (name.len() as u8, self.created);
         let mut configs = if world.setup.has_store { store::topic_settings(name) } else { Vec::new() };
-        configs.push(order(world));
+        configs.push(order(name == "sent" || name == "temp" && world.rng.chance(500)));
         let topic = NewTopic { id: TopicId(id), name: name.to_owned(), partitions, configs };
         session.ask(world, Class::Coordinator, Tag::Create, Request::CreateTopics(vec![topic]));
     }
@@ -42,7 +42,7 @@ impl Client for Admin {
         if !session.is_quiet() {
             return;
         }
-        for (name, partitions) in TOPICS.into_iter().take(2) {
+        for (name, partitions) in TOPICS.into_iter().take(3) {
             if !world.topics.contains_key(name) {
                 return self.create(world, session, name, partitions);
             }
@@ -52,12 +52,13 @@ impl Client for Admin {
         }
         self.waits_until_us = world.now_us + world.rng.between(200_000, 2_000_000);
         if world.rng.chance(250) {
-            let ((name, value), resource) = (order(world), ConfigResource::Topic(world.topics["out"].0));
+            let ((name, value), resource) =
+                (order(world.rng.chance(500)), ConfigResource::Topic(world.topics["sent"].0));
             let request = Request::AlterConfigs(vec![ConfigChange { resource, name, value: Some(value) }]);
             return session.ask(world, Class::Coordinator, Tag::Alter, request);
         }
         match world.topics.get("temp") {
-            None => self.create(world, session, TOPICS[2].0, TOPICS[2].1),
+            None => self.create(world, session, TOPICS[3].0, TOPICS[3].1),
             Some((id, _)) => {
                 let request = Request::DeleteTopics(vec![*id]);
                 session.ask(world, Class::Coordinator, Tag::Delete, request);

@@ -13,7 +13,7 @@ pub struct CommittedReader;
 
 impl Client for CommittedReader {
     fn turn(&mut self, world: &mut World, _: &mut Session) {
-        let name = ["out", "out", "temp"][world.rng.index(3)];
+        let name = ["out", "sent", "temp"][world.rng.index(3)];
         let Some(&(topic, count)) = world.topics.get(name) else { return };
         let at = TopicPartition { topic, partition: world.rng.index(count as usize) as i32 };
         let node = world.places[world.rng.index(world.places.len())].node.as_ref();

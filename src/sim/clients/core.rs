@@ -62,6 +62,8 @@ pub struct Style {
     pub offsets_with_records: bool,
     /// How many of a thousand transactions stay idle for a while before they end.
     pub idles_per_mille: u64,
+    /// The topic that gets most of its batches.
+    pub topic: &'static str,
 }
 
 /// One batch of a transaction.

@@ -1,4 +1,4 @@
-//! Consume-transform-produce clients: group members that write one batch to `out` for each batch they read from `in`.
+//! Consume-transform-produce clients: group members that write one batch for each batch they read from `in`.
 //!
 //! [`Pipeline`] commits its offsets in the same transaction as its output (KIP-447), which is exactly-once.
 //!
@@ -54,12 +54,17 @@ fn read_oracle(world: &World, membership: &Membership) -> Option<(TopicPartition
     })
 }
 
-fn outputs(world: &mut World, at: TopicPartition, records: &[Record]) -> Vec<(TopicPartition, (TopicPartition, i64))> {
-    let partitions = world.topics["out"].1 as u64;
+fn outputs(
+    world: &mut World,
+    topic: &str,
+    at: TopicPartition,
+    records: &[Record],
+) -> Vec<(TopicPartition, (TopicPartition, i64))> {
+    let partitions = world.topics[topic].1 as u64;
     let mut out = Vec::new();
     for record in records {
         let partition = world.rng.below(partitions) as i32;
-        out.push((world.partition("out", partition), (at, record.base)));
+        out.push((world.partition(topic, partition), (at, record.base)));
     }
     out
 }
@@ -87,7 +92,8 @@ impl Pipeline {
     fn begin(&mut self, world: &mut World) {
         let Some((at, from, records)) = read(world, &self.membership) else { return };
         let next = records[records.len() - 1].next;
-        let batches = outputs(world, at, &records).into_iter().map(|(to, of)| (to, Some(of))).collect();
+        let batches =
+            outputs(world, self.core.style.topic, at, &records).into_iter().map(|(to, of)| (to, Some(of))).collect();
         let offsets = Some((self.membership.member(), vec![(at, from, next)]));
         self.membership.owned.insert(at, Some(next));
         let aborts = world.rng.chance(100);
@@ -207,7 +213,7 @@ impl Worker {
             if self.reads_oracle { read_oracle(world, &self.membership) } else { read(world, &self.membership) };
         let Some((at, _, records)) = found else { return };
         let next = records[records.len() - 1].next;
-        for (to, (of, offset)) in outputs(world, at, &records) {
+        for (to, (of, offset)) in outputs(world, "out", at, &records) {
             self.unsent.push_back((to, Meaning { group: self.group.clone(), of, offset }));
         }
         self.written = Some((at, next));

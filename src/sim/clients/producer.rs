@@ -32,7 +32,11 @@ impl Client for Producer {
             let count = 1 + world.rng.index(5);
             let mut batches = Vec::new();
             for _ in 0..count {
-                let topic = if world.topics.contains_key("temp") && world.rng.chance(60) { "temp" } else { "out" };
+                let topic = match world.rng.below(100) {
+                    0..6 if world.topics.contains_key("temp") => "temp",
+                    0..30 => "out",
+                    _ => self.core.style.topic,
+                };
                 let partitions = world.topics[topic].1 as u64;
                 let partition = world.rng.below(partitions) as i32;
                 batches.push((world.partition(topic, partition), None));
