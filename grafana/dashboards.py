@@ -378,11 +378,10 @@ def transactions():
                 ("staged", "sum(katomic_txn_buffered_bytes{@})"),
             ),
             graph(
-                "Committed records that read_committed does not see",
+                "Records that read_committed does not see yet",
                 "short",
-                "High watermark minus last stable offset, all partitions. With Kafka an open transaction holds back "
-                "every record behind it. Here records enter the log when they are committed, so this is 0; anything "
-                "else is a bug to report.",
+                "High watermark minus last stable offset, all partitions. In a send-order topic an open transaction "
+                "holds back every record behind it. In commit order this is always 0.",
                 (
                     "records",
                     "sum(max by (redpanda_topic, redpanda_partition) (redpanda_kafka_max_offset{@}))"

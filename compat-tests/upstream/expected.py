@@ -10,7 +10,8 @@ Suites shrink silently: a test is left out, or runs fewer subtests, if the broke
 the list must have run and passed, with at least as many subtests (with CASE set, only what ran). The list has a line for each:
 
     TEST SUBTESTS                               it passes on Apache Kafka, with so many subtests
-    TEST SUBTESTS TARGET [SUBTESTS]: REASON     on TARGET (kafka, katomic or both) it need not pass; so many subtests still must
+    TEST SUBTESTS TARGET [SUBTESTS]: REASON     on TARGET (kafka, katomic or both) it need not pass; so many subtests still must.
+                                                The target commit-order is Katomic without TXN_ORDER=send
     ... REASON /PATTERN/                        if it says nothing else than such lines
 
 `--write` writes the list after a run against Apache Kafka; the reasons stay.
@@ -98,7 +99,8 @@ class Expected:
     pattern: str = ""
 
     def excuses(self, test, target):
-        return (self.target in (target, "both") and test.subtests >= self.at_least
+        order = f"{os.environ.get('TXN_ORDER') or 'commit'}-order" if target == "katomic" else target
+        return (self.target in (target, order, "both") and test.subtests >= self.at_least
                 and all(re.search(self.pattern, line) for line in test.note.splitlines()))
 
     def line(self, name):
@@ -115,7 +117,7 @@ def read(file):
         if line.startswith("#") or not line:
             head.append(line)
             continue
-        found = re.fullmatch(r"(\S+) (\d+)(?: (kafka|katomic|both)(?: (\d+))?: (.+?)(?: /(.+)/)?)?", line)
+        found = re.fullmatch(r"(\S+) (\d+)(?: (kafka|katomic|commit-order|both)(?: (\d+))?: (.+?)(?: /(.+)/)?)?", line)
         if not found:
             sys.exit(f"{file}: not understood: {line}")
         name, subtests, target, at_least, reason, pattern = found.groups()

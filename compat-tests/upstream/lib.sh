@@ -12,10 +12,16 @@ suite() {
   cd "$lists"
 }
 
+# set_txn_order NAME: makes TXN_ORDER the default order of that broker's transactions.
+set_txn_order() {
+  [[ $TARGET != katomic || -z ${TXN_ORDER:-} ]] || echo "katomic.default.txn.order=$TXN_ORDER" >>"$STATE_DIR/$1/settings"
+}
+
 # start_broker NAME [KEY=VALUE...]: starts a node for it, with these settings; its address is $BOOTSTRAP then.
 start_broker() {
   set_up_broker "$1" "$STATE_DIR"
   [ $# = 1 ] || printf '%s\n' "${@:2}" >"$STATE_DIR/$1/settings"
+  set_txn_order "$1"
   "$BROKER" start "$1"
   export BOOTSTRAP=127.0.0.1:$(. "$STATE_DIR/$1/ports" && echo "${PORT[0]}")
 }

@@ -50,9 +50,20 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.job }} has been open for {{ $value | humanizeDuration }}"
           description: >-
-            Consumers do not wait for it, but it holds memory on the leader, and its producer is stuck or gone.
+            Its producer is stuck or gone. It holds memory on the leader, and consumers of its send-order partitions wait for it.
             `kafka-transactions.sh list` and `describe` tell whose it is. It ends by itself at the producer's transaction.timeout.ms, or when a
             producer with the same transactional.id starts.
+      - alert: KatomicManyAbortedTransactions
+        # Three quarters of the limit.
+        expr: max by (job) (katomic_txn_aborted_rows) > 786432
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} lists {{ $value | humanize }} aborted transactions in send-order partitions"
+          description: >-
+            At 1,048,576, partitions with more than 1,024 of them fall back to commit order, and their sends get no offsets.
+            Find the producer that aborts with `katomic txn list`, or shorten its topics' retention.
       - alert: KatomicConsumerFallsBehind
         # A thousand records: a consumer that reads in batches is always a little behind, now more, now less.
         expr: >-

@@ -261,6 +261,15 @@ tests:
       - expr: *firing
         eval_time: 10m
         exp_samples: [{labels: '{alertname="KatomicTransactionOpenLong",severity="warning"}', value: 1}]
+  - name: aborted transactions approach their limit
+    interval: 1m
+    input_series:
+      - {series: 'katomic_txn_aborted_rows{job="katomic",instance="a"}', values: '0+100000x14'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: [{labels: '{alertname="KatomicManyAbortedTransactions",severity="warning"}', value: 1}]
   - name: a group falls behind, also when another node leads meanwhile; another one catches up
     interval: 1m
     input_series:

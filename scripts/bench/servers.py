@@ -62,6 +62,7 @@ class Setup:
     round_trip_micros: int = 0
     has_http: bool = False
     variables: dict[str, str] = field(default_factory=dict)
+    has_registry: bool = False
 
 
 class Katomic(Server):
@@ -72,8 +73,8 @@ class Katomic(Server):
         super().__init__(",".join(map(local, self.ports(0))), [])
 
     def ports(self, kind: int) -> list[int]:
-        """Returns the nodes' ports: for clients (0), peers (1), the admin API (2), the relay (3), or HTTP (4)."""
-        return [KATOMIC_PORT + 20 * self.setup.slot + 4 * kind + node for node in range(self.setup.nodes)]
+        """Returns the nodes' ports: clients (0), peers (1), admin API (2), relay (3), HTTP (4), registry (5)."""
+        return [KATOMIC_PORT + 24 * self.setup.slot + 4 * kind + node for node in range(self.setup.nodes)]
 
     def command(self, node: int) -> list[str]:
         setup = self.setup
@@ -81,6 +82,8 @@ class Katomic(Server):
         words += ["--kafka-addr", local(self.ports(0)[node]), "--admin-addr", local(self.ports(2)[node])]
         if setup.has_http:
             words += ["--pandaproxy-addr", local(self.ports(4)[node])]
+        if setup.has_registry:
+            words += ["--schema-registry-addr", local(self.ports(5)[node])]
         if setup.nodes > 1:
             advertised = self.ports(3 if setup.round_trip_micros else 1)
             words += ["--rpc-addr", local(self.ports(1)[node]), "--advertise-rpc-addr", local(advertised[node])]

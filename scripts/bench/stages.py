@@ -138,6 +138,17 @@ def against_baseline(stage: Stage) -> None:
     bulk(stage, "baseline-", pair)
 
 
+def idle_listeners(stage: Stage) -> None:
+    """Compares nodes whose proxy and registry are open but unused with nodes that have neither."""
+    listening, closed = stage.katomic(Setup(3, has_http=True, has_registry=True)), stage.katomic(Setup(3, slot=1))
+    pair: dict[str, Server] = {"katomic": listening, "closed": closed}
+    for server in pair.values():
+        stage.warm_up("the driver", server, ["txn --producers 10", "txn"], stage.form.jvm_warmup / 8)
+    stage.compare("listeners-txn-1", "txn", pair)
+    stage.compare("listeners-txn-10", "txn --producers 10", pair)
+    bulk(stage, "listeners-", pair)
+
+
 def against_floor(stage: Stage) -> None:
     ours, floor = stage.katomic(Setup(stage.nodes)), stage.stack.enter_context(servers.floor(stage.nodes))
     stage.warm_up(
@@ -174,6 +185,17 @@ def librdkafka(stage: Stage) -> None:
     # A producer's first transactions are logged, so the count of entries needs a longer run.
     busy = {mode: workers(server, 3)[mode] for mode in ("memory", "restartable")}
     stage.results.measure("3-entries", busy, 1, 0, 5 * form.duration)
+
+
+def send_order(stage: Stage) -> None:
+    """Compares transactions in send order with logged ones in commit order."""
+    logged = stage.katomic(Setup(3, settings=ALL_MODES))
+    sent = stage.katomic(Setup(3, slot=1, settings=["katomic.default.txn.order=send"]))
+    stage.warm_up("the driver", logged, ["txn --producers 10", f"txn {LOGGED}"], stage.form.jvm_warmup / 8)
+    sides = {"katomic": stage.side(sent, "txn"), "logged": stage.side(logged, f"txn {LOGGED}")}
+    stage.measure("send-order-java", sides)
+    sides = {"katomic": workers(sent, 3)["memory"], "logged": workers(logged, 3)["logged"]}
+    stage.results.measure("3-send-order-librdkafka", sides, stage.form.rounds, 0.3, stage.form.duration / 2)
 
 
 def realistic(stage: Stage) -> None:
@@ -249,6 +271,7 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "floor"): against_floor,
     (3, "atomic"): atomic,
     (3, "librdkafka"): librdkafka,
+    (3, "send-order"): send_order,
     (3, "realistic"): realistic,
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},
     (3, "checks"): checks,
@@ -257,8 +280,9 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "checks"): checks,
     (1, "recovery"): recovery,
     (1, "flat"): flat,
+    (3, "listeners"): idle_listeners,
     (3, "baseline"): against_baseline,
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync")}
-DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] != "baseline"]
+DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ("baseline", "listeners")]

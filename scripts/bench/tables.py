@@ -12,6 +12,8 @@ NAMES = {
     "kafka": "Kafka",
     "ordered": "ordered mode",
     "memory": "in memory",
+    "logged": "logged, in commit order",
+    "closed": "without listeners",
     "java": "Java transactions",
     "little": "a nearly empty node",
 }
@@ -134,6 +136,17 @@ def one_round() -> Iterator[Figure]:
     yield Figure("restartable id, 1 ms links and syncs, p50, ms", "3-realistic", P50, "ordered", 1.0, "restartable")
 
 
+def send_order() -> Iterator[Figure]:
+    for client in ("Java", "librdkafka"):
+        yield Figure(f"{client}, p50, ms", f"3-send-order-{client.lower()}", P50, "logged", 1.15)
+
+
+def listeners() -> Iterator[Figure]:
+    for figure in (*transactions("3-listeners", "closed"), *bulk("3-listeners")):
+        target = 0.97 if figure.metric in HIGHER_IS_BETTER else 1.03
+        yield Figure(figure.title, figure.row, figure.metric, "closed", target)
+
+
 def other_kafkas() -> Iterator[Figure]:
     for row in ("3-plain", "3-fsync", "3-tv1", "1-fsync"):
         figures = [*transactions(row, "kafka"), *end_to_end("worker", f"{row}-worker-5000", "katomic", "kafka")]
@@ -199,6 +212,8 @@ def all_tables(results: Results) -> dict[str, str]:
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
         "one-round": comparisons(results, one_round()),
+        "send-order": comparisons(results, send_order()),
+        "listeners": comparisons(results, listeners()),
         "one-node": comparisons(results, one_node()),
         "other-kafkas": comparisons(results, other_kafkas()),
         "baseline": comparisons(results, baseline()),

@@ -15,6 +15,7 @@ source=$(cd "$COMPAT/go/sarama" && go_module github.com/IBM/sarama)
 # The tests know five brokers at these addresses; the fourth and fifth are the first again.
 set_up_broker sarama "$STATE_DIR" 3 29091
 echo auto.create.topics.enable=false >"$STATE_DIR/sarama/settings"
+set_txn_order sarama
 . "$STATE_DIR/sarama/ports"
 for n in 1 2 3 4 5; do
   printf '{"name": "kafka%d", "listen": "127.0.0.1:%d", "upstream": "127.0.0.1:%d", "enabled": true}\n' \
