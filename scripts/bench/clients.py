@@ -80,6 +80,9 @@ class Java:
         self.process.wait()
 
 
+SEND_ORDER = "katomic.default.txn.order=send"
+
+
 def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds: float) -> Run:
     """Runs the fan-out worker in a mode: ordered, deduplicated, fused, restartable, memory or logged."""
     name = f"{time.monotonic_ns():x}"
@@ -97,6 +100,7 @@ def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds:
         "source": source,
         "shards": ",".join(shards),
         "records": records,
+        "markers": min(records, len(shards)) if SEND_ORDER in server.setup.settings else 0,
         "warmup": warmup,
         "duration": seconds,
     }

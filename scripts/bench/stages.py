@@ -190,7 +190,7 @@ def librdkafka(stage: Stage) -> None:
 def send_order(stage: Stage) -> None:
     """Compares transactions in send order with logged ones in commit order."""
     logged = stage.katomic(Setup(3, settings=ALL_MODES))
-    sent = stage.katomic(Setup(3, slot=1, settings=["katomic.default.txn.order=send"]))
+    sent = stage.katomic(Setup(3, slot=1, settings=[clients.SEND_ORDER]))
     stage.warm_up("the driver", logged, ["txn --producers 10", f"txn {LOGGED}"], stage.form.jvm_warmup / 8)
     sides = {"katomic": stage.side(sent, "txn"), "logged": stage.side(logged, f"txn {LOGGED}")}
     stage.measure("send-order-java", sides)

@@ -76,7 +76,10 @@ pub async fn run(settings: Settings) -> KafkaResult<()> {
     println!(r#"{{"mark":"end"}}"#);
     times.sort_unstable();
     let [p50, p99] = [50, 99].map(|percent| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3);
-    let stored = shards.iter().map(|shard| bench.source.end_offset(shard)).sum::<KafkaResult<i64>>()?;
+    let offsets = shards.iter().map(|shard| bench.source.end_offset(shard)).sum::<KafkaResult<i64>>()?;
+    // In send order, each batch has this many markers, which take offsets too.
+    let markers: i64 = bench.settings.get("markers").parse().expect("a number");
+    let stored = offsets - markers * bench.sent / records as i64;
     let problems = if stored == bench.sent { String::new() } else { format!(r#""{stored} of {} stored""#, bench.sent) };
     println!(
         r#"{{"problems":[{problems}],"metrics":{{"tps":{per_second},"commit_p50_ms":{p50},"commit_p99_ms":{p99}}}}}"#
