@@ -165,7 +165,7 @@ struct Shared {
     cache: OnceLock<crate::store::Cache>,
     /// Whether segments were evicted since the last manifest.
     has_new_evictions: AtomicBool,
-    /// The rows of all aborted lists. Apply counts up, and each checkpoint counts anew.
+    /// The rows of all aborted lists. Apply increments it, and each checkpoint recounts it.
     aborted_rows: AtomicUsize,
     tail_bytes_max: usize,
     free_bytes_min: u64,

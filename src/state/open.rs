@@ -1,7 +1,7 @@
 //! Transactions in send order: their batches are in their partitions while they are open, and a marker ends them there.
 //!
-//! The entry says which batches are appended, so apply never reads `katomic.txn.order`. Whatever removes or dooms a
-//! stage also ends its open partitions, and the same entry appends their markers. So no transaction can hang.
+//! The entry says which batches are appended, so apply never reads `katomic.txn.order`. An entry that removes a
+//! stage or marks it abort-only also appends the markers of its open partitions. So no transaction can hang.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -149,7 +149,7 @@ impl Machine {
 
     pub(super) fn apply_append_step(&mut self, at: At, append: &AppendStep, effects: &mut Effects) -> Outcome {
         let (step, (staged, appended)) = (&append.step.step, append.split());
-        // A new term dooms a partial stage by a blank entry, which has no time for a marker.
+        // A new term's blank entry aborts a partial stage, and has no timestamp for a marker.
         if append.step.partial || step.doomed {
             return Outcome::Staged(Err(Refusal::InvalidTxnState));
         }
