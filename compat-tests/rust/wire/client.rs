@@ -1,7 +1,7 @@
 //! Test helpers: a broker, a raw connection to it, and builders for record batches.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -13,6 +13,8 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, enco
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
+
+pub use crate::ports::port;
 
 /// A broker: a node started for one test, or the one that `BOOTSTRAP` names.
 pub struct Broker {
@@ -294,19 +296,6 @@ pub fn asked(addr: &str, method: &str, path: &str) -> Option<(u16, String)> {
     stream.read_to_string(&mut answer).ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
-}
-
-/// A free address that nobody else here takes meanwhile: each is given once, below the ports that the system gives to
-/// connections and to whoever asks for any.
-pub fn port() -> String {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    loop {
-        let number = std::process::id().wrapping_mul(101).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        let addr = format!("127.0.0.1:{}", 10_000 + number % 20_000);
-        if TcpListener::bind(&addr).is_ok() {
-            return addr;
-        }
-    }
 }
 
 /// Asks again until it is so: of another process nothing else can be known.

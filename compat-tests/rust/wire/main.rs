@@ -45,6 +45,7 @@ mod open_transactions;
 mod operator;
 mod outbox;
 mod pages;
+mod ports;
 mod producing;
 mod public_paths;
 mod registry;
