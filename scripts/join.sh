@@ -17,7 +17,8 @@
 # this machine and its one disk, so the quiet figures are those of four nodes that share it.
 #
 # The last line is `join: PASS ...` or `join: FAIL ...`; p99 of writes must stay below 3 times the quiet one, by the driver and by
-# the nodes, no node may ever have taken more than 600 MiB, and the sealed segments must be the same.
+# the nodes, no node may ever have taken more than 600 MiB, and the sealed segments must be the same. It also fails if records
+# queue in the producer before the join, because that latency would hide the join's.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -67,7 +68,9 @@ start() {
 cluster() { "$bin" cluster --admin-addr "$(admin 1)" "$@"; }
 produce() { "$driver" produce --bootstrap "$(kafka 1)" --keep-topics --max-bytes 100GB "$@"; }
 # Not without warming up: a driver's first second is that of code which is not compiled yet, 170 ms with everything quiet.
-measure() { produce --rate "$rate" --warmup 5 --duration "$seconds" 2>>"$dir/yardstick.log"; }
+# A producer has five requests in flight. With batches of 16 KiB, it cannot send 20 MB/s once a write takes 12 ms. Its buffer of
+# 32 MiB then fills, and every record waits there for 1.7 s, whatever the nodes do.
+measure() { produce --rate "$rate" --batch-size 256KiB --warmup 5 --duration "$seconds" 2>>"$dir/yardstick.log"; }
 p99() { grep -o '"ack_p99_ms":[0-9.]*' "$1" | cut -d: -f2 | sort -g | tail -1; }
 rss_mib() { awk '/VmHWM/ {print int($2 / 1024)}' "/proc/$1/status"; }
 held_mib() { du -sm "$dir/1/topics" | cut -f1; }
@@ -108,6 +111,8 @@ sample >"$dir/samples" &
 sampler=$!
 say "quiet: $rate records a second"
 measure >"$dir/quiet.json"
+jq -e '.metrics.ack_p50_ms < 100' "$dir/quiet.json" >/dev/null ||
+  { echo "join: FAIL this machine cannot write $rate records a second even without a join; lower --rate"; exit 1; }
 
 say "a fourth node joins $(held_mib) MiB"
 start 4
@@ -142,6 +147,7 @@ done
 awk -v each="$series" -f scripts/join-series.awk "$dir/samples" >"$dir/series"
 cat "$dir/series" >&2
 grep -E "pulling|caught up" "$dir/4.log" >&2 || true
+jq -r '.metrics | "driver: \(.mb_per_s) MB/s, p50 \(.ack_p50_ms) ms, p99 \(.ack_p99_ms) ms"' "$dir/quiet.json" "$dir/join.json" >&2
 quiet=$(p99 "$dir/quiet.json") during=$(p99 "$dir/join.json")
 nodes=$(sed -n 's/^nodes: //p' "$dir/series")
 memory= bounded=yes
