@@ -198,6 +198,15 @@ def send_order(stage: Stage) -> None:
     stage.results.measure("3-send-order-librdkafka", sides, stage.form.rounds, 0.3, stage.form.duration / 2)
 
 
+def send_order_against_kafka(stage: Stage) -> None:
+    ours = stage.katomic(Setup(3, settings=[clients.SEND_ORDER]))
+    kafka = stage.stack.enter_context(servers.kafka(3, "tuned", stage.results.out))
+    stage.warm_kafka("transactions", stage.side(kafka, "txn --producers 10"), stage.form.first_window)
+    stage.warm_up("Kafka", kafka, ["txn"], stage.form.jvm_warmup)
+    stage.warm_up("the driver", ours, ["txn --producers 10", "txn"], stage.form.jvm_warmup / 3)
+    stage.compare("send-order-kafka", "txn", {"katomic": ours, "kafka": kafka})
+
+
 def realistic(stage: Stage) -> None:
     setup, form = Setup(3, settings=ALL_MODES, sync_micros=1000, round_trip_micros=1000, has_http=True), stage.form
     server = stage.katomic(setup)
@@ -272,6 +281,7 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "atomic"): atomic,
     (3, "librdkafka"): librdkafka,
     (3, "send-order"): send_order,
+    (3, "send-order-kafka"): send_order_against_kafka,
     (3, "realistic"): realistic,
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},
     (3, "checks"): checks,
@@ -284,5 +294,5 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "baseline"): against_baseline,
     (1, "baseline"): against_baseline,
 }
-OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync")}
+OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ("baseline", "listeners")]

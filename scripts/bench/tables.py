@@ -139,6 +139,7 @@ def one_round() -> Iterator[Figure]:
 def send_order() -> Iterator[Figure]:
     for client in ("Java", "librdkafka"):
         yield Figure(f"{client}, p50, ms", f"3-send-order-{client.lower()}", P50, "logged", 1.15)
+    yield Figure("Java, p50, ms", "3-send-order-kafka", P50, "kafka", 0.25)
 
 
 def listeners() -> Iterator[Figure]:
