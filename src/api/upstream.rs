@@ -207,8 +207,13 @@ async fn read(stream: &mut ReadHalf) -> io::Result<Bytes> {
         let permits = u32::try_from(length).map_err(io::Error::other)?;
         Some(BUDGET.clone().acquire_many_owned(permits).await.map_err(io::Error::other)?)
     };
-    let mut bytes = vec![0; length];
-    stream.read_exact(&mut bytes).await?;
+    // Reading into spare capacity saves zeroing a large response first.
+    let (mut bytes, mut rest) = (Vec::with_capacity(length), stream.take(length as u64));
+    while bytes.len() < length {
+        if rest.read_buf(&mut bytes).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
     Ok(Bytes::from_owner(Held { bytes, _share: share }))
 }
 
