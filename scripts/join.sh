@@ -2,32 +2,36 @@
 # A new node joins a cluster that holds some GiB while writes go on: how long it takes, what writes feel of it, how much
 # memory it needs, and whether it ends with the same files.
 #
-# usage: scripts/join.sh [--gib N] [--rate RECORDS_PER_SECOND] [--seconds N] [--series] [--keep] [-- SERVE_FLAG...]
+# usage: scripts/join.sh [--gib N] [--rate RECORDS_PER_SECOND] [--seconds N] [--new-disk DIR] [--series] [--keep] [-- SERVE_FLAG...]
 #
 #   --gib      what the cluster holds before (default 5)
 #   --rate     records of 1 KiB a second, before and during the join (default 20000: 20 MB/s)
-#   --seconds  of the quiet measurement, and of each during the join (default 30)
+#   --seconds  of each round (default 15)
+#   --new-disk a directory for the new node, with room for three times --gib (default /dev/shm)
 #   --series   a line for every second as well, not only for every phase
 #
-# Writes are measured by the driver, the same way before and during the join: in rounds, each after five seconds of warming up,
-# of which the worst counts. The nodes' own histograms have no such gaps, and say which phase (an offer, the pull of the
-# checkpoint, the log behind it) costs what: `join-series.awk`.
+# Writes are measured by the driver, the same way before and during the join: in rounds, each after five seconds of warming up.
+# Five rounds are quiet. Their medians are compared, because one slow fdatasync decides a round's p99, also without a join. The
+# nodes' own histograms have no gaps, and say which phase (an offer, the pull of the checkpoint, the log behind it) costs what:
+# `join-series.awk`.
 #
-# The driver is scripts/bench/driver (for BENCH_TOOLS see scripts/bench.sh). KATOMIC_BIN=path does not build. Everything runs on
-# this machine and its one disk, so the quiet figures are those of four nodes that share it.
+# The driver is scripts/bench/driver (for BENCH_TOOLS see scripts/bench.sh). KATOMIC_BIN=path does not build. The three voters share
+# one disk. The new node has another, as in a real cluster. On theirs, it would add writes of at least twice the rate, which no throttle can
+# avoid, and the check would measure whether the disk carries five copies of the load.
 #
 # The last line is `join: PASS ...` or `join: FAIL ...`; p99 of writes must stay below 3 times the quiet one, by the driver and by
-# the nodes, no node may ever have taken more than 600 MiB, and the sealed segments must be the same. It also fails if records
-# queue in the producer before the join, because that latency would hide the join's.
+# the nodes, no node may ever have taken more than 600 MiB, and the sealed segments must be the same. It also fails if the
+# producer falls behind its rate in any round, which shows as a p50 of 100 ms or more.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-gib=5 rate=20000 seconds=30 settle=20 series= keep= flags=()
+gib=5 rate=20000 seconds=15 settle=20 new_disk=/dev/shm series= keep= flags=()
 while [ $# -gt 0 ]; do
   case $1 in
     --gib) gib=$2; shift ;;
     --rate) rate=$2; shift ;;
     --seconds) seconds=$2; shift ;;
+    --new-disk) new_disk=$2; shift ;;
     --series) series=yes ;;
     --keep) keep=yes ;;
     --) shift; flags=("$@"); break ;;
@@ -42,6 +46,8 @@ if [ -z "${KATOMIC_BIN:-}" ]; then cargo build --locked --release; fi
 bin=${KATOMIC_BIN:-${CARGO_TARGET_DIR:-target}/release/katomic}
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-join.XXXXXX")
+new_dir=$(mktemp -d "$new_disk/katomic-join.XXXXXX")
+ln -s "$new_dir" "$dir/4"
 base=${JOIN_PORT:-23200}
 declare -A pids=()
 cleanup() {
@@ -49,7 +55,7 @@ cleanup() {
   [ -z "${writer:-}" ] || kill "$writer" 2>/dev/null || true
   for pid in "${pids[@]}"; do kill "$pid" 2>/dev/null || true; done
   for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
-  if [ -n "$keep" ]; then echo "kept: $dir" >&2; else rm -rf "$dir"; fi
+  if [ -n "$keep" ]; then echo "kept: $dir $new_dir" >&2; else rm -rf "$dir" "$new_dir"; fi
 }
 trap cleanup EXIT
 trap 'exit 130' INT TERM
@@ -71,7 +77,8 @@ produce() { "$driver" produce --bootstrap "$(kafka 1)" --keep-topics --max-bytes
 # A producer has five requests in flight. With batches of 16 KiB, it cannot send 20 MB/s once a write takes 12 ms. Its buffer of
 # 32 MiB then fills, and every record waits there for 1.7 s, whatever the nodes do.
 measure() { produce --rate "$rate" --batch-size 256KiB --warmup 5 --duration "$seconds" 2>>"$dir/yardstick.log"; }
-p99() { grep -o '"ack_p99_ms":[0-9.]*' "$1" | cut -d: -f2 | sort -g | tail -1; }
+p99() { jq -s 'map(.metrics.ack_p99_ms) | sort | .[length / 2 | floor]' "$1"; }
+keeps_rate() { jq -es 'length > 0 and all(.metrics.ack_p50_ms < 100)' "$1" >/dev/null; }
 rss_mib() { awk '/VmHWM/ {print int($2 / 1024)}' "/proc/$1/status"; }
 held_mib() { du -sm "$dir/1/topics" | cut -f1; }
 
@@ -92,6 +99,8 @@ sample() {
 }
 
 if curl -s -o /dev/null "http://$(admin 1)/"; then echo "join: FAIL $(admin 1) is in use; set JOIN_PORT"; exit 1; fi
+[ "$(df -BG --output=avail "$new_dir" | tail -1 | tr -dc 0-9)" -ge $((3 * gib)) ] ||
+  { echo "join: FAIL $new_disk has less than $((3 * gib)) GiB free; give --new-disk, or lower --gib"; exit 1; }
 say "starting three nodes"
 for node in 1 2 3; do start $node; done
 for _ in $(seq 300); do
@@ -110,8 +119,8 @@ sleep "$settle"
 sample >"$dir/samples" &
 sampler=$!
 say "quiet: $rate records a second"
-measure >"$dir/quiet.json"
-jq -e '.metrics.ack_p50_ms < 100' "$dir/quiet.json" >/dev/null ||
+for _ in 1 2 3 4 5; do measure; done >"$dir/quiet.json"
+keeps_rate "$dir/quiet.json" ||
   { echo "join: FAIL this machine cannot write $rate records a second even without a join; lower --rate"; exit 1; }
 
 say "a fourth node joins $(held_mib) MiB"
@@ -148,6 +157,7 @@ awk -v each="$series" -f scripts/join-series.awk "$dir/samples" >"$dir/series"
 cat "$dir/series" >&2
 grep -E "pulling|caught up" "$dir/4.log" >&2 || true
 jq -r '.metrics | "driver: \(.mb_per_s) MB/s, p50 \(.ack_p50_ms) ms, p99 \(.ack_p99_ms) ms"' "$dir/quiet.json" "$dir/join.json" >&2
+keeps_rate "$dir/join.json" || { echo "join: FAIL the producer fell behind during the join"; exit 1; }
 quiet=$(p99 "$dir/quiet.json") during=$(p99 "$dir/join.json")
 nodes=$(sed -n 's/^nodes: //p' "$dir/series")
 memory= bounded=yes
