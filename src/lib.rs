@@ -76,6 +76,14 @@ mod http;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
 #[cfg(not(feature = "simulation"))]
+mod client;
+
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(not(feature = "simulation"))]
+mod link;
+
+#[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
+#[cfg(not(feature = "simulation"))]
 pub mod cli;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]

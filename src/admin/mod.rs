@@ -16,6 +16,7 @@
 //! | `/v1/cluster_config`, `/v1/cluster_config/{status,schema}` | cluster-wide settings, as in Redpanda |
 //! | `/v1/cluster/partitions`, `/v1/partitions/{ns}/{topic}` | partitions, as in Redpanda |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
+//! | `/v1/link` and below | the link to another cluster; see `link.rs` |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
 
@@ -24,6 +25,7 @@ pub mod cluster;
 pub mod groups;
 pub mod health;
 mod limits;
+mod link;
 mod listener;
 pub mod loggers;
 pub mod metrics;
@@ -124,6 +126,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/partitions/{ns}/{topic}", get(partitions::of_topic))
         .route("/v1/partitions/{ns}/{topic}/{id}", get(partitions::one))
         .merge(page::routes().layer(axum::Extension(schemas)))
+        .merge(link::routes())
         .merge(reload::routes())
         .fallback(limits::no_such_route)
         .layer(axum::extract::DefaultBodyLimit::max(limits::BODY_BYTES_MAX))

@@ -9,7 +9,8 @@ use std::sync::OnceLock;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
 use crate::config::boolean;
-use crate::config::security::Mechanism;
+use crate::config::security::client::{ClientTls, Credentials, SaslLogin};
+use crate::config::security::{Mechanism, Secret};
 use crate::tls::client::ClientFiles;
 
 /// The commands that use a Kafka port.
@@ -17,7 +18,7 @@ const KAFKA_COMMANDS: [&str; 7] = ["topic", "group", "txn", "bench", "user", "ac
 /// The only subcommand of its command that uses a Kafka port.
 const KAFKA_SUBCOMMAND: (&str, &str) = ("backup", "resume");
 /// The commands that use the admin port, whose TLS has variables of its own.
-const ADMIN_COMMANDS: [&str; 3] = ["cluster", "health", "top"];
+const ADMIN_COMMANDS: [&str; 4] = ["cluster", "health", "link", "top"];
 const ADMIN_VARIABLES: [(&str, &str); 4] = [
     ("tls", "KATOMIC_ADMIN_TLS"),
     ("tls_ca", "KATOMIC_ADMIN_TLS_CA"),
@@ -160,6 +161,19 @@ impl Login {
             (user, Some(_)) if user.is_some() || mechanism == Mechanism::OAuthBearer => Ok(Some(mechanism)),
             _ => Err("a login needs both --user and --password, or KATOMIC_USER and KATOMIC_PASSWORD".to_owned()),
         }
+    }
+
+    /// Returns the TLS files and the login for a Kafka port.
+    pub fn credentials(&self) -> Result<Credentials, String> {
+        let login = |(mechanism, password)| SaslLogin {
+            mechanism,
+            user: self.user.clone().unwrap_or_default(),
+            password: Secret(password),
+        };
+        Ok(Credentials {
+            tls: self.tls().map(ClientTls::from),
+            login: self.mechanism()?.zip(self.password.clone()).map(login),
+        })
     }
 
     /// Returns whether the flags give this client a principal of its own.

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod group;
 pub mod health;
 pub mod http;
+mod link;
 mod login;
 pub mod offline;
 mod output;
@@ -84,6 +85,8 @@ enum CommandLine {
     Recover(recover::RecoverCommand),
     #[command(flatten)]
     Security(security::SecurityCommand),
+    /// Copies topics and group offsets from Kafka or Redpanda with the same offsets, and takes over from there.
+    Link(link::LinkArgs),
     /// Checks a node's configuration without starting it.
     #[command(subcommand)]
     Config(serve::check::ConfigCommand),
@@ -132,6 +135,7 @@ pub fn run() -> std::process::ExitCode {
         CommandLine::Backup(command) => return backup::run(&command),
         CommandLine::Recover(command) => return recover::run(&command),
         CommandLine::Config(command) => return serve::check::run(&command, &matches, is_start, &line.ignored),
+        CommandLine::Link(args) => return link::run(&args),
         CommandLine::Rpk { words } => return rpk::run(words),
     };
     match command {

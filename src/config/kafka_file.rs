@@ -18,7 +18,7 @@ pub(crate) fn repeated(text: &str) -> BTreeSet<String> {
 }
 
 /// Splits a file in the syntax of Java's `Properties` into names and values.
-fn pairs(text: &str) -> Vec<(String, String)> {
+pub(super) fn pairs(text: &str) -> Vec<(String, String)> {
     let (mut all, mut lines) = (Vec::new(), text.lines().flat_map(|line| line.split('\r')).map(str::trim));
     while let Some(line) = lines.next() {
         if line.is_empty() || line.starts_with(['#', '!']) {

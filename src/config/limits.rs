@@ -339,10 +339,10 @@ pub const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// Elements of all arrays in one request. Kafka advises at most 200,000 partitions per cluster, and a decoded element
 /// takes up to ten times its encoded size. A request with more is malformed.
-pub const REQUEST_ELEMENTS_MAX: usize = 250_000;
+pub const REQUEST_ELEMENTS_MAX: usize = crate::types::schema::REQUEST_ELEMENTS_MAX;
 
 /// Tagged fields in one request. No known client sends unknown ones. A request with more is malformed.
-pub const REQUEST_TAGGED_FIELDS_MAX: usize = 10_000;
+pub const REQUEST_TAGGED_FIELDS_MAX: usize = crate::types::schema::REQUEST_TAGGED_FIELDS_MAX;
 
 /// Topics with metrics, including those deleted since the last scrape. At the limit, all topic counters are reset.
 pub const TOPIC_METRICS_MAX: usize = 200_000;

@@ -57,6 +57,7 @@ impl Failure {
             Some(E::GroupAuthorizationFailed) => (StatusCode::FORBIDDEN, "GROUP_AUTHORIZATION_FAILED"),
             Some(E::UnknownTopicOrPartition) => (StatusCode::NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION"),
             Some(E::NonEmptyGroup) => (StatusCode::CONFLICT, "NON_EMPTY_GROUP"),
+            Some(E::PolicyViolation) => (StatusCode::CONFLICT, "POLICY_VIOLATION"),
             Some(E::MessageTooLarge) => (StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE"),
             Some(E::OffsetMetadataTooLarge) => (StatusCode::PAYLOAD_TOO_LARGE, "OFFSET_METADATA_TOO_LARGE"),
             Some(E::InvalidRecord) => (StatusCode::UNPROCESSABLE_ENTITY, "INVALID_RECORD"),

@@ -28,6 +28,12 @@ impl Leader {
             | Request::TxnOffsetCommit(_)
             | Request::AbortDenied(..)
             | Request::EndTxn(_) => self.transactional(cx, caller, token, request),
+            Request::JoinGroup(JoinGroup { member, .. }) if cx.machine.is_linked_group(&member.group) => {
+                cx.reply(token, Response::Refused(Refusal::Loading));
+            }
+            Request::ConsumerGroupHeartbeat(beat) if cx.machine.is_linked_group(&beat.group) => {
+                cx.reply(token, Response::Refused(Refusal::Loading));
+            }
             Request::JoinGroup(join) => self.join_group(cx, caller, token, join),
             Request::SyncGroup(sync) => self.groups.sync(cx.machine, cx.now, token, sync, &mut cx.out),
             Request::Heartbeat(member) => self.heartbeat(cx, caller, token, &member),
@@ -65,6 +71,7 @@ impl Leader {
             Request::Security(change) => self.propose_change(cx, token, Command::Security(change)),
             Request::Archive(change) => self.propose_change(cx, token, Command::Archive(change)),
             Request::RaiseTieredOffsets(to) => self.propose_change(cx, token, Command::RaiseTieredOffsets(to)),
+            Request::Link(change) => self.propose_change(cx, token, Command::Link(change)),
             Request::Atomic(atomic) => self.atomic(cx, token, atomic),
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
@@ -72,12 +79,13 @@ impl Leader {
         self.follow_groups(cx);
     }
 
-    /// Proposes a command that has no result, if the feature level allows it.
+    /// Proposes a change of settings or of the link, if the feature level allows it.
     fn propose_change(&mut self, cx: &mut EventContext<'_>, token: Token, command: Command) {
         if cx.machine.feature_level() < command.feature_level() {
             return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
         }
-        self.proposals.propose(cx, command, Purpose::Configs(token));
+        let is_link = matches!(command, Command::Link(_));
+        self.proposals.propose(cx, command, if is_link { Purpose::Link(Some(token)) } else { Purpose::Configs(token) });
     }
 
     /// Handles a proposal of this term that was applied.
@@ -128,6 +136,15 @@ impl Leader {
             Purpose::Fused(key) => self.fused_applied(cx, &key, ticket, &outcome),
             Purpose::Atomic => self.atomic_ended(cx, ticket, Some(outcome)),
             Purpose::Group(group) => self.group_change_applied(cx, &group),
+            Purpose::Link(token) => {
+                let Outcome::Link(result, topics) = outcome else { unreachable!("the outcome matches the command") };
+                if !topics.is_empty() {
+                    self.follow_topics(cx.machine, &topics.into_iter().map(Ok).collect::<Vec<_>>());
+                }
+                if let Some(token) = token {
+                    cx.reply_applied(token, Response::Link(result));
+                }
+            }
             Purpose::FeatureLevel => self.declare_staging(cx),
             Purpose::Nothing => {}
         }
@@ -156,6 +173,7 @@ impl Leader {
             | Purpose::Topics(token)
             | Purpose::Records(token)
             | Purpose::Configs(token)
+            | Purpose::Link(Some(token))
             | Purpose::Deletion(token, _) => {
                 cx.reply(token, Response::Refused(Refusal::NotLeader));
             }
@@ -167,7 +185,7 @@ impl Leader {
             Purpose::Fused(key) => self.fused_discarded(cx, &key, ticket),
             Purpose::Atomic => self.atomic_ended(cx, ticket, None),
             Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
-            Purpose::LateTopics | Purpose::FeatureLevel | Purpose::Nothing => {}
+            Purpose::LateTopics | Purpose::Link(None) | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
         self.log_groups(cx);
     }
@@ -189,7 +207,9 @@ impl Leader {
             Purpose::Atomic => self.atomic_timed_out(cx, ticket),
             Purpose::Group(group) => self.groups.write_timed_out(group, &mut cx.out),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
+            Purpose::Link(Some(_)) => self.proposals.put_back(ticket, Purpose::Link(None)),
             Purpose::ProducerId(_)
+            | Purpose::Link(None)
             | Purpose::LateTopics
             | Purpose::Records(_)
             | Purpose::Configs(_)
@@ -237,6 +257,7 @@ impl Purpose {
             | Purpose::Records(token)
             | Purpose::Configs(token)
             | Purpose::Deletion(token, _) => Some(*token),
+            Purpose::Link(token) => *token,
             Purpose::Produce(_)
             | Purpose::PendingEndTxn(_)
             | Purpose::Begin(_)

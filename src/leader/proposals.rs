@@ -9,6 +9,7 @@ use super::request::{ClientKey, Token};
 use super::{Action, EventContext, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
+use crate::state::link::{LinkAction, LinkChange};
 use crate::types::{LogIndex, Refusal};
 
 /// What a proposal was made for.
@@ -48,6 +49,8 @@ pub(super) enum Purpose {
     Atomic,
     /// Changes the membership of that group.
     Group(Arc<str>),
+    /// Changes the link. No request waits once it has timed out.
+    Link(Option<Token>),
     /// Raises the feature level.
     FeatureLevel,
     /// No request waits for the result.
@@ -88,6 +91,9 @@ impl Proposals {
             Command::OffsetCommit(commit) if stamps => Command::StampedOffsetCommit(self.next_stamp(), commit),
             Command::Fused(fused) if stamps && fused.offsets.is_some() => {
                 Command::StampedFused(self.next_stamp(), fused)
+            }
+            Command::Link(LinkChange::Of(link, LinkAction::Offsets(_, groups))) => {
+                Command::Link(LinkChange::Of(link, LinkAction::Offsets(self.next_stamp(), groups)))
             }
             other => other,
         };

@@ -149,7 +149,8 @@ fn end_on_panic() {
         let (thread, place) = (thread.name().unwrap_or("unnamed"), panic.location().map(tracing::field::display));
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
-        let ends = ![KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD, crate::http::PARSER_THREAD].contains(&thread);
+        let survives = [KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD, crate::http::PARSER_THREAD, crate::link::THREAD];
+        let ends = !survives.contains(&thread);
         let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
@@ -279,6 +280,7 @@ async fn serve_clients(
     security.protections.check(&api.log).map_err(std::io::Error::other)?;
     tokio::spawn(security.protections.clone().record(api.log.clone()));
     of_http.get_or_init(|| api.clone());
+    crate::link::start(api.clone(), security.settings.link.clone(), stopping.clone())?;
     if config.is_redpanda_start {
         tokio::spawn(readiness::announce(api.log.clone()));
     }

@@ -107,6 +107,9 @@ impl Opened {
             are_users_open: settings.are_users_open,
             expects_first_user,
         };
+        if let Some(tls) = settings.link.as_ref().and_then(|source| source.credentials.tls.as_ref()) {
+            noted(crate::tls::client::config(tls), &mut problems);
+        }
         let peers = settings.peers.as_ref();
         let peers =
             peers.and_then(|it| noted(PeerTransport::new(it, open(Some(&it.tls), &mut problems)?), &mut problems));

@@ -142,6 +142,14 @@ impl GroupOffsetsTable {
         }
     }
 
+    /// Sets the commit time of all offsets of the selected groups.
+    pub(super) fn renew(&mut self, now_ms: i64, is_selected: impl Fn(&str) -> bool) {
+        for group in self.groups.keys().filter(|group| is_selected(group)).cloned().collect::<Vec<_>>() {
+            let state = Arc::make_mut(self.groups.get_mut(&group).expect("it was just listed"));
+            state.offsets.values_mut().for_each(|offset| offset.committed_ms = now_ms);
+        }
+    }
+
     /// Removes offsets of a group, and the group itself if none are left.
     fn remove(&mut self, group: &str, partitions: &[TopicPartition]) {
         let Some(state) = self.groups.get_mut(group) else { return };

@@ -25,6 +25,7 @@ mod grants;
 pub mod group_offsets;
 pub mod groups;
 pub mod handover;
+pub(crate) mod link;
 pub(crate) mod open;
 mod ordered;
 pub mod outbox;
@@ -84,6 +85,9 @@ pub struct Machine {
     /// The results of atomic writes that may be repeated. State format 10 stores them.
     #[serde(skip)]
     pub(crate) receipts: atomic::Receipts,
+    /// The link to another cluster. State format 12 stores it.
+    #[serde(skip)]
+    pub(crate) link: Option<link::Link>,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -142,11 +146,7 @@ impl Machine {
             Command::RevokeGrants(ids) => done(self.transactions.apply_revoke_grants(at, ids)),
             Command::DropStages(stages) => done(self.transactions.apply_drop_stages(stages)),
             Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list, self.feature_level)),
-            Command::CreateTopics(topics) => {
-                let results = self.topics.apply_create(topics, &self.configs.topic_defaults(), effects);
-                self.follow_partitions(effects);
-                Outcome::Topics(results)
-            }
+            Command::CreateTopics(topics) => self.apply_create_topics(topics, effects),
             Command::CreatePartitions(more) => {
                 let results = self.topics.apply_grow(more, effects);
                 self.follow_partitions(effects);
@@ -159,6 +159,7 @@ impl Machine {
             Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
             Command::DeleteOffsets(gone) => {
                 gone.iter().filter(|it| it.partitions.is_none()).for_each(|it| self.groups.apply_delete(&it.group));
+                gone.iter().for_each(|it| self.await_offsets_of(at, &it.group));
                 done(self.group_offsets.apply_delete(gone))
             }
             Command::Compact(list) => done(self.apply_compact(list, effects)),
@@ -173,6 +174,7 @@ impl Machine {
             Command::RaiseTieredOffsets(offsets) => done(self.apply_tiered_offsets(offsets)),
             Command::Atomic(atomic) => Outcome::Atomic(self.apply_atomic(at, atomic, effects)),
             Command::ExpireReceipts(present_ms) => done(self.receipts.apply_expire(*present_ms)),
+            Command::Link(change) => self.apply_link(at, change, effects),
         }
     }
 

@@ -48,7 +48,7 @@ struct Run {
 pub(crate) struct Open {
     #[serde(deserialize_with = "ordered")]
     by_id: imbl::OrdMap<String, Arc<OpenTransaction>>,
-    /// The last run of each partition that has had a transaction in send order.
+    /// The last run of each partition that has had a transaction in send order, or a copied marker.
     #[serde(deserialize_with = "ordered")]
     runs: imbl::OrdMap<TopicPartition, Run>,
     /// The first offsets in `by_id`.
@@ -106,6 +106,11 @@ impl Open {
         for of in gone {
             self.runs.remove(&of);
         }
+    }
+
+    /// Notes that a mirror has a marker or a gap at these offsets.
+    pub(super) fn note_no_records(&mut self, of: TopicPartition, first_offset: Offset, next_offset: Offset) {
+        self.extend_run(of, first_offset, next_offset);
     }
 
     /// Adds the offsets of a batch or a marker to the partition's run.

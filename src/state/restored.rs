@@ -1,7 +1,8 @@
 //! Forgets the clients of the cluster that a backup was taken from.
 //!
 //! A restore goes back in time, and the old clients may have gone on. None of them may continue a transaction or keep
-//! its place in a group. Users, ACLs, quotas, settings, offsets, receipts and deduplication keys stay.
+//! its place in a group. Users, ACLs, quotas, settings, offsets, receipts and deduplication keys stay. A link is
+//! paused.
 
 use super::Machine;
 use super::command::Effects;
@@ -29,6 +30,7 @@ impl Machine {
         self.producers.next_producer_id += PRODUCER_ID_STEP;
         self.groups = Default::default();
         self.outbox = Default::default();
+        self.pause_link();
         self.apply_alter_configs(&[Configs::maintenance_change(None)], effects);
     }
 }

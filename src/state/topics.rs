@@ -237,6 +237,17 @@ pub(super) fn settings_of(configs: &BTreeMap<String, String>, defaults: &TopicDe
 }
 
 impl Machine {
+    /// Creates topics, apart from those that belong to the link.
+    pub(super) fn apply_create_topics(&mut self, topics: &[NewTopic], effects: &mut Effects) -> Outcome {
+        let is_reserved = |new: &NewTopic| self.is_linked_topic(&new.name) && self.topics.named(&new.name).is_none();
+        let reserved: Vec<bool> = topics.iter().map(is_reserved).collect();
+        let others: Vec<NewTopic> = topics.iter().filter(|new| !is_reserved(new)).cloned().collect();
+        let mut results = self.topics.apply_create(&others, &self.configs.topic_defaults(), effects).into_iter();
+        self.follow_partitions(effects);
+        let result = |is_reserved: bool| if is_reserved { Some(Err(Refusal::PolicyViolation)) } else { results.next() };
+        Outcome::Topics(reserved.into_iter().filter_map(result).collect())
+    }
+
     /// Recomputes the shares of deduplication keys after topics were created or got more partitions.
     pub(super) fn follow_partitions(&mut self, effects: &Effects) {
         let created = effects.created.iter().map(|(id, ..)| *id);
@@ -259,6 +270,7 @@ impl Machine {
             self.group_offsets.forget(|_, partition, _| gone.contains(&partition.topic));
             self.dedupe.follow(&self.topics, &gone);
             gone.iter().for_each(|topic| self.transactions.stages.open.forget_topic(*topic));
+            self.forget_mirrors(&effects.deleted);
         }
         Outcome::Topics(results)
     }

@@ -30,7 +30,7 @@ impl Machine {
     fn trim_one(&mut self, trim: Trim, effects: &mut Effects) -> Result<Offset, Refusal> {
         let topic = self.topics.get(trim.of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
         let partition = self.topics.partition(trim.of).ok_or(Refusal::UnknownTopicOrPartition)?;
-        if topic.settings.compact && !topic.settings.delete {
+        if (topic.settings.compact && !topic.settings.delete) || self.is_mirror(topic.id) {
             return Err(Refusal::PolicyViolation);
         }
         let to = if trim.to == Trim::ALL { partition.next_offset } else { trim.to };

@@ -42,16 +42,27 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
     ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls"]),
     ("http", &["types", "config", "state", "api", "read", "registry", "sasl", "tls"]),
-    ("cli", &["types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store"]),
+    ("client", &["types", "config", "sasl", "tls"]),
+    ("link", &["types", "config", "state", "leader", "api", "client"]),
+    (
+        "cli",
+        &[
+            "types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store", "client",
+            "link",
+        ],
+    ),
 ];
 
 /// Crates that only these modules may name.
 const CRATES: &[(&str, &[&str])] = &[
     ("openraft", &["log"]),
-    ("kafka_protocol", &["api", "segments", "cli", "http"]),
+    ("kafka_protocol", &["api", "segments", "cli", "http", "client", "link"]),
     (
         "tokio",
-        &["os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store", "http"],
+        &[
+            "os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store",
+            "http", "link",
+        ],
     ),
     ("prost_reflect", &["schemas"]),
     ("protox_parse", &["schemas"]),

@@ -1,4 +1,4 @@
-//! TLS as a client that verifies host names: for the command line, and for fetching a token issuer's keys.
+//! TLS as a client that verifies host names: for the command line, the link, and for fetching a token issuer's keys.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
 
 use super::files;
+use crate::config::security::client::ClientTls;
 
 /// The files of a client.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +17,32 @@ pub(crate) struct ClientFiles<'a> {
     pub truststore: Option<&'a Path>,
     /// The client's own certificate chain and private key.
     pub identity: Option<(&'a Path, &'a Path)>,
+}
+
+impl From<ClientFiles<'_>> for ClientTls {
+    fn from(files: ClientFiles<'_>) -> Self {
+        let identity = files.identity.map(|(chain, key)| (chain.to_owned(), key.to_owned()));
+        Self { truststore: files.truststore.map(Path::to_owned), identity, ..Self::default() }
+    }
+}
+
+/// Reads a client's files, which may be PEM, JKS or PKCS#12, and builds its configuration.
+pub(crate) fn config(tls: &ClientTls) -> Result<Arc<ClientConfig>, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match &tls.truststore {
+        Some(path) => {
+            let bytes = files::read(path)?;
+            files::store(&bytes, tls.truststore_password.as_ref()).authorities().map_err(files::in_file(path))?
+        }
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    let builder = ClientConfig::builder_with_provider(files::provider()).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
+    let Some((chain, key)) = &tls.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
+    let (of_store, of_key) = (tls.keystore_password.as_ref(), tls.key_password.as_ref().map(|it| it.0.as_str()));
+    let certificates = files::store(&files::read(chain)?, of_store).chain().map_err(files::in_file(chain))?;
+    let private_key = files::store(&files::read(key)?, of_store).private_key(of_key).map_err(files::in_file(key))?;
+    builder.with_client_auth_cert(certificates, private_key).map(Arc::new).map_err(files::in_file(chain))
 }
 
 impl ClientFiles<'_> {
@@ -28,15 +55,7 @@ impl ClientFiles<'_> {
 
     /// Builds the configuration for a Kafka connection.
     pub fn for_kafka(&self) -> Result<Arc<ClientConfig>, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(self.roots()?);
-        let builder = ClientConfig::builder_with_provider(files::provider()).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
-        let Some((chain, key)) = self.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-        let (certificates, key) =
-            (files::certificates(chain, &files::read(chain)?)?, files::private_key(key, &files::read(key)?)?);
-        let config = builder.with_client_auth_cert(certificates, key);
-        config.map(Arc::new).map_err(|error| format!("{}: {}", chain.display(), super::explain(&error)))
+        config(&(*self).into())
     }
 
     /// Builds the configuration for HTTPS.

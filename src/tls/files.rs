@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -29,7 +29,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Returns a function that puts a file's name in front of an error.
-fn in_file<E: Display>(path: &Path) -> impl Fn(E) -> String {
+pub(super) fn in_file<E: Display>(path: &Path) -> impl Fn(E) -> String {
     move |error| format!("{}: {}", path.display(), explain(&error))
 }
 
@@ -44,16 +44,12 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     Ok(bytes)
 }
 
-fn store<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Store<'a> {
+pub(super) fn store<'a>(bytes: &'a [u8], password: Option<&'a Secret>) -> Store<'a> {
     Store { bytes, password: password.map(|it| it.0.as_str()) }
 }
 
 pub(super) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     store(bytes, None).authorities().map_err(in_file(path))
-}
-
-pub(super) fn private_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
-    store(bytes, None).private_key(None).map_err(in_file(path))
 }
 
 /// Returns the cryptography with only the listener's versions and cipher suites.

@@ -134,6 +134,38 @@ impl RecordBatch {
         Self { bytes: header.freeze() }.with_records(1, now_ms, &record)
     }
 
+    /// Builds a *filler*: a batch without records, timestamps or producer that takes this many offsets. It stores a gap
+    /// of a mirror, so that offsets stay dense. No reader gets it, because several clients fail on such a batch.
+    pub(crate) fn filler(offsets: i32) -> Self {
+        let mut header = BytesMut::with_capacity(HEADER_BYTES);
+        header.put_bytes(0, PATCHED_BYTES);
+        header.put_i8(2);
+        header.put_u32(0);
+        header.put_i16(0);
+        header.put_i32(offsets - 1);
+        header.put_bytes(0xff, HEADER_BYTES - BASE_TIMESTAMP_AT);
+        Self { bytes: header.freeze() }.with_records(0, -1, &[])
+    }
+
+    /// Returns whether a stored batch is a filler.
+    pub(crate) fn is_filler(&self) -> bool {
+        self.record_count() == 0
+    }
+
+    /// Returns a copy with another base offset.
+    pub(crate) fn with_base_offset(&self, base_offset: i64) -> Self {
+        Self { bytes: [&base_offset.to_be_bytes(), &self.bytes[8..]].concat().into() }
+    }
+
+    /// Returns the offsets of a batch that another broker has stored, unless its header contradicts itself. Such a
+    /// batch may be a marker, and compaction may have removed some or all of its records.
+    pub(crate) fn stored_offsets(&self) -> Option<std::ops::Range<i64>> {
+        let (base, offsets) = (self.base_offset(), self.last_offset_delta().checked_add(1)?);
+        let has_bytes = self.record_count() == 0 || !self.is_header_only();
+        let is_valid = base >= 0 && offsets > 0 && (0..=offsets).contains(&self.record_count());
+        (is_valid && has_bytes && self.codec() <= 4).then_some(base..base.checked_add(offsets.into())?)
+    }
+
     /// Returns the batch's bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes

@@ -6,6 +6,7 @@
 mod cluster;
 mod family;
 mod groups;
+mod link;
 pub(crate) mod process;
 mod retention;
 mod sessions;
@@ -117,6 +118,7 @@ fn render_all(state: &AdminState) -> String {
             let detailed = groups::detailed(&machine, groups::SERIES_MAX);
             pages.push(groups::page(&machine, &rooms.log.group_counts(), detailed));
         }
+        pages.push(link::page(&machine, rooms.log.now().wall_ms));
         sessions::record(&rooms.reader);
         pages.push(gathered(|| storage::record_sizes(&rooms.reader, &machine)));
         pages.push(retention::page(&rooms.log, &machine, groups::detailed(&machine, groups::SERIES_MAX)));

@@ -97,6 +97,7 @@ async fn nodes(State(state): State<AdminState>) -> Reply {
     let is_paused = modules.log.read(|machine| machine.configs().is_retention_paused());
     let body = json!({
         "node_id": node_id, "version": version, "clients": clients, "cluster": cluster, "retention_paused": is_paused,
+        "link": super::link::status(&modules.log),
     });
     (StatusCode::OK, Json(body))
 }

@@ -109,7 +109,26 @@ const showState = ({ members, leader, store }, isPaused) => {
   ]);
 };
 
-const showNodes = ({ cluster, node_id, version, clients, retention_paused }) => {
+const linkSection = status => {
+  const lines = (all, className) => all.map(text => element('p', { className }, escaped(text)));
+  const isStopped = status.stopped_partitions > 0;
+  return element('section', {},
+    element('h3', {}, 'Link'),
+    grid([
+      ['state', one => one.state, () => isStopped ? 'bad' : status.state === 'paused' ? 'warn' : ''],
+      ['topics', one => name(one.topics), 'text'],
+      ['groups', one => name(one.groups), 'text'],
+      ['partitions', one => count(one.partitions), 'number'],
+      ['lag', one => count(one.lag_records), 'number'],
+      ['rate', one => `${size(one.bytes_per_second)}/s`, 'number'],
+      ['time left', one => one.seconds_left == null ? '–' : duration(1000 * one.seconds_left), 'number'],
+      ['age of offsets', one => one.round_age_ms == null ? '–' : duration(one.round_age_ms), 'number'],
+    ], [status]),
+    lines(status.blockers.map(why => `No promotion yet: ${why}.`), isStopped ? 'bad' : ''),
+    lines(status.notes.map(text => `Note: ${text}.`), 'quiet'));
+};
+
+const showNodes = ({ cluster, node_id, version, clients, retention_paused, link: linkStatus }) => {
   const { members, leader } = cluster;
   const status = one => one.is_down ? 'down' : leader == null ? 'no leader' : one.in_sync ? 'in sync' : 'behind';
   const maintenance = ({ draining, finished }) => !draining ? '' : finished ? ', drained' : ', draining';
@@ -117,7 +136,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused }) => 
   replace(byId('node'),
     `This is node ${node_id} with ${counted(clients, 'client connection')}. Version ${version}, `
     + `cluster ${cluster.cluster_id}, term ${cluster.term}.`);
-  replace(byId('nodes'), table('Nodes', { count: members.length, rows: members }, [
+  replace(byId('nodes'), [table('Nodes', { count: members.length, rows: members }, [
     ['node', one => one.node_id],
     ['status', status, one => status(one) === 'in sync' ? '' : 'bad'],
     ['role', one => (one.node_id === leader ? 'leader' : one.voter ? 'voter' : 'learner')
@@ -126,7 +145,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused }) => 
     ['used', one => usage(one.disk)],
     ['clients connect to', one => name(one.kafka), 'text'],
     ['entries behind', one => count(one.lag), 'number'],
-  ]));
+  ]), linkStatus && linkSection(linkStatus)]);
 };
 
 // ---- views ----

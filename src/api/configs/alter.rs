@@ -204,6 +204,10 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
             }
         };
     }
+    if requested.kind == TOPIC {
+        let checked = crate::api::resources::mirrors::check_settings(name, &wanted, machine);
+        checked.map_err(|message| (E::PolicyViolation, message))?;
+    }
     match requested.kind {
         TOPIC => check_together(pairs(&wanted))
             .and_then(|()| check_level(name, &wanted, machine))

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use super::ApiSettings;
 use super::resources::folders::Folders;
+use super::resources::mirrors::MirrorCheck;
 use super::view::Cluster;
 use crate::log::Log;
 use crate::read::Reader;
@@ -86,6 +87,11 @@ impl Api {
     /// Sets the limits of this node's file system.
     pub(crate) fn with_folders(self, folders: Folders) -> Self {
         Self { folders, ..self }
+    }
+
+    /// Begins checking the mirrors that one entry of the link creates or changes.
+    pub(crate) fn mirror_check(&self) -> MirrorCheck {
+        MirrorCheck { folders: self.folders.for_request(), of_node: self.settings.running.read().clone() }
     }
 
     /// Sets whether Produce validates the records of every compressed batch.

@@ -3,6 +3,7 @@
 pub(super) mod faults;
 pub(crate) mod folders;
 pub(super) mod level;
+pub(super) mod mirrors;
 pub(super) mod tiering;
 pub(super) mod values;
 

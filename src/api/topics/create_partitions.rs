@@ -101,6 +101,9 @@ fn plan_one(
         return refuse(E::UnknownTopicOrPartition, "This server does not host this topic-partition.".into());
     };
     let (name, has) = (topic.name.as_str(), known.partitions.len());
+    if machine.is_mirror(known.id) {
+        return refuse(E::PolicyViolation, crate::api::resources::mirrors::reserved(name));
+    }
     let count = usize::try_from(topic.count).unwrap_or(0);
     if count == has {
         return refuse(E::InvalidPartitions, format!("Topic already has {has} partition(s)."));

@@ -139,6 +139,9 @@ fn plan_one(
     if machine.topics().named(&topic.name).is_some() {
         return refuse(E::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name.as_str()));
     }
+    if machine.is_linked_topic(&topic.name) {
+        return refuse(E::PolicyViolation, super::resources::mirrors::reserved(&topic.name));
+    }
     if let Some(other) = machine.topics().colliding(&topic.name) {
         let name = topic.name.as_str();
         return refuse(

@@ -95,7 +95,7 @@ pub(crate) fn of_listener(key: &str) -> Option<(&str, &str)> {
 impl Given {
     /// Returns the names of the security settings, without those for single listeners.
     pub(crate) fn names() -> impl Iterator<Item = &'static str> {
-        OF_LISTENERS.iter().chain(OF_NODE).copied()
+        OF_LISTENERS.iter().chain(OF_NODE).chain(super::client::NAMES).copied()
     }
 
     /// Returns whether a setting was given, even as empty.

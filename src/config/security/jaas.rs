@@ -51,6 +51,13 @@ pub(crate) fn with_users<'a>(users: impl Iterator<Item = (&'a str, &'a str)>) ->
     format!("{PLAIN} required {};", options.join(" "))
 }
 
+/// Returns the user and the password in a client's value of the setting.
+pub(super) fn client_login(text: &str) -> Option<(String, Secret)> {
+    let tokens = tokens(text);
+    let option = |name: &str| unquoted(tokens.windows(3).find(|it| it[0] == name && it[1] == "=")?[2]);
+    Some((option("username")?, Secret(option("password")?)))
+}
+
 /// Returns the users that a value of the setting has for PLAIN, or `None` if it is malformed or needs another class.
 fn parse(text: &str) -> Option<BTreeMap<String, Secret>> {
     let mut users = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! The security settings (`docs/security.md`). They are validated together, and a protection that is asked for and
 //! cannot be given stops the start.
 
+pub(crate) mod client;
 mod given;
 pub(crate) mod http;
 pub(crate) mod jaas;
@@ -92,6 +93,8 @@ pub(crate) struct Security {
     pub super_users: BTreeSet<String>,
     pub connections_per_ip_max: Option<u64>,
     pub connections_per_second_max: Option<u64>,
+    /// The cluster that a link copies from.
+    pub link: Option<client::LinkSource>,
     /// Settings, each with what the operator should know about it.
     pub warnings: BTreeSet<(String, String)>,
 }
@@ -133,6 +136,7 @@ impl Security {
             super_users: config.settings.security.super_users(),
             connections_per_ip_max: from.number("max.connections.per.ip", 1),
             connections_per_second_max: from.number("max.connection.creation.rate", 1),
+            link: client::LinkSource::read(from),
             warnings: BTreeSet::new(),
         };
         let around = http::Surroundings { config, map: &map, is_secured: security.protects(), inherits };

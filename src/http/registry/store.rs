@@ -226,8 +226,12 @@ async fn ask(session: &mut Session) -> Option<Target> {
     }
 }
 
-/// Fails if another registry writes the topic, or if the topic could lose schemas.
+/// Fails if another registry or the link writes the topic, or if the topic could lose schemas.
 fn check_writable(machine: &Machine) -> Result<(), Error> {
+    if machine.is_linked_topic(TOPIC) {
+        let message = "The link copies this registry from another cluster. Write there, or promote the link.";
+        return Err(Code::NotPermitted.with(message.to_owned()));
+    }
     let is_registry = |group: &StoredGroup| matches!(&group.header, GroupHeader::Classic(header) if header.protocol_type.as_deref() == Some("sr"));
     if let Some((name, _)) = machine.groups().iter().find(|(_, group)| is_registry(group) && !group.members.is_empty())
     {

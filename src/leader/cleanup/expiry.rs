@@ -173,7 +173,7 @@ impl Leader {
     fn idle_offsets(&mut self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<(String, TopicPartition)> {
         let mut last_members_ms = BTreeMap::new();
         let mut idle = Vec::new();
-        for (group, state) in cx.machine.group_offsets().iter() {
+        for (group, state) in cx.machine.group_offsets().iter().filter(|(it, _)| !cx.machine.is_linked_group(it)) {
             let name: Arc<str> = group.into();
             if self.groups.has_members(group) {
                 last_members_ms.insert(name, cx.now.wall_ms);

@@ -29,8 +29,9 @@ impl RetentionLimits {
     pub const ALL: Self = Self { ms: -1, bytes: -1 };
 
     /// Returns a topic's limits: its own config, else the cluster-wide broker config, else this node's defaults `node`.
+    /// A mirror has none, because it follows its source.
     pub fn by(node: Self, machine: &Machine, topic: &Topic) -> Self {
-        if !topic.settings.delete {
+        if !topic.settings.delete || machine.is_mirror(topic.id) {
             return Self::ALL;
         }
         let of_brokers = |name, unit: i64| {

@@ -75,6 +75,9 @@ pub(super) fn check_size(
     if topic.restoring_producer().is_some_and(|id| id != batch.producer_id()) {
         return Err(Refusal::UnknownTopicOrPartition);
     }
+    if machine.is_mirror(at.topic) {
+        return Err(Refusal::PolicyViolation);
+    }
     let most = topic.message_bytes_max(machine.configs(), node_max) as usize;
     if batch.size_bytes() > most.min(machine.batch_bytes_max()) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
 }

@@ -36,6 +36,7 @@ impl Request {
             | Self::AlterConfigs(_)
             | Self::Archive(_)
             | Self::RaiseTieredOffsets(_)
+            | Self::Link(_)
             | Self::Security(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
         }
@@ -55,6 +56,7 @@ impl Request {
             | Self::CreateTopics(_)
             | Self::CreatePartitions(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
+            Self::Link(change) => change.takes_space(),
             Self::JoinGroup(_)
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
@@ -110,6 +112,7 @@ impl Request {
             | Self::RaiseTieredOffsets(_)
             | Self::Security(_)
             | Self::Atomic(_)
+            | Self::Link(_)
             | Self::DescribeTransactions(_) => None,
         }
     }

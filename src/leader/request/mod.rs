@@ -95,6 +95,8 @@ pub enum Request {
     RaiseTieredOffsets(Vec<(TopicPartition, crate::types::Offset)>),
     /// An atomic write. Refused with `PolicyViolation` below feature level 2.
     Atomic(AtomicWrite),
+    /// Changes the link. Refused with `PolicyViolation` below feature level 2.
+    Link(crate::state::command::link::LinkChange),
 }
 
 /// An atomic write.
@@ -321,6 +323,8 @@ pub enum Response {
     DescribedTransactions(Vec<Option<DescribedTransaction>>),
     /// An atomic write.
     Atomic(AtomicResult),
+    /// A change of the link, or why it was refused.
+    Link(Result<(), String>),
 }
 
 impl Response {
@@ -359,6 +363,7 @@ impl Response {
             | Response::Transactions(_)
             | Response::DescribedTransactions(_)
             | Response::Atomic(_)
+            | Response::Link(_)
             | Response::Topics(_) => false,
         }
     }

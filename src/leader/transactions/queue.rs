@@ -112,6 +112,7 @@ impl Leader {
             Request::Security(_)
             | Request::Atomic(_)
             | Request::Archive(_)
+            | Request::Link(_)
             | Request::RaiseTieredOffsets(_)
             | Request::JoinGroup(_)
             | Request::SyncGroup(_)

@@ -307,6 +307,8 @@ pub(in crate::leader) fn check_offset(
     let committed = machine.group_offsets();
     if machine.topics().partition(write.of).is_none() {
         Err(Refusal::UnknownTopicOrPartition)
+    } else if machine.is_linked_group(group) {
+        Err(Refusal::Loading)
     } else if write.metadata.len() > metadata_bytes_max {
         Err(Refusal::OffsetMetadataTooLarge)
     } else if committed.bytes() > limits::COMMITTED_OFFSETS_BYTES_MAX && committed.get(group, write.of).is_none() {

@@ -1,5 +1,5 @@
-//! Changes of users and cluster-wide settings that a node makes itself, for the admin API and for the first user. Any
-//! node can make them: a follower passes the change to the leader.
+//! Changes of users, cluster-wide settings and the link that a node makes itself, for the admin API and for the first
+//! user. Any node can make them: a follower passes the change to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::sequencer::{Handling, Sequencer};
 use crate::state::command::ConfigChange;
+use crate::state::link::LinkChange;
 use crate::state::security::SecurityChange;
 use crate::types::{Offset, Refusal, TopicPartition};
 
@@ -30,6 +31,8 @@ pub(in crate::log) enum Change {
     Configs(Vec<ConfigChange>),
     /// From feature level 2 on.
     TieredOffsets(Vec<(TopicPartition, Offset)>),
+    /// From feature level 2 on.
+    Link(LinkChange),
 }
 
 async fn change_here(sequencer: &Arc<Sequencer>, change: Change) -> Result<(), String> {
@@ -37,10 +40,12 @@ async fn change_here(sequencer: &Arc<Sequencer>, change: Change) -> Result<(), S
         Change::Security(change) => Request::Security(change),
         Change::Configs(changes) => Request::AlterConfigs(changes),
         Change::TieredOffsets(offsets) => Request::RaiseTieredOffsets(offsets),
+        Change::Link(change) => Request::Link(change),
     };
     let handling = Handling { within: Some(CHANGE_WITHIN), ..Handling::default() };
     match sequencer.submit(&Caller::this_node(), request, handling).await {
         Ok(Response::Done) => Ok(()),
+        Ok(Response::Link(result)) => result,
         Ok(Response::Refused(Refusal::PolicyViolation)) => Err(SECURITY_NEEDS_UPGRADE.to_owned()),
         Ok(Response::Refused(refusal)) => Err(refusal.to_string()),
         Ok(_) | Err(_) => Err("the leader has changed".to_owned()),

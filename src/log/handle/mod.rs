@@ -16,6 +16,7 @@ use super::{Log, Member, Relayed};
 use crate::leader::LeaderSettings;
 use crate::leader::request::Caller;
 use crate::state::command::ConfigChange;
+use crate::state::link::LinkChange;
 use crate::state::security::SecurityChange;
 use crate::tls::{ReadHalf, WriteHalf};
 use crate::types::{Now, Term};
@@ -59,6 +60,11 @@ impl Log {
     /// Does the same for cluster-wide settings.
     pub(crate) async fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), String> {
         self.change(Change::Configs(changes)).await
+    }
+
+    /// Does the same for the link. The cluster must have its feature level.
+    pub(crate) async fn change_link(&self, change: LinkChange) -> Result<(), String> {
+        self.change(Change::Link(change)).await
     }
 
     async fn change(&self, change: Change) -> Result<(), String> {

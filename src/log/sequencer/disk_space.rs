@@ -53,6 +53,7 @@ impl Sequencer {
             Request::Atomic(atomic) => {
                 2 * atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum::<usize>()
             }
+            Request::Link(change) => 2 * change.batches().iter().map(Batch::size_bytes).sum::<usize>(),
             _ => 0,
         };
         // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The

@@ -138,7 +138,7 @@ impl<'a> Passes<'a> {
             }
             let Some(mut batches) = self.open(at)? else { continue };
             while let Some(batch) = self.next(at, &mut batches)? {
-                if batch.is_control() || self.aborted.contain(&batch) {
+                if batch.is_control() || batch.is_filler() || self.aborted.contain(&batch) {
                     continue;
                 }
                 let mut found = Vec::new();
@@ -278,7 +278,7 @@ impl<'a> Passes<'a> {
             let stays = batch.is_abort_marker() || !tombstones_go;
             return if stays { Filtered::Whole } else { Filtered::Nothing };
         }
-        if self.aborted.contain(batch) {
+        if batch.is_filler() || self.aborted.contain(batch) {
             return Filtered::Nothing;
         }
         let stays = |Keyed { offset_delta, key, has_value }: Keyed<'_>| {

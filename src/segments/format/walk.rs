@@ -122,6 +122,11 @@ impl Header {
         })
     }
 
+    /// See [`RecordBatch::filler`].
+    pub(in crate::segments) fn is_filler(&self) -> bool {
+        self.records == 0
+    }
+
     /// Returns the position after the batch.
     pub(in crate::segments) fn end(&self) -> u64 {
         self.position + self.size as u64

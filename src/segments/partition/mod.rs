@@ -241,7 +241,8 @@ impl Tail {
             return if from < copied { TailRead::InFiles(copied) } else { TailRead::Staged(run.clone()) };
         }
         let (mut bytes, mut cut, mut next) = (0, false, from);
-        let taken = self.batches.range(first..).take_while(|item| item.base() < until).map_while(|item| {
+        let items = self.batches.range(first..).take_while(|item| item.base() < until);
+        let taken = items.filter(|item| item.as_batch().is_none_or(|it| !it.records.is_filler())).map_while(|item| {
             // A staged run ends the read as the limit does: the reader gets it with its next fetch.
             let fitting = item.as_batch().filter(|batch| {
                 let is_first = bytes == 0;

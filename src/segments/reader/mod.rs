@@ -181,11 +181,14 @@ impl<'a> Reading<'a> {
         at_least_one: bool,
     ) -> Result<(ReadBatches, i64), Fault> {
         let mut walk = self.walk_to(from)?;
+        let found_at = walk.place().position;
+        verify_while(&mut walk, |next| next.is_filler() && next.base < until, &mut Verified::default())?;
+        let may_be_empty = self.rules.has_gaps || walk.place().position > found_at;
         let first = match walk.peek()? {
             Some(first) if first.base < until => first,
-            // Compaction removed all records in the range.
+            // Compaction removed all records in the range, or it has only fillers.
             Some(first) => return walk.verify(&first).map(|()| (ReadBatches::default(), until)),
-            None if self.rules.has_gaps => return Ok((ReadBatches::default(), self.segment.next.min(until))),
+            None if may_be_empty => return Ok((ReadBatches::default(), self.segment.next.min(until))),
             None => return Err(walk.fault(&format!("offset {from} should be in this segment"))),
         };
         if first.size > bytes_max && !at_least_one {
@@ -202,8 +205,8 @@ impl<'a> Reading<'a> {
         } else {
             walk.buffer_expected();
         }
-        let mut records = 0;
-        if let Err(fault) = verify_while(&mut walk, |next| next.end() <= end_max && next.base < until, &mut records) {
+        let mut found = Verified::default();
+        if let Err(fault) = verify_while(&mut walk, |next| next.end() <= end_max && next.base < until, &mut found) {
             if walk.place().position == start {
                 return Err(fault);
             }
@@ -211,14 +214,20 @@ impl<'a> Reading<'a> {
             let _ = self.report(fault);
         }
         let end = walk.place();
-        let bytes = usize::try_from(end.position - start).expect("a fetch's limit, or one batch");
-        let piece = match counted {
-            Some(counted) => ReadPiece::File(FileRange::new(self.log.clone(), start, bytes, counted)),
+        let len = usize::try_from(end.position - start).expect("a fetch's limit, or one batch");
+        let piece: ReadPiece = match counted {
+            _ if !found.fillers.is_empty() => {
+                found.without_fillers(start, &walk.into_bytes(start..end.position)?).into()
+            }
+            Some(counted) => ReadPiece::File(FileRange::new(self.log.clone(), start, len, counted)),
             None if self.is_cold() => walk.into_bytes(start..end.position)?.into(),
             None => walk.copy(start..end.position)?.into(),
         };
         let next = if end.position == self.segment.len { self.segment.next } else { end.offset };
-        Ok((ReadBatches { pieces: vec![piece], bytes, records, cut: false }, next.min(until)))
+        Ok((
+            ReadBatches { bytes: piece.len(), pieces: vec![piece], records: found.records, cut: false },
+            next.min(until),
+        ))
     }
 
     /// Returns the bytes of `range` for another replica, up to the first damaged batch. Fails if that leaves none.
@@ -231,7 +240,7 @@ impl<'a> Reading<'a> {
             }
             walk.expect_until(end);
             walk.buffer_expected();
-            verify_while(&mut walk, |next| next.position < end, &mut 0)
+            verify_while(&mut walk, |next| next.position < end, &mut Verified::default())
         })();
         let end = end.min(walk.place().position);
         match verified.map_err(|fault| self.report(fault)) {
@@ -328,11 +337,35 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Verifies batches while `is_wanted` holds, and counts their records.
-fn verify_while(walk: &mut Walk, is_wanted: impl Fn(&Header) -> bool, records: &mut u64) -> Result<(), Fault> {
+/// What a run of verified batches holds.
+#[derive(Default)]
+struct Verified {
+    records: u64,
+    /// Where its fillers are in the file.
+    fillers: Vec<Range<u64>>,
+}
+
+impl Verified {
+    /// Copies the other batches out of `bytes`, which begin at the position `start`.
+    fn without_fillers(&self, start: u64, bytes: &[u8]) -> Bytes {
+        let (mut kept, mut from) = (Vec::with_capacity(bytes.len()), 0);
+        for filler in &self.fillers {
+            kept.extend_from_slice(&bytes[from..(filler.start - start) as usize]);
+            from = (filler.end - start) as usize;
+        }
+        kept.extend_from_slice(&bytes[from..]);
+        kept.into()
+    }
+}
+
+/// Verifies batches while `is_wanted` holds.
+fn verify_while(walk: &mut Walk, is_wanted: impl Fn(&Header) -> bool, found: &mut Verified) -> Result<(), Fault> {
     while let Some(header) = walk.peek()?.filter(&is_wanted) {
         walk.verify(&header)?;
-        *records += u64::from(header.records);
+        found.records += u64::from(header.records);
+        if header.is_filler() {
+            found.fillers.push(header.position..header.end());
+        }
     }
     Ok(())
 }

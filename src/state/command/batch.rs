@@ -119,6 +119,7 @@ impl Command {
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &step.batches,
             Command::AppendStep(append) => &append.step.step.batches,
             Command::Atomic(atomic) => &atomic.writes.batches,
+            Command::Link(change) => change.batches(),
             without_batches!() => &[],
         }
     }
@@ -134,6 +135,7 @@ impl Command {
             Command::TxnStep(step) | Command::StampedStep(StampedStep { step, .. }) => &mut step.batches,
             Command::AppendStep(append) => &mut append.step.step.batches,
             Command::Atomic(atomic) => &mut atomic.writes.batches,
+            Command::Link(change) => change.batches_mut(),
             without_batches!() => &mut [],
         }
     }

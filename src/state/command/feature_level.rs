@@ -25,6 +25,8 @@ impl FeatureLevel {
     pub(crate) const ATOMIC: Self = Self(2);
     /// Transactions in send order.
     pub(crate) const SEND_ORDER: Self = Self(2);
+    /// The link to another cluster.
+    pub(crate) const LINK: Self = Self(2);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::TIERED_OFFSETS;
 }
@@ -83,6 +85,7 @@ impl Command {
             Command::RaiseTieredOffsets(_) => FeatureLevel::TIERED_OFFSETS,
             Command::Atomic(_) | Command::ExpireReceipts(_) => FeatureLevel::ATOMIC,
             Command::AppendStep(_) => FeatureLevel::SEND_ORDER,
+            Command::Link(_) => FeatureLevel::LINK,
         }
     }
 }

@@ -9,6 +9,7 @@
 pub mod atomic;
 mod batch;
 mod feature_level;
+pub mod link;
 mod stage_effects;
 mod step;
 
@@ -112,6 +113,8 @@ pub enum Command {
     ExpireReceipts(i64),
     /// Adds data to a replicated stage, and appends batches of its transaction to their partitions.
     AppendStep(AppendStep),
+    /// Changes the link, its mirrors or its groups' offsets.
+    Link(link::LinkChange),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -470,6 +473,8 @@ pub enum Outcome {
     Atomic(atomic::AtomicResult),
     /// An AppendStep that was accepted: one result per batch for a partition, in order. A refused one has `Staged`.
     Appended(Vec<Result<ProduceOutcome, Refusal>>),
+    /// Link: why it or a part of it was refused, and the topics that it created, grew or deleted.
+    Link(Result<(), String>, Vec<TopicId>),
 }
 
 /// Compacts the segments of a partition that end at or before an offset.

@@ -8,12 +8,13 @@
 //! | from format 8 on: the catalogue of the object store in postcard
 //! | from format 9 on: the tiered offsets in postcard
 //! | from format 10 on: the receipts of atomic writes in postcard
-//! | format 11 only: the open partitions of send-order transactions, and the runs of markers, in postcard
+//! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
+//! | format 12 only: the link in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 11 are written from feature level 2 on, each if it has something to add to the one before.
+//! Formats 9 to 12 are written from feature level 2 on, each if it has something to add to the one before.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -46,7 +47,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_SEND_ORDER}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_LINK}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -78,6 +79,8 @@ const FORMAT_WITH_TIERED_OFFSETS: u8 = 9;
 const FORMAT_WITH_RECEIPTS: u8 = 10;
 /// The format of a state that has had transactions in send order.
 const FORMAT_WITH_SEND_ORDER: u8 = 11;
+/// The format of a state with a link.
+const FORMAT_WITH_LINK: u8 = 12;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -120,6 +123,7 @@ impl Machine {
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self.feature_level {
+            _ if self.link.is_some() => FORMAT_WITH_LINK,
             _ if !self.open().is_unused() => FORMAT_WITH_SEND_ORDER,
             _ if self.receipts.usage() != (0, 0, 0) => FORMAT_WITH_RECEIPTS,
             _ if self.archive.extension != Default::default() => FORMAT_WITH_TIERED_OFFSETS,
@@ -160,6 +164,9 @@ impl Machine {
         if format >= FORMAT_WITH_SEND_ORDER {
             out = postcard::to_extend(self.open(), out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_LINK {
+            out = postcard::to_extend(&self.link, out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -185,7 +192,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_SEND_ORDER).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_LINK).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -278,6 +285,9 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     if format >= FORMAT_WITH_SEND_ORDER {
         (machine.transactions.stages.open, rest) = postcard::take_from_bytes(rest)?;
         machine.transactions.stages.open.index();
+    }
+    if format >= FORMAT_WITH_LINK {
+        (machine.link, rest) = postcard::take_from_bytes(rest)?;
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

@@ -388,6 +388,7 @@ impl Script {
             Outcome::Trimmed(results) => lines(results, |start| format!("starts at {}", start.0)),
             Outcome::Fused(result) => lines(&[*result], |()| "applied".into()),
             Outcome::Atomic(result) => format!("{result:?}"),
+            Outcome::Link(result, _) => format!("{result:?}"),
         }
     }
 

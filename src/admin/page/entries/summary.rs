@@ -10,6 +10,7 @@ use crate::log::raft::recent::AppliedEntry;
 use crate::state::Machine;
 use crate::state::archive::ArchiveChange;
 use crate::state::command::{Batch, Command, ConfigResource, Fused, OffsetWrite, StampedStep, TxnCommit};
+use crate::state::link::{LinkAction, LinkChange};
 use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
 use crate::state::security::SecurityChange;
 use crate::types::{LogIndex, Offset, RecordBatch, Term, TopicId, TopicPartition};
@@ -168,6 +169,27 @@ impl Summary {
             Command::Archive(ArchiveChange::StoreChanged { .. }) => "store_changed",
             Command::Archive(ArchiveChange::Tiered(_)) => "tier_topics",
             Command::Archive(ArchiveChange::Restored { .. }) => "restore",
+            Command::Link(change) => return self.add_link(change),
+        })
+    }
+
+    /// Leaves out the reports, of which there is one every second.
+    fn add_link(&mut self, change: &LinkChange) -> Option<&'static str> {
+        let LinkChange::Of(_, action) = change else { return Some("link_create") };
+        Some(match action {
+            LinkAction::Pause(true) => "link_pause",
+            LinkAction::Pause(false) => "link_resume",
+            LinkAction::Delete { .. } => "link_delete",
+            LinkAction::Topics { mirrors, .. } => self.named("link_topics", mirrors.iter().map(|it| &it.0.name)),
+            LinkAction::Copy(_) => "link_copy",
+            LinkAction::Stop(partitions) => self.about("link_stop", partitions.iter().map(|(of, _)| of.topic)),
+            LinkAction::Offsets(_, groups) => {
+                groups.iter().for_each(|commit| self.add_offsets(&commit.group, &commit.offsets));
+                "link_offsets"
+            }
+            LinkAction::Trim(trims) => self.about("link_trim", trims.iter().map(|trim| trim.of.topic)),
+            LinkAction::Promote { .. } => "link_promote",
+            LinkAction::CaughtUp(_) | LinkAction::Report(_) | LinkAction::AwaitRound => return None,
         })
     }
 

@@ -55,6 +55,7 @@ pub(super) fn handle(call: &Call<'_>, around: &ProduceRequest, payload: Bytes) -
         None => (None, None),
     };
     let (writes, produced) = prepared.unzip();
+    let has_link = call.api.log.read(|machine| machine.link().is_some());
     let receiver = call.submit_within(Request::Atomic(AtomicWrite { id, writes }), Some(WRITE_WITHIN));
     let (caller, payload) = (Arc::clone(call.caller), payload.clone());
     Ok(Call::answer_of(receiver, move |response| {
@@ -78,6 +79,10 @@ pub(super) fn handle(call: &Call<'_>, around: &ProduceRequest, payload: Bytes) -
             Response::Atomic(AtomicResult::OffsetRefused(at, why)) => refused(why, Some(at), false),
             // Without a refusal, the receipt has expired just now. The next try brings its writes.
             Response::Atomic(AtomicResult::NoReceipt) => refusal.map_or(WireResponse::NoLeader, rejected),
+            Response::Refused(Refusal::PolicyViolation) if has_link => rejected(Rejected::new(
+                E::PolicyViolation,
+                "a topic is a mirror, and read-only until the link is promoted",
+            )),
             Response::Refused(why) => refused(why, None, false),
             _ => return None,
         };
@@ -133,6 +138,7 @@ fn rejected(Rejected { error, message, .. }: Rejected) -> WireResponse {
 fn explain(why: Refusal, offset: Option<usize>, is_applied: bool, (version, caller): (i16, &Caller)) -> WireResponse {
     let unavailable = |message: &str| WireResponse::Unavailable(message.to_owned());
     let message = match why {
+        Refusal::Loading if offset.is_some() => return unavailable("a group waits until the link is promoted"),
         Refusal::NotLeader | Refusal::Loading => return WireResponse::NoLeader,
         Refusal::FateUnknown | Refusal::RequestTimedOut => return WireResponse::Unknown,
         Refusal::Overloaded => {

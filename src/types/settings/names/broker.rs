@@ -87,7 +87,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("recovery_mode_enabled", Needs(OFF, "there is no recovery mode; see `katomic check`")),
     ("node_id_overrides", Needs("", "a data directory keeps its node id")),
     ("iceberg_enabled", Needs(OFF, "topics are not written to Iceberg tables")),
-    ("enable_shadow_linking", Needs(OFF, "clusters are mirrored with MirrorMaker 2")),
+    ("enable_shadow_linking", Needs(OFF, "`katomic link` copies from another cluster")),
     ("enable_schema_id_validation", Needs(OFF, NO_VALIDATION)),
     (
         "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*

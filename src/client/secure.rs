@@ -1,4 +1,4 @@
-//! The TLS and SASL side of the CLI's Kafka client.
+//! The TLS and SASL side of the Kafka client.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,8 +8,8 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use rustls::pki_types::ServerName;
 
 use super::{Client, check, text};
-use crate::cli::login;
 use crate::config::security::Mechanism;
+use crate::config::security::client::{ClientTls, SaslLogin};
 use crate::sasl::scram;
 
 /// Marks an error that trying again does not cure.
@@ -20,13 +20,13 @@ pub(super) trait Stream: Read + Write + Send + std::fmt::Debug {}
 
 impl<T: Read + Write + Send + std::fmt::Debug> Stream for T {}
 
-/// Runs the TLS handshake, if the flags ask for TLS.
-pub(super) fn wrap(mut socket: TcpStream, address: &str) -> Result<Box<dyn Stream>, String> {
-    let Some(files) = login::get().tls() else { return Ok(Box::new(socket)) };
+/// Runs the TLS handshake, if there are settings for it.
+pub(super) fn wrap(mut socket: TcpStream, address: &str, tls: Option<&ClientTls>) -> Result<Box<dyn Stream>, String> {
+    let Some(tls) = tls else { return Ok(Box::new(socket)) };
     let refused = |error: &dyn std::fmt::Display| format!("TLS {REFUSED}: {}", crate::tls::explain(error));
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(|error| refused(&error))?;
-    let config = files.for_kafka().map_err(|error| refused(&error))?;
+    let config = crate::tls::client::config(tls).map_err(|error| refused(&error))?;
     let mut connection = rustls::ClientConnection::new(config, name).map_err(|error| refused(&error))?;
     match connection.complete_io(&mut socket) {
         Ok(_) => Ok(Box::new(rustls::StreamOwned::new(connection, socket))),
@@ -36,11 +36,12 @@ pub(super) fn wrap(mut socket: TcpStream, address: &str) -> Result<Box<dyn Strea
 }
 
 impl Client {
-    /// Logs in, if the flags name a user. Returns how many milliseconds the login lasts, or 0 if it does not end.
+    /// Logs in, if there is a login. Returns how many milliseconds it lasts, or 0 if it does not end.
     pub(super) fn log_in(&mut self) -> Result<i64, String> {
-        let login = login::get();
-        let (Some(mechanism), Some(password)) = (login.mechanism()?, &login.password) else { return Ok(0) };
-        let user = login.user.as_deref().unwrap_or_default();
+        let Some(SaslLogin { mechanism, user, password }) = self.options.credentials.login.clone() else {
+            return Ok(0);
+        };
+        let (user, password) = (user.as_str(), password.0);
         let offered = self.request(&SaslHandshakeRequest::default().with_mechanism(text(mechanism.name())), 1)?;
         let names: Vec<&str> = offered.mechanisms.iter().map(|name| name.as_str()).collect();
         let hint = if names.is_empty() { "no SASL".to_owned() } else { names.join(", ") };

@@ -1,0 +1,106 @@
+//! One run of the link on this node. It ends with the term, and when the link is paused, promoted or deleted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
+
+use crate::api::Api;
+use crate::leader::request::{Caller, Request, Response};
+use crate::state::Machine;
+use crate::state::link::{Link, LinkAction, LinkChange, Phase};
+use crate::types::{LogIndex, Refusal, Term};
+
+/// How soon a sleeping thread notices the end.
+const POLL: Duration = Duration::from_millis(50);
+
+/// What the threads of a run share.
+pub(super) struct Session {
+    pub api: Api,
+    /// The records and the bytes that were copied in this run.
+    pub copied: (AtomicU64, AtomicU64),
+    runtime: Handle,
+    stop: watch::Receiver<bool>,
+    term: Term,
+    link: LogIndex,
+    has_ended: AtomicBool,
+}
+
+/// A change that was submitted.
+pub(super) struct Pending(oneshot::Receiver<Response>);
+
+impl Session {
+    /// Begins a run, if this node leads and a link is copying.
+    pub fn begin(api: &Api, runtime: &Handle, stop: &watch::Receiver<bool>) -> Option<Arc<Self>> {
+        let (term, link) = (api.log.serving()?, api.log.read(copying_link)?);
+        let (api, runtime, stop) = (api.clone(), runtime.clone(), stop.clone());
+        Some(Arc::new(Self { api, copied: Default::default(), runtime, stop, term, link, has_ended: false.into() }))
+    }
+
+    /// Returns whether the run is over. It then stays so.
+    pub fn is_over(&self) -> bool {
+        let log = &self.api.log;
+        if *self.stop.borrow() || log.serving() != Some(self.term) || log.read(copying_link) != Some(self.link) {
+            self.end();
+        }
+        self.has_ended.load(Ordering::Relaxed)
+    }
+
+    pub fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns a copy of the state and of its link. Both are cheap, and reading them does not block apply.
+    pub fn read(&self) -> Result<(Machine, Link), String> {
+        let machine = self.api.log.read(Machine::clone);
+        let link = machine.link().filter(|link| link.id == self.link).ok_or("the link was deleted")?.clone();
+        Ok((machine, link))
+    }
+
+    /// Returns the cluster's time.
+    pub fn now_ms(&self) -> i64 {
+        self.api.log.now().wall_ms
+    }
+
+    /// Sleeps, but not beyond the end of the run.
+    pub fn sleep(&self, time: Duration) {
+        let until = Instant::now() + time;
+        while !self.is_over() && Instant::now() < until {
+            std::thread::sleep(POLL.min(until.saturating_duration_since(Instant::now())));
+        }
+    }
+
+    /// Submits a change once the log has room for it, as it would a client's write.
+    pub fn submit(&self, action: LinkAction) -> Result<Pending, String> {
+        let request = Request::Link(LinkChange::Of(self.link, action));
+        self.runtime.block_on(async {
+            self.api.log.admitted().await;
+            if self.is_over() {
+                return Err("the link has stopped on this node".to_owned());
+            }
+            Ok(Pending(self.api.log.submit(Arc::new(Caller::this_node()), request)))
+        })
+    }
+
+    /// Submits a change and waits until it is applied. After an error it may still be applied.
+    pub fn propose(&self, action: LinkAction) -> Result<(), String> {
+        self.submit(action)?.wait()
+    }
+}
+
+impl Pending {
+    pub fn wait(self) -> Result<(), String> {
+        match self.0.blocking_recv() {
+            Ok(Response::Link(result)) => result,
+            Ok(Response::Refused(Refusal::StorageError)) => Err("the leader's disk is full".to_owned()),
+            Ok(Response::Refused(refusal)) => Err(format!("this cluster has refused an entry: {refusal}")),
+            Ok(_) | Err(_) => Err("the leader has changed".to_owned()),
+        }
+    }
+}
+
+fn copying_link(machine: &Machine) -> Option<LogIndex> {
+    machine.link().filter(|link| link.phase == Phase::Copying).map(|link| link.id)
+}
