@@ -5,6 +5,7 @@
 //! [`OPTIONAL_PROGRAMS`] that is not installed. Scripts, which take minutes to hours, and commands inside a sentence
 //! are not run: the test checks that they and their flags exist.
 
+mod migration;
 mod store;
 mod tutorial;
 
@@ -69,10 +70,10 @@ fn pages() -> Vec<PathBuf> {
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }
 
-/// Returns the commands outside the tutorial, [`PROCEDURES`], [`SECURED`] and the sections that need an object store.
+/// Returns the commands outside the tutorial, the migration, [`PROCEDURES`], [`SECURED`] and the sections with a store.
 fn commands() -> Vec<Line> {
     let is_ordinary = |section: &str| !PROCEDURES.contains(&section) && section != SECURED;
-    let all = all_commands().into_iter().filter(|(_, line)| !tutorial::covers(line));
+    let all = all_commands().into_iter().filter(|(_, line)| !tutorial::covers(line) && !migration::covers(line));
     all.filter(|(section, line)| is_ordinary(section) && !store::covers(section, line)).map(|it| it.1).collect()
 }
 

@@ -35,6 +35,7 @@ mod group_states;
 mod groups;
 mod http_proxy;
 mod inspecting;
+mod link;
 mod lockstep;
 mod maintenance;
 mod members;

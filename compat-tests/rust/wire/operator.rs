@@ -28,7 +28,7 @@ fn number(name: &str, otherwise: u64) -> u64 {
 
 fn fails(seed: u64, skipped: u64) -> bool {
     std::panic::catch_unwind(|| {
-        walk::play(&mut site::Site::with_registry().with_all_writers(), &Plan::of(seed, skipped))
+        walk::play(&mut site::Site::with_registry().with_all_writers().with_source(), &Plan::of(seed, skipped))
     })
     .is_err()
 }

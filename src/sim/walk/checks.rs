@@ -45,6 +45,7 @@ impl Walk<'_> {
 
     pub fn check_leader(&mut self) {
         assert_eq!(self.cluster.has_acls(), self.has_acls, "whether the leader checks ACLs");
+        self.check_mirror();
         self.advance();
         self.partitions().into_iter().for_each(|of| self.check_partition(of, 0));
     }

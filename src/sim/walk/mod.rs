@@ -5,6 +5,7 @@
 //! processes. A new feature adds its operations to `steps.rs`, and what they may cost to `model.rs`.
 
 mod checks;
+mod link;
 mod model;
 mod play;
 pub mod steps;
@@ -12,6 +13,7 @@ pub mod steps;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+pub use link::LinkStep;
 pub use play::play;
 
 /// The machines that a walk may use. They are numbered from 0.
@@ -76,6 +78,14 @@ pub trait Cluster {
     fn has_acls(&mut self) -> bool;
     /// Registers schemas at these nodes, and checks that each has all so far. Simulated nodes have no registry.
     fn use_registry(&mut self, _nodes: &[usize], _may_write: bool) {}
+    /// Changes a link whose state is the given step. Simulated nodes have no Kafka client, and so no link.
+    fn change_link(&mut self, _state: Option<LinkStep>, _step: LinkStep) {}
+    /// Appends to the link's source. If the link is copying, waits until it has copied that.
+    fn grow_source(&mut self, _batches: &[Batch], _is_copying: bool) {}
+    /// Reads the link's topic from the leader.
+    fn read_mirror(&mut self) -> Option<Vec<Batch>> {
+        None
+    }
 
     /// Puts an empty folder in the store's place, or the store back.
     fn set_mounted(&mut self, is_mounted: bool);

@@ -1,8 +1,9 @@
 //! Carries out the steps of a walk, and tells the model.
 
+use super::link::Linked;
 use super::model::{Bounds, Model};
 use super::steps::{Plan, SEND_ORDER, Step, TOPICS};
-use super::{Cluster, MACHINES, NodeSettings, Partition};
+use super::{Cluster, LinkStep, MACHINES, NodeSettings, Partition};
 
 /// How long the load runs before each step.
 const BETWEEN_MS: u64 = 700;
@@ -18,6 +19,7 @@ pub(super) struct Walk<'a> {
     /// Whether the store has lost objects since the leader last had to audit it.
     pub is_store_damaged: bool,
     pub has_acls: bool,
+    pub linked: Linked,
     /// The member that is down.
     lagging: Option<usize>,
 }
@@ -32,6 +34,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
         settings,
         is_store_damaged: false,
         has_acls: false,
+        linked: Linked::default(),
         lagging: None,
     };
     walk.start_all();
@@ -39,8 +42,9 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     TOPICS.into_iter().zip(plan.has_send_order).filter(|it| it.1).for_each(|it| walk.set(Some(it.0), SEND_ORDER));
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
-    for step in &plan.steps {
+    for (step, link) in plan.steps.iter().zip(&plan.link) {
         walk.use_registry();
+        walk.use_link(*link);
         walk.cluster.note(&format!("step {step:?}"));
         walk.take(*step);
         walk.cluster.wait(BETWEEN_MS);
@@ -252,6 +256,9 @@ impl Walk<'_> {
         if self.cluster.recover() {
             (self.members, self.lagging) = (vec![0], None);
             self.model.set(None, "katomic.retention.paused=true");
+            if self.linked.state == Some(LinkStep::Copy) {
+                self.linked.state = Some(LinkStep::Pause);
+            }
             self.start_all();
         }
     }

@@ -3,7 +3,7 @@
 //! Every step is valid in every state, so any of them can be left out. A number chooses among what exists then.
 
 use super::super::rng::Rng;
-use super::NodeSettings;
+use super::{LinkStep, NodeSettings};
 
 /// Only the last topic is ever deleted.
 pub const TOPICS: [&str; 3] = ["out", "in", "temp"];
@@ -117,6 +117,8 @@ pub struct Plan {
     /// Whether each of them begins in send order.
     pub has_send_order: [bool; 3],
     pub steps: Vec<Step>,
+    /// What happens to the link before each step.
+    pub link: Vec<LinkStep>,
 }
 
 fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
@@ -182,8 +184,10 @@ impl Plan {
             let step = Step::Set(topic, pick(rng, &ORDERS)[usize::from(topic.is_none())]);
             steps.insert(rng.index(steps.len() + 1), step);
         }
-        let kept = steps.into_iter().enumerate().filter(|(at, _)| skipped >> at & 1 == 0);
-        Self { nodes, settings, topics, has_send_order, steps: kept.map(|(_, step)| step).collect() }
+        use LinkStep::{Copy, Delete, Pause, Promote};
+        let steps = steps.into_iter().map(|step| (step, pick(rng, &[Copy, Copy, Copy, Copy, Pause, Promote, Delete])));
+        let (steps, link) = steps.enumerate().filter(|(at, _)| skipped >> at & 1 == 0).map(|(_, both)| both).unzip();
+        Self { nodes, settings, topics, has_send_order, steps, link }
     }
 }
 

@@ -5,13 +5,13 @@ use std::process::Command;
 use kafka_protocol::ResponseError as E;
 use serde_json::Value;
 
-use super::site::{SPARE, Site, ask, copy, found, name, paths};
-use super::walk::{Batch, Cluster, Contents, Health, NO_RECORD, NodeSettings, Partition, pairs};
+use super::site::{MIRROR, SPARE, Site, ask, copy, found, name, paths};
+use super::walk::{Batch, Cluster, Contents, Health, LinkStep, NO_RECORD, NodeSettings, Partition, pairs};
 use crate::changing::{DELETE, SET, change};
 use crate::client::{Client, until};
 use crate::send_order::Read;
 use crate::settings::{BROKER, TOPIC};
-use crate::{fetching, offsets, retention};
+use crate::{fetching, link, offsets, retention};
 
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
@@ -77,6 +77,7 @@ impl Cluster for Site {
             settings.is_tiering
         );
         words.extend(self.http.get(node).map(|at| format!(" --pandaproxy-addr {at} {}", super::one_round::SETTINGS)));
+        words.extend(self.source.as_ref().map(|source| format!(" --set {}", source.setting())));
         words.extend(settings.backup_seconds.map(|seconds| format!(" --set katomic.backup.retention.ms={seconds}s")));
         words.extend((!settings.is_upgraded).then_some(" --set katomic.feature.level.max=1"));
         self.launch(node, &words);
@@ -166,6 +167,46 @@ impl Cluster for Site {
         let Some(schemas) = &mut self.schemas else { return };
         nodes.iter().filter(|_| may_write).for_each(|node| schemas.write(*node));
         nodes.iter().for_each(|node| schemas.check(*node));
+    }
+
+    fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep) {
+        self.notes.push(format!("link {step:?}"));
+        let (words, is_done) = match (state, step) {
+            (None, _) => ("create --topics mirror --groups linked --no-schemas", Value::from("copying")),
+            (_, LinkStep::Copy) => ("resume", "copying".into()),
+            (_, LinkStep::Pause) => ("pause", "paused".into()),
+            // The source is always a record ahead of a paused link.
+            (_, LinkStep::Promote) => ("promote --force", "promoted".into()),
+            (Some(LinkStep::Promote), LinkStep::Delete) => ("delete", Value::Null),
+            (_, LinkStep::Delete) => ("delete --with-topics", Value::Null),
+        };
+        // A command whose response is lost may have taken effect, and would then be refused.
+        until(words, || {
+            let admin = &self.machines[self.leader()].admin;
+            self.run(&format!("link {words} --admin-addr {admin}")).is_ok() || link::status(admin)["state"] == is_done
+        });
+        if step == LinkStep::Delete {
+            self.must(&format!("topic delete {MIRROR} --if-exists"));
+        } else if state.is_none() {
+            // The model does not follow what the store may lose of the mirror.
+            self.must(&format!("topic describe {MIRROR}"));
+            assert!(self.set(Some(MIRROR), "remote.storage.enable=false"));
+        }
+    }
+
+    fn grow_source(&mut self, batches: &[Batch], is_copying: bool) {
+        let Some(source) = &self.source else { return };
+        for (offsets, number) in batches.iter().filter(|(_, number)| *number != NO_RECORD) {
+            let mut data = source.data();
+            data.log(MIRROR, 0).end = offsets.start;
+            data.log(MIRROR, 0).write(&[&number.to_string()]);
+        }
+        let end = source.data().log(MIRROR, 0).end;
+        until("the link has copied", || !is_copying || self.offset(self.leader(), (MIRROR, 0), LATEST) == Some(end));
+    }
+
+    fn read_mirror(&mut self) -> Option<Vec<Batch>> {
+        Some(self.content(self.leader(), (MIRROR, 0)).1)
     }
 
     fn set_mounted(&mut self, is_mounted: bool) {

@@ -12,9 +12,13 @@ use super::load::Load;
 use super::schemas::Schemas;
 use super::walk::MACHINES;
 use crate::client::{Client, page_of, port, until};
+use crate::link::mock::Mock;
 
 /// The machine on which a backup is tried.
 pub const SPARE: usize = MACHINES;
+
+/// The topic of the link.
+pub const MIRROR: &str = "mirror";
 
 pub struct Machine {
     pub kafka: String,
@@ -32,6 +36,8 @@ pub struct Site {
     /// The addresses of the HTTP listeners, which an earlier release does not have.
     pub http: Vec<String>,
     pub schemas: Option<Schemas>,
+    /// The source of the link, which an earlier release does not have either.
+    pub source: Option<Mock>,
     pub notes: Vec<String>,
 }
 
@@ -96,6 +102,7 @@ impl Site {
             load,
             http: Vec::new(),
             schemas: None,
+            source: None,
             notes: Vec::new(),
         }
     }
@@ -104,6 +111,12 @@ impl Site {
     pub fn with_all_writers(mut self) -> Self {
         self.http = (0..SPARE).map(|_| port()).collect();
         self.load.lock().http = self.http.clone();
+        self
+    }
+
+    /// Gives the nodes a source for a link.
+    pub fn with_source(mut self) -> Self {
+        self.source.insert(Mock::start()).data().log(MIRROR, 0);
         self
     }
 

@@ -5,6 +5,7 @@
 
 mod atomic;
 mod http_proxy;
+mod link;
 mod logins;
 mod ports;
 mod quotas;
