@@ -1,7 +1,7 @@
 # promtool test rules: every alert fires when it should, and when nearly so, none does. All rules see every series here, and
 # `firing` counts the alerts that fire, so a test fails by a false alarm of another rule, too.
 rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml,
-  ../alerts/security.yaml, ../alerts/backup.yaml]
+  ../alerts/security.yaml, ../alerts/backup.yaml, ../alerts/link.yaml]
 evaluation_interval: 30s
 tests:
   # ---- a healthy cluster, for three hours -------------------------------------------------------------------------------------
@@ -541,3 +541,27 @@ tests:
         eval_time: 361m
         exp_samples: [{labels: '{alertname="KatomicRetentionPaused",job="katomic"}', value: 1}]
       - {expr: *jobs, eval_time: 430m, exp_samples: []}
+
+  # ---- the link ---------------------------------------------------------------------------------------------------------------
+  - name: the first copy of a link takes long
+    interval: 1m
+    input_series:
+      - {series: 'katomic_link_lag_records{job="katomic",instance="a"}', values: '9000000-100000x60'}
+      - {series: 'katomic_link_round_age_seconds{job="katomic",instance="a"}', values: '0+60x60'}
+      - {series: 'katomic_link_stopped_partitions{job="katomic",instance="a"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 50m, exp_samples: []}
+  - name: a partition of the link stops
+    interval: 1m
+    input_series:
+      - {series: 'katomic_link_lag_records{job="katomic",instance="a"}', values: '0+20000x30'}
+      - {series: 'katomic_link_round_age_seconds{job="katomic",instance="a"}', values: '0+60x30'}
+      - {series: 'katomic_link_stopped_partitions{job="katomic",instance="a"}', values: '0 1x29'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KatomicLinkStopped",severity="critical"}', value: 1}
+          - {labels: '{alertname="KatomicLinkOffsetsOld",severity="warning"}', value: 1}
+          - {labels: '{alertname="KatomicLinkFallingBehind",severity="warning"}', value: 1}
