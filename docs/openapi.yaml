@@ -43,7 +43,7 @@ paths:
         "404": {$ref: "#/components/responses/Refused"}
         "408": {$ref: "#/components/responses/Refused"}
         "409":
-          description: A condition does not hold, or the group of an offset without `expected` has members.
+          description: A condition does not hold, the group of an offset without `expected` has members, or a topic is a mirror.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Conflict"}
