@@ -49,7 +49,7 @@ pub(crate) fn start(api: Api, source: Option<LinkSource>, stop: watch::Receiver<
             let last = session.read().map(|(_, link)| link.report).unwrap_or_default();
             let report = Report { error: Some(error), lag_records: last.lag_records, ..Report::default() };
             // The next session reports it again.
-            let _ = session.propose(LinkAction::Report(report));
+            let _ = session.propose(LinkAction::Report(Box::new(report)));
             session.sleep(FAILED_PAUSE);
             session.end();
         }

@@ -88,7 +88,7 @@ pub(super) fn run(session: &Arc<Session>, settings: &LinkSource) {
         let began = Instant::now();
         let report = rounds.step(began);
         let (error, stopped) = (report.error.clone(), report.stopped.first().cloned());
-        let error = session.propose(LinkAction::Report(report)).err().or(error);
+        let error = session.propose(LinkAction::Report(Box::new(report))).err().or(error);
         if (error.is_some() || stopped.is_some())
             && !session.is_over()
             && let Some(left_out) = THROTTLE.allow()

@@ -53,7 +53,7 @@ pub enum LinkAction {
     /// Records for each partition when it last had all records that the source would serve.
     CaughtUp(Vec<(TopicPartition, i64)>),
     /// Replaces the report.
-    Report(Report),
+    Report(Box<Report>),
     /// Makes a promotion wait for a round that begins after this entry.
     AwaitRound,
     /// Makes the mirrors writable and the linked groups usable.

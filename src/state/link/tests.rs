@@ -62,7 +62,7 @@ impl Machine {
 
     fn end_round(&mut self) {
         let round = Some(Round { began_ms: 0, began_after: self.applied().unwrap().0 });
-        self.act(LinkAction::Report(Report { round, ..Report::default() })).unwrap();
+        self.act(LinkAction::Report(Box::new(Report { round, ..Report::default() }))).unwrap();
     }
 }
 
@@ -124,7 +124,7 @@ fn a_promotion_needs_a_round_without_blockers_that_began_after_the_last_change()
     let (mut machine, promote) = (Machine::linked(), LinkAction::Promote { force: false });
     let stop = LinkAction::Stop(vec![(TO, "why".into())]);
     let blocked = Report { blockers: vec!["why".into()], ..Report::default() };
-    for change in [LinkAction::AwaitRound, copy(0, &[plain(0, 1)], None), stop, LinkAction::Report(blocked)] {
+    for change in [LinkAction::AwaitRound, copy(0, &[plain(0, 1)], None), stop, LinkAction::Report(Box::new(blocked))] {
         machine.end_round();
         assert!(machine.clone().act(promote.clone()).is_ok());
         machine.act(change).unwrap();
@@ -176,4 +176,19 @@ fn patterns_match_whole_names_and_leave_out_internal_topics() {
     assert!(Scope::from(patterns("a", "")).has_topic(SCHEMAS));
     assert!(patterns("*", "").check().unwrap_err().contains(".*") && patterns("a,b", "").check().is_err());
     assert_eq!(patterns("a{1,2}", "x,y").check(), Ok(()));
+}
+
+/// Raft moves each entry many times, so the largest command costs every write.
+#[test]
+fn a_link_change_is_no_larger_than_a_write() {
+    use crate::state::command::{AppendStep, Fused, StampedStep, TxnCommit, atomic::Atomic};
+    let writes = [
+        size_of::<TxnCommit>(),
+        size_of::<StampedStep>(),
+        size_of::<Fused>(),
+        size_of::<Atomic>(),
+        size_of::<AppendStep>(),
+    ];
+    let link = size_of::<LinkChange>();
+    assert!(writes.iter().any(|&write| link <= write), "{link} bytes, against {writes:?}");
 }
