@@ -7,12 +7,14 @@ use katomic::leader::request::{Request, Response};
 use katomic::log::cluster::membership::Changed;
 use katomic::log::simulation::{self, Until};
 use katomic::log::{Log, LogOptions};
+use katomic::state::command::link::{LinkAction, LinkChange};
 use katomic::state::command::{ConfigChange, ConfigResource, FeatureLevel, NewPartitions, NewTopic, Trim};
 use katomic::store::faulty::FaultyStore;
 use katomic::types::{Offset, TopicId};
 
 use super::clients::atomic::AtomicWriter;
 use super::clients::committed::CommittedReader;
+use super::clients::copier::{self, MIRROR, SOURCE_NUMBERS};
 use super::clients::core::{Protocol, Style};
 use super::clients::pipeline::Worker;
 use super::clients::plain::Plain;
@@ -26,7 +28,9 @@ use super::records::{BatchNumber, Record};
 use super::run::{Summary, style};
 use super::trace;
 use super::walk::steps::Plan;
-use super::walk::{self, Batch, Cluster, Contents, Health, MACHINES, NO_RECORD, NodeSettings, Partition, pairs};
+use super::walk::{
+    self, Batch, Cluster, Contents, Health, LinkStep, MACHINES, NO_RECORD, NodeSettings, Partition, pairs,
+};
 use super::world::{PROBE, RESTARTABLE, Setup, Staging, World, address, settings};
 
 /// What the keys of the security settings that change at run time begin with.
@@ -92,6 +96,11 @@ impl Simulated {
             world.close(conn);
             world.probed.get(&id).is_some_and(|it| !it.claims_nothing() && !matches!(it, Response::Refused(_)))
         });
+    }
+
+    fn ask_link(&mut self, action: LinkAction) {
+        let (id, _) = self.world.oracle.link.expect("the link was created");
+        self.ask(&Request::Link(LinkChange::Of(id, action)));
     }
 }
 
@@ -235,6 +244,42 @@ impl Cluster for Simulated {
         self.at_leader(|log| {
             log.read(|it| it.configs().get(&format!("{RULES}kafka_enable_authorization")) == Some("true"))
         })
+    }
+
+    fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep) {
+        match (state, step) {
+            (None, _) => {
+                self.ask(&Request::Link(copier::create_link()));
+                let action = copier::create_mirror(&mut self.world);
+                self.ask_link(action);
+                let id = self.at_leader(|log| log.read(|it| it.topics().named(MIRROR).expect("it was created").id));
+                self.world.topics.insert(MIRROR, (id, 1));
+                // The model does not follow what the store may lose of the mirror.
+                self.set(Some(MIRROR), "remote.storage.enable=false");
+            }
+            (_, LinkStep::Copy | LinkStep::Pause) => self.ask_link(LinkAction::Pause(step == LinkStep::Pause)),
+            (_, LinkStep::Promote) => self.ask_link(LinkAction::Promote { force: true }),
+            (Some(state), LinkStep::Delete) => {
+                self.ask_link(LinkAction::Delete { with_topics: state != LinkStep::Promote });
+                self.delete_topic(MIRROR);
+            }
+        }
+    }
+
+    fn grow_source(&mut self, batches: &[Batch], is_copying: bool) {
+        if let Some((last, _)) = batches.last().filter(|_| is_copying) {
+            let end = self.written((MIRROR, 0)).last().map_or(0, |(offsets, _)| offsets.end);
+            self.ask_link(copier::copy(self.world.partition(MIRROR, 0), end..last.end));
+        }
+    }
+
+    fn read_mirror(&mut self) -> Vec<Batch> {
+        let mut all: Vec<Batch> = Vec::new();
+        for (offsets, number) in self.read((MIRROR, 0), 0) {
+            let gap = all.last().map_or(0, |(last, _)| last.end)..offsets.start;
+            all.extend([(gap, NO_RECORD), (offsets, number - SOURCE_NUMBERS)]);
+        }
+        all
     }
 
     fn set_mounted(&mut self, is_mounted: bool) {

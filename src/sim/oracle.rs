@@ -10,10 +10,11 @@ use katomic::log::simulation::Applied;
 use katomic::state::Machine;
 use katomic::state::command::atomic::AtomicResult;
 use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outcome};
-use katomic::types::{ProducerIdAndEpoch, TopicPartition};
+use katomic::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
 use super::invariants;
 use super::invariants::markers::SendOrder;
+use super::invariants::mirrors::Phase;
 use super::node::NodeId;
 use super::records::{BatchNumber, Record, record};
 
@@ -107,6 +108,8 @@ pub struct Counts {
     pub switches_while_open: u64,
     pub held_back_reads: u64,
     pub filtered_reads: u64,
+    pub copies: u64,
+    pub idle_copies: u64,
 }
 
 /// See the module.
@@ -119,6 +122,8 @@ pub struct Oracle {
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
     pub txns: Vec<Txn>,
     pub send_order: SendOrder,
+    /// The id and the phase of the link.
+    pub link: Option<(LogIndex, Phase)>,
     pub batches: BTreeMap<BatchNumber, Sent>,
     /// What each group has committed, by the log.
     pub committed: BTreeMap<Reading, i64>,
@@ -245,14 +250,19 @@ impl Oracle {
         for topic in &applied.effects.deleted {
             self.logs.retain(|at, _| at.topic != *topic);
         }
-        for (at, record) in &records {
-            invariants::dense_offsets::appended(self, *at, *record);
-            if !record.number.is_marker() {
-                invariants::duplicate::appended(self, *at, *record, index);
+        if let Some(Command::Link(change)) = applied.entry.as_ref().map(|entry| &entry.command) {
+            invariants::mirrors::applied(self, applied, change, &records);
+            self.follow(applied, &[]);
+        } else {
+            for (at, record) in &records {
+                invariants::dense_offsets::appended(self, *at, *record);
+                if !record.number.is_marker() {
+                    invariants::duplicate::appended(self, *at, *record, index);
+                }
+                self.logs.entry(*at).or_default().push(*record);
             }
-            self.logs.entry(*at).or_default().push(*record);
+            self.follow(applied, &records);
         }
-        self.follow(applied, &records);
         self.canon.push(canon);
         self.states.iter_mut().for_each(|states| states.push(applied.machine.clone()));
     }

@@ -13,9 +13,11 @@ impl BatchNumber {
     /// The two kinds of markers, which the broker writes.
     pub const COMMIT: Self = Self(u64::MAX);
     pub const ABORT: Self = Self(u64::MAX - 1);
+    /// A gap of a mirror. The broker writes it too, so it counts as a marker.
+    pub const FILLER: Self = Self(u64::MAX - 2);
 
     pub fn is_marker(self) -> bool {
-        self >= Self::ABORT
+        self >= Self::FILLER
     }
 }
 
@@ -78,6 +80,7 @@ fn parse(batch: &[u8], base: i64) -> Record {
     let number = match is_control {
         // The marker's type ends the key of its only record.
         true => [BatchNumber::ABORT, BatchNumber::COMMIT][usize::from(batch[HEADER_BYTES + 8])],
+        false if batch.len() == HEADER_BYTES => BatchNumber::FILLER,
         false => BatchNumber((&batch[HEADER_BYTES + 4..]).get_u32().into()),
     };
     let producer_id = is_transactional.then(|| (&batch[43..]).get_i64());

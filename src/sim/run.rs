@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::clients::admin::Admin;
 use super::clients::atomic::AtomicWriter;
 use super::clients::committed::CommittedReader;
+use super::clients::copier::Copier;
 use super::clients::core::{AfterAbort, Protocol, Style};
 use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
@@ -120,6 +121,8 @@ fn populate(world: &mut World) {
         let worker = world.add(Box::new(Worker::fused("fused", Arc::from(name))));
         world.client_ids.insert(worker, format!("outbox.{name}").into());
     }
+    world.add(Box::new(Copier::default()));
+    world.add(Box::new(Copier::default()));
     for client in 0..world.clients.len() {
         world.clients[client].session.shared = world.rng.chance(400);
         world.clients[client].session.timeout_ms = world.rng.between(300, 1_200);

@@ -110,6 +110,8 @@ fn simulated_fault_runs_keep_all_invariants_and_reach_minimum_coverage() {
         ("changes of the order during a transaction", mean(|run| run.counts.switches_while_open), 0.5),
         ("reads that an open transaction holds back", mean(|run| run.counts.held_back_reads), 20.0),
         ("reads that skip aborted batches", mean(|run| run.counts.filtered_reads), 20.0),
+        ("copies of the link", mean(|run| run.counts.copies), 10.0),
+        ("repeated or late copies", mean(|run| run.counts.idle_copies), 3.0),
         ("restores", mean(|run| run.counts.restores), 0.5),
     ] {
         assert!(mean >= least, "only {mean} {what} per seed");
@@ -123,6 +125,7 @@ fn operators_walks_on_a_simulated_cluster_match_the_model() {
     assert!(summaries.iter().all(|walk| walk.counts.committed > 10 && walk.counts.acked > 10), "a walk had no load");
     assert!(summaries.iter().all(|walk| walk.counts.fused_commits > 0), "a walk had no fused commit");
     assert!(summaries.iter().any(|walk| walk.counts.filtered_reads > 0), "no walk had send order");
+    assert!(summaries.iter().any(|walk| walk.counts.copies > 0), "no walk had a link");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod atomic;
 pub mod committed;
+pub mod copier;
 pub mod core;
 pub mod membership;
 pub mod pipeline;

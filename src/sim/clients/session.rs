@@ -39,6 +39,7 @@ pub enum Tag {
     Create,
     Delete,
     Alter,
+    Link,
 }
 
 #[derive(Debug)]

@@ -8,6 +8,7 @@ pub mod durable_majority;
 pub mod everything_ends;
 pub mod lost_write;
 pub mod markers;
+pub mod mirrors;
 pub mod needless_fatal;
 pub mod offsets_together;
 pub mod one_holder;

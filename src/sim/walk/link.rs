@@ -49,10 +49,8 @@ impl Walk<'_> {
 
     /// Compares the leader's mirror with what the source had when the link last copied.
     pub fn check_mirror(&mut self) {
-        if self.linked.state.is_some()
-            && let Some(mirror) = self.cluster.read_mirror()
-        {
-            assert_eq!(mirror, self.linked.source[..self.linked.copied], "wrong mirror");
+        if self.linked.state.is_some() {
+            assert_eq!(self.cluster.read_mirror(), self.linked.source[..self.linked.copied], "wrong mirror");
         }
     }
 }

@@ -78,14 +78,12 @@ pub trait Cluster {
     fn has_acls(&mut self) -> bool;
     /// Registers schemas at these nodes, and checks that each has all so far. Simulated nodes have no registry.
     fn use_registry(&mut self, _nodes: &[usize], _may_write: bool) {}
-    /// Changes a link whose state is the given step. Simulated nodes have no Kafka client, and so no link.
-    fn change_link(&mut self, _state: Option<LinkStep>, _step: LinkStep) {}
+    /// Changes a link whose state is the given step.
+    fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep);
     /// Appends to the link's source. If the link is copying, waits until it has copied that.
-    fn grow_source(&mut self, _batches: &[Batch], _is_copying: bool) {}
+    fn grow_source(&mut self, batches: &[Batch], is_copying: bool);
     /// Reads the link's topic from the leader.
-    fn read_mirror(&mut self) -> Option<Vec<Batch>> {
-        None
-    }
+    fn read_mirror(&mut self) -> Vec<Batch>;
 
     /// Puts an empty folder in the store's place, or the store back.
     fn set_mounted(&mut self, is_mounted: bool);

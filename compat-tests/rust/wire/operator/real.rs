@@ -205,8 +205,8 @@ impl Cluster for Site {
         until("the link has copied", || !is_copying || self.offset(self.leader(), (MIRROR, 0), LATEST) == Some(end));
     }
 
-    fn read_mirror(&mut self) -> Option<Vec<Batch>> {
-        Some(self.content(self.leader(), (MIRROR, 0)).1)
+    fn read_mirror(&mut self) -> Vec<Batch> {
+        self.content(self.leader(), (MIRROR, 0)).1
     }
 
     fn set_mounted(&mut self, is_mounted: bool) {
