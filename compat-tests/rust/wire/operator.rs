@@ -6,6 +6,7 @@ mod files;
 mod histories;
 mod load;
 mod losses;
+mod mirrors;
 mod one_round;
 mod real;
 #[path = "../../../src/sim/rng.rs"]

@@ -7,6 +7,7 @@ mod groups;
 pub mod mock;
 mod moving;
 mod records;
+mod slow;
 
 use std::process::Command;
 use std::time::Instant;

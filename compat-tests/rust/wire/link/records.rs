@@ -83,7 +83,7 @@ fn an_aborted_transaction_does_not_arrive_although_the_leader_changes_while_it_i
 }
 
 #[test]
-fn a_mirror_starts_where_its_source_does_also_inside_a_batch_and_on_a_new_node() {
+fn a_mirror_starts_where_its_source_does_also_inside_a_batch_and_after_a_restart() {
     const START: i64 = 1 << 33;
     let source = Mock::start();
     let settings = [&*source.setting(), "katomic.checkpoint.interval.ms=1000"];

@@ -1,5 +1,6 @@
 //! Topics with `katomic.txn.order=send`: offsets, markers, the last stable offset and the list of aborted transactions.
 
+mod compaction;
 mod random;
 mod readers;
 

@@ -1,0 +1,60 @@
+//! A replica that leads before it has caught up with compaction.
+
+use bytes::Bytes;
+use kafka_protocol::records::Compression;
+
+use super::*;
+use crate::client::{Writer, now_ms, patched};
+use crate::compacting::keyed;
+
+const KEYS: usize = 20;
+
+fn record(writer: Writer, key: &str, value: &str) -> Bytes {
+    let plain = keyed(now_ms(), Compression::None, &[(Some(key), Some(value))]);
+    let producer = [&writer.id.to_be_bytes()[..], &writer.epoch.to_be_bytes(), &[0; 4]].concat();
+    patched(&patched(&plain, 43, &producer), 22, &[0x10])
+}
+
+/// Returns the committed values of the first partition.
+fn read_all(client: &mut Client, topic: &m::TopicName) -> Vec<String> {
+    let (mut from, mut values) = (0, Vec::new());
+    while from < listed(client, topic, COMMITTED, LATEST) {
+        let read = fetch_up_to(client, topic, COMMITTED, from, 500);
+        values.extend(read.records.iter().map(|(_, value)| value.clone()));
+        from = read.next_offset.unwrap_or(from);
+    }
+    values
+}
+
+#[test]
+fn a_follower_that_was_away_during_compactions_shows_no_aborted_record_once_it_leads() {
+    let settings = ["log.cleaner.backoff.ms=50", "log.cleaner.min.cleanable.ratio=0"];
+    let Some(mut cluster) = Cluster::start(&settings) else { return };
+    let topic = cluster.topic_by(1);
+    let changes = [SEND, ("cleanup.policy", "compact"), ("segment.bytes", "400")].map(|it| (it.0, SET, Some(it.1)));
+    let at_leader = |cluster: &Cluster| cluster.connect(cluster.await_leader()).unwrap();
+    until("the feature level is raised", || change(&mut at_leader(&cluster), TOPIC, &topic, &changes, 1) == 0);
+    let (leader, follower) = (cluster.await_leader(), cluster.await_leader() % 3 + 1);
+    cluster.kill(follower);
+    let mut sender = Sender::over(at_leader(&cluster), &transactional_id(), true);
+    for key in (0..KEYS).map(|key| key.to_string()) {
+        for (value, is_commit) in [("old", true), (&*key, true), ("aborted", false)] {
+            sender.send_batch(&topic, &record(sender.producer.writer, &key, value));
+            sender.end(is_commit);
+        }
+    }
+    let count_old = |values: &[String]| values.iter().filter(|value| *value == "old").count();
+    until("the leader has compacted", || count_old(&read_all(&mut at_leader(&cluster), &topic)) <= 1);
+    cluster.restart(follower, &[]);
+    until("the follower leads", || {
+        let (admin, to) = (&cluster.admin[leader - 1], follower.to_string());
+        crate::data_dir::katomic(&["cluster", "--admin-addr", admin, "transfer", "--to", &to]);
+        cluster.leader() == Some(follower)
+    });
+    until("it has compacted too", || {
+        let values = read_all(&mut cluster.connect(follower).unwrap(), &topic);
+        let newest = values.iter().filter(|value| *value != "old").cloned();
+        assert!(newest.eq((0..KEYS).map(|key| key.to_string())), "{values:?}");
+        count_old(&values) <= 1
+    });
+}
