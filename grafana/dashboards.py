@@ -791,6 +791,7 @@ def clients():
                 max=1,
             ),
             *http_panels(),
+            *link_panels(),
         ],
     )
 
@@ -844,6 +845,35 @@ def http_panels() -> list[dict]:
             "only rise are not deleted by their clients.",
             ("connections", "max(katomic_http_connections{@})"),
             ("consumer instances", "max(katomic_http_proxy_consumers{@})"),
+            steps=True,
+        ),
+    ]
+
+
+def link_panels() -> list[dict]:
+    return [
+        row("Link to another cluster"),
+        graph(
+            "Link lag",
+            "short",
+            "Offsets that the source has beyond the mirrors. All of this row is 0 without a link, and after its "
+            "promotion. katomic link status has the rate and the time left.",
+            ("records", "max(katomic_link_lag_records{@})"),
+        ),
+        graph(
+            "Age of the copied offsets",
+            "s",
+            "Consumers repeat this much after a forced promotion. It rises during the first copy, and while the source "
+            "has an open transaction or a partition is stopped.",
+            ("age", "max(katomic_link_round_age_seconds{@})"),
+        ),
+        graph(
+            "Link problems",
+            "short",
+            "katomic link status says why a partition is stopped. Missed records were deleted on the source before "
+            "they were copied.",
+            ("stopped partitions", "max(katomic_link_stopped_partitions{@})"),
+            ("missed records", "max(katomic_link_missed_records_total{@})"),
             steps=True,
         ),
     ]
