@@ -27,6 +27,36 @@ python_venv() {
   echo "$venv/bin/python"
 }
 
+# Puts kcat on the PATH: the installed one, or Debian's, unpacked in the cache, which needs no root.
+need_kcat() {
+  local build libraries package
+  if ! command -v kcat >/dev/null; then
+    build=$COMPAT_CACHE/kcat
+    if [ ! -x "$build/usr/bin/kcat" ]; then
+      mkdir -p "$build"
+      (cd "$build" && apt-get download -q kcat librdkafka1 libyajl2 >&2 && for package in *.deb; do dpkg -x "$package" .; done) ||
+        die "kcat is missing; install it with: apt-get update && apt-get install kcat"
+    fi
+    libraries=$(dirname "$(find "$build/usr/lib" -name 'librdkafka.so*' | head -n 1)")
+    export PATH=$build/usr/bin:$PATH LD_LIBRARY_PATH=$libraries${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
+  fi
+  kcat -V >/dev/null || die "kcat does not run; install it with: apt-get update && apt-get install kcat"
+}
+
+# Prints the folder in which the packages of node/kafkajs are installed.
+kafkajs_folder() {
+  need node "your Node.js, 20 or later"
+  need npm "it comes with Node.js"
+  local build=$COMPAT_CACHE/kafkajs from=$COMPAT/node/kafkajs
+  mkdir -p "$build"
+  if ! cmp -s "$from/package-lock.json" "$build/installed.json"; then
+    cp "$from/package.json" "$from/package-lock.json" "$build/"
+    (cd "$build" && npm ci --no-audit --no-fund --ignore-scripts >&2) || die "npm ci failed"
+    cp "$from/package-lock.json" "$build/installed.json"
+  fi
+  echo "$build"
+}
+
 # go_suite NAME VERSION: builds the tests of the current folder, runs them, and reports. What every Go suite does.
 go_suite() {
   need go "apt-get install golang (1.26 or later)"

@@ -17,8 +17,7 @@
 # if a case failed.
 set -euo pipefail
 . "$(dirname "$0")/../lib.sh"
-HERE=$COMPAT/apps
-CACHE=$COMPAT_CACHE/apps
+. "$(dirname "$0")/install.sh"
 ALL=(flink flink-commit streams debezium spring quix fanout)
 
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
@@ -36,39 +35,10 @@ while [ $# -gt 0 ]; do
 done
 [ ${#apps[@]} -gt 0 ] || usage
 
-install_python() {
-  ! cmp -s "$HERE/requirements.txt" "$CACHE/venv/installed.txt" || return 0
-  echo "apps: installing the Python packages"
-  need python3 "apt-get install python3 python3-venv"
-  python3 -m venv --clear "$CACHE/venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
-  "$CACHE/venv/bin/pip" install -q --disable-pip-version-check -r "$HERE/requirements.txt" || die "pip install failed"
-  cp "$HERE/requirements.txt" "$CACHE/venv/installed.txt"
-}
-
-# build_java FOLDER: copies its jars and compiles its sources into the cache, unless the same files were built before.
-build_java() {
-  local build=$CACHE/$1 sum sources
-  need_java
-  sum=$(cat "$HERE/$1"/* | cksum)
-  [ "$sum" != "$(cat "$build/built" 2>/dev/null)" ] || return 0
-  echo "apps: building $1"
-  rm -rf "$build"
-  MAVEN_OPTS="-Xmx300m -XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" mvn -q -B -Dstyle.color=never -f "$HERE/$1/pom.xml" \
-    org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies \
-    -DincludeScope=runtime -DoutputDirectory="$build/libs" -DmarkersDirectory="$build/markers" ||
-    die "the jars of $1 could not be resolved"
-  mapfile -t sources < <(find "$HERE/$1" -name '*.java')
-  if [ ${#sources[@]} -gt 0 ]; then
-    javac -proc:none -parameters -cp "$build/libs/*" -d "$build/classes" "${sources[@]}" || die "$1 does not compile"
-  fi
-  echo "$sum" >"$build/built"
-}
-
-mkdir -p "$CACHE"
 install_python
 for app in "${apps[@]}"; do
   folder=${app%-commit}
-  [ ! -e "$HERE/$folder/pom.xml" ] || build_java "$folder"
+  [ ! -e "$APPS/$folder/pom.xml" ] || build_java "$folder"
 done
 case $target in
   katomic) need curl "apt-get install curl"; program=$(katomic_bin) ;;
@@ -78,5 +48,5 @@ esac
 
 # -B keeps byte code out of the tree.
 python=(env PYTHONPATH="$ROOT/scripts/lib" "$CACHE/venv/bin/python" -B)
-output=$(cd "$HERE/driver" && "${python[@]}" -m unittest test_records 2>&1) || die "the checker fails its own tests: $output"
-exec "${python[@]}" "$HERE/driver/main.py" --target "$target" --program "$program" --cache "$CACHE" "${options[@]}" "${apps[@]}"
+output=$(cd "$APPS/driver" && "${python[@]}" -m unittest test_records 2>&1) || die "the checker fails its own tests: $output"
+exec "${python[@]}" "$APPS/driver/main.py" --target "$target" --program "$program" --cache "$CACHE" "${options[@]}" "${apps[@]}"

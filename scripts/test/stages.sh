@@ -64,6 +64,7 @@ stage setups            180 on_release docker/setups/run.sh
 stage flink             180 on_release compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
 stage flink-commit      180 on_release compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
 stage streams           240 on_release compat-tests/apps/run.sh streams --restarts 2
+stage link              720 on_release compat-tests/link/run.sh move gaps orders scale
 
 tier full
 stage simulation-5000        - scripts/sim.sh 5000
@@ -115,6 +116,8 @@ stage audit-200000           - on_release cargo test --locked --test wire an_aud
 stage lost-leaders           - on_release scripts/failover.sh
 stage soak                   - on_release scripts/soak.sh --seconds 7200 --kill-every 300
 stage upgrade                - on_release scripts/upgrade.sh ${UPGRADE_FROM:+--from "$UPGRADE_FROM"}
+stage link-expiry            - cargo test --locked --test wire link::slow -- --ignored
+stage link-10-gib            - on_release compat-tests/link/run.sh speed --gib 10 --rounds 1
 stage mirror                 - on_release compat-tests/mirror/run.sh
 stage mirror-exactly-once    - on_release compat-tests/mirror/run.sh --exactly-once
 stage status-page            - on_release scripts/status_page.sh

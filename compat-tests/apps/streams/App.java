@@ -30,6 +30,7 @@ public final class App {
         KafkaStreams streams = new KafkaStreams(builder.build(), config);
         streams.setStateListener((now, before) -> System.out.println("APP state " + now));
         streams.setGlobalStateRestoreListener(new PrintRestores());
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
         streams.start();
     }
 

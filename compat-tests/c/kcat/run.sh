@@ -5,18 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 : "${RESULTS:?start it with compat-tests/run.sh c/kcat}"
 
-# The installed one, or Debian's, taken apart in the cache: that needs no root.
-if ! command -v kcat >/dev/null; then
-  build=$COMPAT_CACHE/kcat
-  if [ ! -x "$build/usr/bin/kcat" ]; then
-    mkdir -p "$build"
-    (cd "$build" && apt-get download -q kcat librdkafka1 libyajl2 >&2 && for package in *.deb; do dpkg -x "$package" .; done) ||
-      die "kcat is missing; install it with: apt-get update && apt-get install kcat"
-  fi
-  libraries=$(dirname "$(find "$build/usr/lib" -name 'librdkafka.so*' | head -n 1)")
-  export PATH=$build/usr/bin:$PATH LD_LIBRARY_PATH=$libraries${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
-fi
-kcat -V >/dev/null || die "kcat does not run; install it with: apt-get update && apt-get install kcat"
+need_kcat
 
 mkdir -p "$STATE_DIR/kcat"
 : >"$STATE_DIR/kcat.tsv"

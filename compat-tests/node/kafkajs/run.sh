@@ -4,17 +4,9 @@ set -euo pipefail
 . "$(dirname "$0")/../../lib.sh"
 cd "$(dirname "$0")"
 : "${RESULTS:?start it with compat-tests/run.sh node/kafkajs}"
-need node "your Node.js, 20 or later"
-need npm "it comes with Node.js"
 
 # Packages are installed beside copies of the tests, outside the tree: that is where Node looks for them.
-build=$COMPAT_CACHE/kafkajs
-mkdir -p "$build"
-if ! cmp -s package-lock.json "$build/installed.json"; then
-  cp package.json package-lock.json "$build/"
-  (cd "$build" && npm ci --no-audit --no-fund --ignore-scripts >&2) || die "npm ci failed"
-  cp package-lock.json "$build/installed.json"
-fi
+build=$(kafkajs_folder)
 rm -f "$build"/*.js
 cp ./*.js "$build/"
 report=$STATE_DIR/kafkajs.xml
