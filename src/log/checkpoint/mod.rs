@@ -41,19 +41,20 @@ const DURABLE_POLL: Duration = Duration::from_millis(1);
 /// The state at a checkpoint. It shares structure with the state machine, so only later changes cost memory.
 #[derive(Clone, Debug)]
 pub struct Cut {
-    machine: Machine,
+    /// Boxed, because openraft's largest command holds a `Cut`, and every write moves several commands.
+    machine: Box<Machine>,
     /// The checkpoint's files, if it came from another node.
     staged: Option<Arc<Staged>>,
 }
 
 impl Cut {
     fn of(machine: &Machine) -> Self {
-        Self { machine: machine.cut(), staged: None }
+        Self { machine: Box::new(machine.cut()), staged: None }
     }
 
     /// Wraps a received checkpoint for installation.
     pub fn received(machine: Machine, staged: Arc<Staged>) -> Self {
-        Self { machine, staged: Some(staged) }
+        Self { machine: Box::new(machine), staged: Some(staged) }
     }
 }
 
@@ -208,7 +209,7 @@ impl Checkpoints {
             None => return Err(io::Error::new(io::ErrorKind::Unsupported, "a checkpoint came without its segments")),
         };
         let cut = Cut::of(&machine);
-        self.replica.install(machine, meta.last_membership.clone(), installed);
+        self.replica.install(*machine, meta.last_membership.clone(), installed);
         *self.replica.log_hash() = hash;
         *self.current.lock() = Some((meta.clone(), cut));
         Ok(())
