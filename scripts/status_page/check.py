@@ -11,6 +11,7 @@ from pathlib import Path
 from browser import WAIT_SECONDS, Browser, Failure
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from link import check_link
 
 MARKUP = '<img src=x onerror="alert(1)">'
 # Each name of a group, and the beginning of what the page shows for it.
@@ -119,6 +120,7 @@ def main() -> None:
         page.open(f"http://user:password@{admins[leader - 1]}/")
         check_views(page, pictures)
         check_navigation(page, pictures)
+        check_link(page, directory, pictures, bootstrap)
         page.open(f"http://{admins[last - 1]}/")
         page.expect(f"This is node {last}", "billing\t1\t40")
         cluster("kill", str(first))
