@@ -220,7 +220,10 @@ fn a_restarting_node_never_reports_a_lower_end_offset() {
     until("it tells all offsets again", || {
         let Ok(stream) = TcpStream::connect(broker.addr()) else { return false };
         let mut client = Client::over(stream);
-        let part = fetch(&mut client, &topic, END, 1);
+        // A node that takes seconds to start closes its clients' connections meanwhile.
+        let request = fetching::request(&topic, &[(0, END)]).with_isolation_level(1);
+        let Some(mut response) = client.ask(&request, 11) else { return false };
+        let part = response.responses.remove(0).partitions.remove(0);
         assert!((part.error_code, part.high_watermark) == (0, END) || part.error_code == not_leader, "{part:?}");
         told[0] |= part.error_code == 0;
         let (code, _, end) = list(&mut client, &topic, 0, -1, 5);
