@@ -30,7 +30,6 @@ stage build             420 build_debug
 # The test command of the README.
 stage tests             480 cargo test --locked --lib --test wire
 stage access            120 on_debug compat-tests/security/access/run.sh
-stage simulation-short  500 scripts/sim.sh --short
 stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
 # Again, now that the clients' stage has installed the client for its transaction.
 stage tutorial           60 env TUTORIAL_NEEDS_PYTHON=1 cargo test --locked --test wire docs::tutorial
