@@ -13,6 +13,7 @@
 # refuse the data directory. No write of the two producers may fail, and no record may be lost or doubled.
 # Schemas are written to `_schemas` as by an external registry until the level rises, and then through the built-in one.
 # After each step, every upgraded node must serve every schema under its id.
+# Send order must be refused until the level rises, and then the group member's output gets it.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

@@ -26,6 +26,7 @@ COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAI
 WITHIN_SECONDS = 120
 # Many checks by the leader, and longer than it counts a silent node as in sync.
 OBSERVE_SECONDS = 3
+SEND_ORDER_LEVEL = 2
 
 
 def fail(reason: str) -> NoReturn:
@@ -188,7 +189,16 @@ class Upgrade:
         registries = [self.address(node, "REGISTRY") for node in levels if self.programs.get(node) == self.new]
         if wrong := self.schemas.step(registries, level):
             fail(f"{step}: {wrong}")
+        self.try_send_order(level, step)
         print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
+
+    def try_send_order(self, level: int, step: str) -> None:
+        """The group member's output gets send order as soon as that is allowed, and not before."""
+        change = [self.new, "topic", "alter-config", COPIES, "--set", "katomic.txn.order=send"]
+        done = subprocess.run([*change, "--bootstrap", cluster("bootstrap")], capture_output=True, text=True)
+        is_refused = "InvalidConfig" in done.stderr and "katomic.txn.order" in done.stderr
+        if not (is_refused if level < SEND_ORDER_LEVEL else done.returncode == 0):
+            fail(f"{step}: at level {level}, send order gives: {done.stdout}{done.stderr}")
 
     def run(self) -> int:
         """Returns the feature level at the end."""
