@@ -195,5 +195,5 @@ fn wanted_mirror(
         let is_same = |(name, value): &(String, String)| known.configs.get(name) == Some(value);
         known.partitions.len() == topic.leaders.len() && mirror.configs.iter().all(is_same)
     });
-    Ok((!is_current).then_some(mirror))
+    Ok((!is_current).then(|| NewTopic { id: fresh_topic_id(), ..mirror }))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use katomic::leader::request::{Acked, Caller, Request, Response};
 use katomic::state::command::ProduceOutcome;
+use katomic::state::command::link::{LinkAction, LinkChange};
 use katomic::types::{ConnectionId, Offset, Refusal};
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -99,6 +100,10 @@ impl World {
         if let (Request::CreateTopics(topics), false) = (&mut request, self.conns[&conn].client == PROBE) {
             // The API's handler draws new ids for every request, also for a retried one.
             topics.iter_mut().for_each(|topic| topic.id.0[8..].copy_from_slice(&id.0.to_be_bytes()));
+        }
+        if let Request::Link(LinkChange::Of(_, LinkAction::Topics { mirrors, .. })) = &mut request {
+            // So does the link.
+            mirrors.iter_mut().for_each(|(topic, _)| topic.id.0[..8].copy_from_slice(&id.0.to_be_bytes()));
         }
         trace::note(|| format!("{conn:?} {id:?} at node {node}: {request:?}"));
         let mut instead = None;

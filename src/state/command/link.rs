@@ -39,7 +39,9 @@ pub enum LinkAction {
     Topics {
         /// The source's cluster id.
         source_id: String,
-        /// Each mirror as it must be, with the id of its topic on the source, if that has ids.
+        /// Each mirror as it must be, with the id of its topic on the source, if that has ids. Its own id is always a
+        /// new one, and is used only if no mirror has its name. So a mirror that is deleted meanwhile does not get its
+        /// id again, under which the segments and the backup still have its records.
         mirrors: Vec<(NewTopic, Option<TopicId>)>,
     },
     /// Appends batches.

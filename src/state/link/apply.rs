@@ -117,7 +117,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Creates a mirror, or gives it more partitions and other settings.
+    /// Creates a mirror, or gives the one of this name more partitions and other settings.
     fn apply_mirror(
         &mut self,
         at: At,
@@ -125,20 +125,21 @@ impl Machine {
         source_id: Option<TopicId>,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        let had = self.topics.get(wanted.id).map(|topic| topic.partitions.len() as i32);
-        if !self.is_linked_topic(&wanted.name) || had.is_some() != self.is_mirror(wanted.id) {
+        let existing = self.topics.named(&wanted.name);
+        let (id, had) = (existing.map_or(wanted.id, |it| it.id), existing.map(|it| it.partitions.len() as i32));
+        if !self.is_linked_topic(&wanted.name) || had.is_some() != self.is_mirror(id) {
             return Err(format!("{} does not belong to the link", wanted.name));
         }
         let results = match had {
             None => self.topics.apply_create(std::slice::from_ref(wanted), &self.configs.topic_defaults(), effects),
             Some(had) => {
                 let change = |(name, value): &(String, String)| ConfigChange {
-                    resource: ConfigResource::Topic(wanted.id),
+                    resource: ConfigResource::Topic(id),
                     name: name.clone(),
                     value: Some(value.clone()),
                 };
                 self.apply_alter_configs(&wanted.configs.iter().map(change).collect::<Vec<_>>(), effects);
-                let more = NewPartitions { topic: wanted.id, count: wanted.partitions };
+                let more = NewPartitions { topic: id, count: wanted.partitions };
                 if wanted.partitions > had { self.topics.apply_grow(&[more], effects) } else { Vec::new() }
             }
         };
@@ -149,11 +150,11 @@ impl Machine {
             ));
         }
         let link = self.link.as_mut().expect("the change was checked");
-        let known = link.mirrors.entry(wanted.id).or_insert(None);
+        let known = link.mirrors.entry(id).or_insert(None);
         *known = known.or(source_id);
         for partition in had.unwrap_or(0)..wanted.partitions {
             let mirrored = Mirrored { created_at: at.index, ..Mirrored::default() };
-            link.partitions.insert(TopicPartition { topic: wanted.id, partition }, mirrored);
+            link.partitions.insert(TopicPartition { topic: id, partition }, mirrored);
         }
         link.changed_at = at.index;
         Ok(())

@@ -160,6 +160,20 @@ fn a_promotion_renews_the_commit_times_and_frees_the_topics_and_groups() {
 }
 
 #[test]
+fn a_change_of_a_mirror_keeps_its_id_unless_the_mirror_was_deleted_meanwhile() {
+    let mut machine = Machine::linked();
+    let grow = |machine: &mut Machine, id, partitions| {
+        let mirrors = vec![(NewTopic { partitions, ..topic(id, "in") }, None)];
+        machine.act(LinkAction::Topics { source_id: "s".into(), mirrors }).unwrap();
+        let mirror = machine.topics().named("in").unwrap();
+        (mirror.id.0[0], mirror.partitions.len(), machine.link().unwrap().partitions.len())
+    };
+    assert_eq!(grow(&mut machine, 2, 2), (1, 2, 2));
+    machine.run(Command::DeleteTopics(vec![TO.topic]));
+    assert_eq!(grow(&mut machine, 3, 3), (3, 3, 3));
+}
+
+#[test]
 fn a_restore_pauses_the_link() {
     let mut machine = Machine::linked();
     machine.run(Command::Archive(ArchiveChange::Restored { base: LogIndex(1), topics: Vec::new() }));
