@@ -45,6 +45,18 @@ while read -r file; do
   esac
 done <<<"$files"
 
+vet() {
+  local folder status=0
+  for folder in "${!go_packages[@]}"; do
+    (cd "$folder" && go vet -mod=readonly .) || { echo "go vet failed in $folder" >&2; status=1; }
+  done
+  return "$status"
+}
+[ ${#go_packages[@]} = 0 ] || need go "your Go toolchain, 1.26 or later"
+# It compiles the Go clients, while the other linters use one core.
+vet &
+vetting=$!
+
 failed=()
 "$VENV/bin/ruff" check --quiet --no-cache --config "$CONFIG/ruff.toml" "${python[@]}" || failed+=(ruff)
 # The source path lets it follow `. "$(dirname "$0")/lib.sh"`.
@@ -54,10 +66,7 @@ for folder in "${!typed[@]}"; do
   "$VENV/bin/mypy" --config-file "$CONFIG/mypy.ini" --cache-dir "$VENV/mypy-cache" --no-error-summary "${sources[@]}" ||
     failed+=("mypy in $folder")
 done
-for folder in "${!go_packages[@]}"; do
-  need go "your Go toolchain, 1.26 or later"
-  (cd "$folder" && go vet -mod=readonly .) || failed+=("go vet in $folder")
-done
+wait "$vetting" || failed+=("go vet")
 cargo fmt --check --manifest-path "$floor" || failed+=("rustfmt of the floor")
 [ "$*" = --no-floor ] || lint_floor || failed+=("clippy of the floor")
 
