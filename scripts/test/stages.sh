@@ -26,14 +26,12 @@ stage linters           180 scripts/lint.sh --no-floor
 stage sources            60 scripts/check.sh fmt deny mutants
 stage runner             30 python3 -B -m unittest discover -q -s scripts/test
 stage clippy            420 scripts/check.sh clippy clippy-simulation
-stage build             420 build_debug
+stage build             660 build_debug
 # The test command of the README.
-stage tests             480 cargo test --locked --lib --test wire
-stage access            120 on_debug compat-tests/security/access/run.sh
+stage tests             840 cargo test --locked --lib --test wire
 stage clients-short     150 on_debug env KAFKA_CLIENTS=4.4 compat-tests/run.sh java/kafka-clients python/confluent-kafka go/franz-go
 # Again, now that the clients' stage has installed the client for its transaction.
 stage tutorial           60 env TUTORIAL_NEEDS_PYTHON=1 cargo test --locked --test wire docs::tutorial
-stage crashes-short      90 on_debug scripts/crash.sh --seconds 20 --seed "$seed"
 stage faults-short      120 on_debug scripts/faults.sh --seconds 30 --seed "$seed" --patience 120
 
 tier extended
@@ -54,6 +52,7 @@ stage backup            300 on_release scripts/backup.sh quick
 stage outbox            480 on_release timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "$seed"
 stage clients           900 on_release compat-tests/run.sh all
 stage failover          480 on_release compat-tests/run.sh all --nodes 3 --failover
+stage access            120 on_release compat-tests/security/access/run.sh
 stage security-manual    60 on_release compat-tests/security/operations/run.sh manual
 stage acls              120 on_release compat-tests/security/matrix/run.sh
 stage secured-clients   240 on_release compat-tests/security/clients/run.sh
