@@ -16,7 +16,7 @@ groups:
         # No round ends during the first copy, so this waits while the lag is shrinking.
         expr: >-
           max by (job) (katomic_link_round_age_seconds) > 300
-          unless min by (job) (deriv(katomic_link_lag_records[5m])) < 0
+          and min by (job) (deriv(katomic_link_lag_records[5m])) >= 0
         for: 5m
         labels:
           severity: warning
