@@ -106,6 +106,8 @@ class Checker:
         self.unisolated = collections.defaultdict(set)  # name -> values that it may read before their commit
         self.faults = Faults()
         self.sent, self.acked, self.surely_failed = {}, {}, set()
+        self.unanswered = collections.defaultdict(set)  # (name, topic, partition) -> values
+        self.renumbered = set()  # values that their producer may have sent again with new sequences
         self.transactions = {}
         self.at = {}  # (topic, partition, offset) -> value
         self.isolation = {}
@@ -125,16 +127,22 @@ class Checker:
 
     def on_send(self, time, name, topic, partition, value):
         self.sent[value] = (topic, int(partition), time)
+        self.unanswered[name, topic, partition].add(value)
 
     def on_acked(self, time, name, topic, partition, value, offset):
+        self.unanswered[name, topic, partition].discard(value)
         self.acked[value] = time
         if int(offset) >= 0:
             self.place(topic, int(partition), int(offset), value)
 
     def on_failed(self, time, name, topic, partition, value, fate, why):
+        self.unanswered[name, topic, partition].discard(value)
         if fate == "definite":
             self.surely_failed.add(value)
         self.errors[name, why] += 1
+
+    def on_renumbered(self, time, name, topic, partition):
+        self.renumbered |= self.unanswered[name, topic, partition]
 
     def on_init(self, time, name):
         pass
@@ -253,6 +261,8 @@ class Checker:
                     found[key].add(value)
                     continue
                 self.check_sent(topic, partition, value)
+                if value in self.renumbered and counts[value] == 2:
+                    continue
                 producer, number = value.rsplit("|", 1)
                 if int(number) < latest.get(producer, -1):
                     self.faults.add("out of order", f"{value} behind {producer}|{latest[producer]}")
@@ -263,7 +273,8 @@ class Checker:
         for value, count in places.items():
             # A late copy of an aborted batch may be appended again, in a transaction that never commits.
             is_aborted = count > 1 and not counts[value] and any(value in read for read in self.unisolated.values())
-            if (count > 1 and not is_aborted) or counts[value] > 1:
+            most = 2 if value in self.renumbered else 1
+            if (count > most and not is_aborted) or counts[value] > most:
                 self.faults.add("duplicate", f"{value} at {max(count, counts[value])} offsets")
         self.visible = set()
         for key, transaction in self.transactions.items():
@@ -353,7 +364,9 @@ class Checker:
     def check_exactly_once(self, final):
         if not final.source:
             return
-        source = {v for (topic, _), records in final.first.items() if topic == final.source for _, v in records}
+        source = collections.Counter(
+            value for (topic, _), records in final.first.items() if topic == final.source for _, value in records
+        )
         for output in final.outputs:
             made = collections.Counter(
                 value.split("|", 4)[4]
@@ -361,8 +374,8 @@ class Checker:
                 if topic == output
                 for _, value in records
             )
-            for value in source | made.keys():
-                if made[value] != 1 or value not in source:
+            for value in source.keys() | made.keys():
+                if made[value] != source[value]:
                     self.faults.add("not exactly once", f"{value}: {made[value]} times in {output}")
 
 

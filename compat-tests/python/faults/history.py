@@ -6,6 +6,7 @@ monotonic clock, taken when the line is written: before the request for what is 
     send NAME TOPIC PARTITION VALUE              a plain record is handed to a producer
     acked NAME TOPIC PARTITION VALUE OFFSET      it was acknowledged
     failed NAME TOPIC PARTITION VALUE definite|unknown CLASS     it was not: it cannot be there, or its fate is unknown
+    renumbered NAME TOPIC PARTITION              the producer gives its unanswered records there new sequences
     init NAME                                    a transactional producer has its epoch
     begin NAME NUMBER COUNT CLAIMS               a transaction of COUNT records starts; CLAIMS are the group offsets it sets
     commit NAME NUMBER                           its commit is about to be asked for
@@ -33,6 +34,7 @@ WORDS = {
     "send": 4,
     "acked": 5,
     "failed": 6,
+    "renumbered": 3,
     "init": 1,
     "begin": 4,
     "commit": 2,

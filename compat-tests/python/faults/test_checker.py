@@ -106,6 +106,28 @@ class Check(unittest.TestCase):
         history = after("32 ", "read m plain 0 2 w-plain0.1|2")
         self.assertEqual(faults(history, put={PLAIN: CONTENT[PLAIN] + [(2, "w-plain0.1|2")]}), [])
 
+    def test_only_a_record_that_its_producer_renumbered_may_be_stored_twice(self):
+        def stored(event, *numbers):
+            more = "".join(f"{70 + n} send x-plain0 other 0 x-plain0.1|{n}\n" for n in (0, 2, 3, 6))
+            more += f"71 acked x-plain0 other 0 x-plain0.1|0 0\n75 renumbered {event}\n"
+            return faults(GOOD + more, put={("other", 0): list(enumerate(f"x-plain0.1|{n}" for n in numbers))})
+
+        self.assertEqual(stored("x-plain0 other 0", 0, 2, 3, 2, 3, 6), [])
+        self.assertEqual(stored("x-plain0 other 0", 0, 3, 2), ["out of order"])
+        # Acknowledged before, sent after, and stored three times.
+        for numbers in ((0, 0), (0, 6, 6), (0, 2, 2, 2)):
+            self.assertEqual(stored("x-plain0 other 0", *numbers), ["duplicate"])
+        for event in ("x-plain0 other 1", "y-plain0 other 0"):
+            self.assertEqual(stored(event, 0, 2, 2), ["duplicate"])
+
+    def test_each_copy_of_a_renumbered_source_record_is_processed_once(self):
+        history = after("50 ", "renumbered w-source0 source 0")
+        put = {SOURCE: [(0, "s.1|0"), (1, "s.1|0")]}
+        self.assertEqual(faults(history, put=put), ["not exactly once"])
+        history += "\n70 begin q 1 1 pipe:source:0=2\n71 commit q 1\n72 committed q 1"
+        put[OUT] = CONTENT[OUT] + [(1, "q|1|0|1|s.1|0")]
+        self.assertEqual(faults(history, put=put, offsets=OFFSETS | {("pipe", "source", 0): 2}), [])
+
     def test_only_a_read_uncommitted_reader_of_a_send_order_topic_may_see_an_aborted_record(self):
         history = after("42 ", "read r b 0 1 p|1|1|2")
         self.assertEqual(faults(history, send=["b"]), [])

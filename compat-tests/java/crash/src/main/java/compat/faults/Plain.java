@@ -7,6 +7,7 @@ import java.util.Random;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.errors.RetriableException;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** One idempotent producer outside transactions, with several requests on their way at a time. */
@@ -53,6 +54,7 @@ final class Plain implements Runnable {
     }
 
     private void send(KafkaProducer<String, String> producer) throws InterruptedException {
+        Thread caller = Thread.currentThread();
         for (int n = 0; !Phase.PRODUCERS.over(paceMs); n++) {
             String value = name + "." + instance + "|" + n;
             int partition = random.nextInt(PARTITIONS);
@@ -64,6 +66,9 @@ final class Plain implements Runnable {
                     } else {
                         String told = error.getClass().getSimpleName();
                         History.write("failed", name, topic, partition, value, "unknown", told);
+                        if (Thread.currentThread() != caller && renumbers(error)) {
+                            History.write("renumbered", name, topic, partition);
+                        }
                     }
                 });
             } catch (KafkaException error) {
@@ -73,5 +78,14 @@ final class Plain implements Runnable {
                 return;
             }
         }
+    }
+
+    /**
+     * Whether the sender failed a batch because a retriable error came after the delivery timeout. It then bumps its epoch
+     * and sends the partition's other batches again, although they may be stored (KAFKA-14397). A batch that the sender's
+     * own timer expires does not have this effect.
+     */
+    private static boolean renumbers(Exception error) {
+        return error instanceof RetriableException && !String.valueOf(error.getMessage()).startsWith("Expiring ");
     }
 }
