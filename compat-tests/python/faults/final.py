@@ -42,7 +42,8 @@ class FinalReader:
                 time.sleep(0.2)
 
     def ends(self, partitions):
-        with self.consumer() as asker:
+        """The high watermarks. A reader reaches them only after every abandoned transaction has timed out."""
+        with self.consumer(**{"isolation.level": "read_uncommitted"}) as asker:
             return {
                 at: self.insist(lambda at=at: asker.get_watermark_offsets(TopicPartition(*at), timeout=10))[1]
                 for at in partitions
