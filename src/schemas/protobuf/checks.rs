@@ -85,6 +85,8 @@ impl Checker<'_> {
 
     fn field(&mut self, scope: usize, field: &FieldDescriptorProto) -> Result<(), Error> {
         ensure(field.r#type.is_some() || field.type_name.is_some(), field.name(), "has no type")?;
+        let is_readable = field.r#type() != Type::Bytes || is_escaped(field.default_value());
+        ensure(is_readable, field.name(), "has a default that is not escaped as in C")?;
         // The same holds for the values of an enum.
         self.elements.add(if field.default_value.is_some() && field.type_name.is_some() { 50 } else { 0 })?;
         self.name(scope, field.name()).map(drop)
@@ -119,6 +121,12 @@ impl Checker<'_> {
         }
         used.try_for_each(|name| ensure(!reserved.contains(name), name, "is a reserved name"))
     }
+}
+
+/// Checks a default of type `bytes`. The linker can panic on other characters than ASCII, and on an escape above `\377`.
+fn is_escaped(default: &str) -> bool {
+    let mut windows = default.split(r"\\").flat_map(|part| part.as_bytes().windows(4));
+    default.is_ascii() && !windows.any(|window| matches!(window, [b'\\', b'4'..=b'7', b'0'..=b'7', b'0'..=b'7']))
 }
 
 /// Checks ranges that include their ends.

@@ -28,6 +28,7 @@ impl Options {
             pool.files().for_each(|file| add(file.package_name()));
             pool.all_messages().for_each(|message| add(message.full_name()));
             pool.all_enums().for_each(|values| add(values.full_name()));
+            pool.services().for_each(|service| add(service.full_name()));
             pool.all_extensions().for_each(|extension| add(extension.full_name()));
         }
         Self { file: file.clone(), decoded: None, inner_names, checks, budget: Budget::default() }

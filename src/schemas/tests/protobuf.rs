@@ -64,6 +64,31 @@ fn an_option_whose_package_is_hidden_is_printed_with_a_leading_dot() {
 }
 
 #[test]
+fn a_member_with_the_name_of_the_package_does_not_hide_an_option() {
+    for package in ["Shop", "Watch", "state", "payment", "OPEN"] {
+        let schema = valid(Protobuf, &ORDER.replace("package shop", &format!("package {package}")));
+        assert_eq!(check_forms(&schema, &[]), Ok(()), "{package}");
+    }
+}
+
+#[test]
+fn a_descriptor_with_a_badly_escaped_default_is_invalid() {
+    let text = "syntax = 'proto2'; message M { optional bytes b = 1 [default = 'é']; }";
+    let bytes = BASE64_STANDARD.decode(&*valid(Protobuf, text).serialized().unwrap()).unwrap();
+    let with_default = |default: &str| {
+        let mut file = FileDescriptorProto::decode(&bytes[..]).unwrap();
+        file.message_type[0].field[0].default_value = Some(default.to_owned());
+        BASE64_STANDARD.encode(file.encode_to_vec())
+    };
+    for default in [r"\400", r"\\\777", r"\x0é"] {
+        assert_invalid(Protobuf, &with_default(default), "is not escaped");
+    }
+    for default in [r"\377", r"\\400", r"\40"] {
+        assert_eq!(check_forms(&valid(Protobuf, &with_default(default)), &[]), Ok(()));
+    }
+}
+
+#[test]
 fn a_single_extension_number_takes_options() {
     let schema = valid(Protobuf, &ORDER.replace("100 to max", "99, 100"));
     assert!(schema.text(true).contains(r#"extensions 99 [(shop.owner) = "x"];"#));
