@@ -123,7 +123,7 @@ impl Checker<'_> {
     }
 }
 
-/// Checks a default of type `bytes`. The linker can panic on other characters than ASCII, and on an escape above `\377`.
+/// Checks a default of type `bytes`. The linker can panic on non-ASCII characters, and on an escape above `\377`.
 fn is_escaped(default: &str) -> bool {
     let mut windows = default.split(r"\\").flat_map(|part| part.as_bytes().windows(4));
     default.is_ascii() && !windows.any(|window| matches!(window, [b'\\', b'4'..=b'7', b'0'..=b'7', b'0'..=b'7']))
