@@ -27,6 +27,8 @@ if [ ! -e "$source/built" ]; then
     rm ./*.tgz
     # Their topics have three replicas; the broker here is one node.
     sed -i 's/, 3, 5000)/, 1, 5000)/' tests/{0086-purge.c,0098-consumer-txn.cpp,0103-transactions.c}
+    # 0081 means to wait a second longer than a session, but its helper replaces the session timeout of 5 s with 6 s.
+    sed -i 's/rd_sleep(6);/rd_sleep(7);/' tests/0081-admin.c
     # 0098 also looks at what is not committed. With COMMITTED_ONLY it leaves these checks out, and goes on.
     awk '/"READ_UNCOMMITTED"\)/ { open = 1 } /delete_topic/ { open = 0 }
       open || /ls_offset \+ 3/ { sub(/^ *(TEST_ASSERT|expect_)/, "if (!getenv(\"COMMITTED_ONLY\")) &") } { print }' \
