@@ -30,7 +30,7 @@ finish() {
   end_own_cluster
 }
 trap finish EXIT
-KATOMIC_BIN=$program "$cluster" --dir "$dir" up --no-clock --set log.retention.check.interval.ms=1000 >/dev/null
+KATOMIC_BIN=$program "$cluster" --dir "$dir" up --set log.retention.check.interval.ms=1000 >/dev/null
 start_prometheus
 # Clients say much about nodes that are gone.
 PYTHONPATH=$ROOT/grafana/tests "$python" -B "$COMPAT/python/failover/day.py" "$cluster" "$dir" "$prometheus" "$program" 2>"$dir/clients.log" || {

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
@@ -15,19 +16,21 @@ import urllib.request
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from measure import at_work, cluster
+from measure import TOPIC, at_work, cluster
 from prometheus import Prometheus
 from upgrade import compared, one_by_one
 
 EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
-# This day has no outbox workers, no deduplicated topics, no security and no object store. promtool's tests alone show these.
+# This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes or send order, and no damage
+# that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
              "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused",
-             "KatomicStoreMissingRecords"}
+             "KatomicStoreMissingRecords", "KatomicLinkFallingBehind", "KatomicLinkOffsetsOld", "KatomicLinkStopped",
+             "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged"}
 
 began = time.monotonic()
 
@@ -187,9 +190,50 @@ class Day:
         old = time.time() - 2 * 86400
         os.utime(manifest, (old, old))
         cluster("start", node)
+        # A node whose disk hangs during the start serves no metrics.
+        self.well()
         cluster("freeze-disk", node)
         yield
         cluster("thaw-disk", node)
+
+    @contextlib.contextmanager
+    def an_old_copy_restored(self):
+        node = follower()
+        data = disk_of(node) / "katomic"
+        copy = data.with_name("copy")
+        self.expect(address(node), "KatomicReplicaLostEntries")
+        cluster("stop", node)
+        shutil.copytree(data, copy)
+        cluster("start", node)
+        self.well()
+        # The node acknowledges entries that the copy lacks, and its peers learn of them.
+        time.sleep(3)
+        cluster("stop", node)
+        shutil.rmtree(data)
+        copy.rename(data)
+        cluster("start", node)
+        yield
+
+    @contextlib.contextmanager
+    def a_segment_damaged(self):
+        """No client reads the segment. The scrub finds the damage after the start."""
+        node = follower()
+        topics = disk_of(node) / "katomic" / "topics"
+        self.expect(address(node), "KatomicSegmentDamageFound")
+        cluster("stop", node)
+        with open(min(topics.glob(f"{TOPIC}-0/*.log")), "r+b") as segment:
+            segment.seek(1000)
+            segment.write(b"damage" * 20)
+        cluster("start", node)
+        yield
+
+    @contextlib.contextmanager
+    def a_wrong_clock(self):
+        node = follower()
+        self.expect(address(node), "KatomicClockSkew")
+        disturb("clock", node, "3600")
+        yield
+        cluster("clock", node, "0")
 
     @contextlib.contextmanager
     def a_starved_node(self):
@@ -376,6 +420,9 @@ def steps(day):
     day.alerts("a node runs without fsync", day.a_node_without_fsync())
     day.alerts("a disk is filled", day.a_disk_filled())
     day.alerts("a disk hangs", day.a_disk_that_hangs())
+    day.alerts("an old copy of a data directory is restored", day.an_old_copy_restored())
+    day.alerts("a segment is damaged", day.a_segment_damaged())
+    day.alerts("a clock is an hour ahead", day.a_wrong_clock())
     day.alerts("a node gets no CPU", day.a_starved_node())
     day.alerts("all disks are slow", day.slow_disks())
     day.alerts("a client asks for nonsense", day.a_client_that_errs())
