@@ -142,3 +142,35 @@ fn a_compacted_topic_is_restored_by_a_user_with_the_documented_rights() {
     assert!(site.run("topic restore table --from store").unwrap().contains("new offsets"));
     assert_eq!((site.picture("table", 1), site.lag("readers", "table")), (before, vec![3.into()]));
 }
+
+#[test]
+fn a_tiered_topic_is_restored_without_compaction_under_a_default_policy_that_compacts() {
+    const COMPACT: &str = "log.cleanup.policy=compact";
+    for (before_deletion, policy) in
+        [(COMPACT, ""), ("log.cleanup.policy=compact,delete", "delete"), ("log.cleanup.policy=delete", "delete")]
+    {
+        let mut site = Site::filled(&[0], TIERED);
+        let expected = site.expected(0);
+        assert!(site.set(None, before_deletion));
+        site.delete_topic(ORDERS.0);
+        assert!(site.set(None, COMPACT));
+        site.run("topic restore orders --from store").unwrap();
+        assert_eq!(site.content(0, ORDERS), expected);
+        let rows: Vec<Value> = serde_json::from_str(&site.must("topic configs orders --json")).unwrap();
+        let row = rows.iter().find(|row| row["name"] == "cleanup.policy").unwrap();
+        assert_eq!(row["value"], policy, "{before_deletion}");
+    }
+}
+
+#[test]
+fn topic_restore_creates_nothing_if_a_setting_conflicts_with_a_new_default() {
+    let mut site = Site::filled(&[0], "remote.storage.enable=true local.retention.bytes=900000");
+    let expected = site.expected(0);
+    site.delete_topic(ORDERS.0);
+    assert!(site.set(None, "log.retention.bytes=800000"));
+    let refused = site.run("topic restore orders --from store").unwrap_err();
+    assert!(refused.contains("local.retention.bytes") && refused.contains("--config"), "{refused}");
+    assert!(site.run("topic describe orders").is_err());
+    site.run("topic restore orders --from store --config retention.bytes=-1").unwrap();
+    assert_eq!(site.content(0, ORDERS), expected);
+}

@@ -151,7 +151,7 @@ impl RestoreTopicArgs {
             None => create(bootstrap, name, (&from, &settings), &format!("{} {source}", report.last_index))?,
         };
         let copied = copy::Target { bootstrap, name, producer_id }.fill(&from, &content);
-        let finished = copied.and_then(|()| finish(bootstrap, name, &settings, content.oldest_ms));
+        let finished = copied.and_then(|()| finish(bootstrap, name, (&from, &settings), content.oldest_ms));
         finished.map_err(|error| format!("{error}. Topic {name} stays closed to clients; run this command again"))?;
         Ok(summary(name, &from, &content, &report))
     }
@@ -211,31 +211,62 @@ fn setting(client: &mut Client, topic: &str, name: &str) -> Fallible<Option<Stri
         .and_then(|it| Some(it.value?.to_string())))
 }
 
+/// Offers the topic's settings to the cluster, and returns the cleanup policy that had to be added.
+///
+/// The cluster's default policy may compact by now, which is refused for a tiered topic. The topic then gets its old
+/// policy without compaction, so it loses no record that it would have kept.
+fn offer(
+    name: &str,
+    (from, settings): (&Restored, &Settings),
+    mut request: impl FnMut(&Settings) -> Result<Outcome, String>,
+) -> Fallible<Option<&'static str>> {
+    let is_invalid = |outcome: &Outcome| outcome.code == ResponseError::InvalidConfig.code();
+    let (mut outcome, mut added) = (request(settings)?, None);
+    if is_invalid(&outcome) && !settings.contains_key("cleanup.policy") {
+        let (policy, mut settings) = (if from.topic.settings.delete { "delete" } else { "" }, settings.clone());
+        settings.insert("cleanup.policy".to_owned(), policy.to_owned());
+        (outcome, added) = (request(&settings)?, Some(policy));
+    }
+    let hint = if is_invalid(&outcome) { " (--config NAME=VALUE replaces a setting)" } else { "" };
+    outcome.check(name).map_err(|error| error + hint)?;
+    Ok(added)
+}
+
 /// Creates the topic for the copy, and returns the producer id that may write to it.
 fn create(bootstrap: &str, name: &str, (from, settings): (&Restored, &Settings), state: &str) -> Fallible<i64> {
     let (mut client, mut config) = (Client::leader(bootstrap)?, settings.clone());
+    let partitions = from.topic.partitions.len() as i32;
+    // Settings that the cluster no longer accepts must fail before the copy, not after it.
+    offer(name, (from, settings), |settings| {
+        let config = &Vec::from_iter(settings.clone());
+        topics::validate_one(&mut client, name, &NewTopic { partitions, replicas: -1, config })
+    })?;
     let producer = client.request(&InitProducerIdRequest::default().with_transactional_id(None), 4)?;
     check(producer.error_code, None)?;
     config.retain(|name, _| WHILE_COPYING.iter().all(|(other, _)| other != name));
     config.extend(WHILE_COPYING.iter().filter_map(|(name, value)| Some(((*name).to_owned(), (*value)?.to_owned()))));
     if settings.get("cleanup.policy").map_or(from.topic.settings.compact, |policy| policy.contains("compact")) {
         // A topic that a default tiers meanwhile could not be compacted afterwards.
-        config.insert("remote.storage.enable".to_owned(), false.to_string());
+        config.entry("remote.storage.enable".to_owned()).or_insert(false.to_string());
     }
     config.insert(RESTORE_STATE.to_owned(), format!("{} {state}", producer.producer_id.0));
-    let new =
-        NewTopic { partitions: from.topic.partitions.len() as i32, replicas: -1, config: &Vec::from_iter(config) };
+    let new = NewTopic { partitions, replicas: -1, config: &Vec::from_iter(config) };
     topics::create_one(&mut client, name, &new)?.0.check(name)?;
     Ok(producer.producer_id.0)
 }
 
 /// Gives the topic its own settings, which opens it to clients.
-fn finish(bootstrap: &str, name: &str, settings: &Settings, oldest_ms: Option<i64>) -> Fallible<()> {
-    let temporary = WHILE_COPYING.iter().map(|(name, _)| *name).chain(["remote.storage.enable", RESTORE_STATE]);
-    let removed = temporary.filter(|name| !settings.contains_key(*name)).map(|name| (DELETE, name, None));
-    let changes: Vec<_> = removed.chain(settings.iter().map(|(name, value)| (SET, &**name, Some(&**value)))).collect();
+fn finish(bootstrap: &str, name: &str, topic: (&Restored, &Settings), oldest_ms: Option<i64>) -> Fallible<()> {
     let mut client = Client::leader(bootstrap)?;
-    topics::alter(&mut client, name, &changes)?.check(name)?;
+    let added = offer(name, topic, |settings| {
+        let temporary = WHILE_COPYING.iter().map(|(name, _)| *name).chain(["remote.storage.enable", RESTORE_STATE]);
+        let removed = temporary.filter(|name| !settings.contains_key(*name)).map(|name| (DELETE, name, None));
+        let set = settings.iter().map(|(name, value)| (SET, &**name, Some(&**value)));
+        topics::alter(&mut client, name, &removed.chain(set).collect::<Vec<_>>())
+    })?;
+    if let Some(policy) = added {
+        warn(&format!("{name} has cleanup.policy={policy:?} now: its settings conflict with the default"));
+    }
     let mut value = |of| setting(&mut client, name, of).ok().flatten().unwrap_or_default();
     let kept_ms =
         value("retention.ms").parse::<i64>().ok().filter(|ms| *ms >= 0 && value("cleanup.policy").contains("delete"));
