@@ -190,7 +190,7 @@ fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
     for offset in 0..=1_000 {
         let parts = (0..200).map(|partition| (partition, record.clone())).collect();
         assert!(crate::producing::produce(&mut site.client(), &topic, parts, 9).iter().all(|it| it.error_code == 0));
-        // Every segment needs several syncs, so a slow disk evicts only some thousand in the minute that a wait may take.
+        // Every segment needs several syncs, so a slow disk evicts only a few thousand within the wait's minute.
         if offset % 20 == 0 {
             until("eviction", || site.listed((ORDERS.0, 199), EARLIEST_LOCAL) == offset);
             eprintln!("{} segments are archived", 200 * offset);
