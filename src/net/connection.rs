@@ -34,8 +34,8 @@ use crate::config::limits::{BUDGET_WAIT_MS_MAX, OUTBOX_BYTES_MAX, PIPELINE_BYTES
 use crate::config::log_throttle::LogThrottle;
 use crate::traces::{Moment, RequestTrace};
 
-/// How soon the connection of an expired login or a deleted user is closed, if it sends nothing.
-const LOGIN_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How soon the connection of an expired login, a deleted user or a stuck client is closed, if it sends nothing.
+const CLIENT_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -108,7 +108,7 @@ impl<S: Service> Connection<S> {
         shared: Shared,
     ) -> Self {
         let Shared { requests, answers, mut stop } = shared;
-        let tick = if service.has_login() { LOGIN_CHECK_EVERY.min(tick(&settings)) } else { tick(&settings) };
+        let tick = if service.has_login() { CLIENT_CHECK_EVERY.min(tick(&settings)) } else { tick(&settings) };
         Self {
             stream,
             peer,
@@ -324,14 +324,20 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// Closes a connection that has made no progress for too long. The timer is reset only after it has fired.
+    /// Closes a connection that has made no progress for too long. Traffic does not reset the timer.
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), io::Error>> {
+        if self.tick > CLIENT_CHECK_EVERY && self.service.watches_client() {
+            self.tick = CLIENT_CHECK_EVERY;
+            self.timer.as_mut().reset(tokio::time::Instant::now() + self.tick);
+        }
         while self.timer.as_mut().poll(cx).is_ready() {
             let still = self.last_active.elapsed();
             let stalled = self.reader.is_inside_a_frame() && self.queue.is_empty() && self.parked.is_none();
             let is_idle = self.queue.is_empty() && self.parked.is_none() && self.write_queue.is_done();
             let end = if let Some(why) = self.service.login_ended(is_idle) {
                 Some(End::Login(why))
+            } else if is_idle && self.service.is_client_stuck() {
+                Some(End::ClientStuck)
             } else if self.reader.waits_for_budget() && still >= Duration::from_millis(BUDGET_WAIT_MS_MAX) {
                 Some(End::Overloaded)
             } else if self.write_queue.bytes() > 0 && self.last_taken.elapsed() >= self.unread_timeout() {

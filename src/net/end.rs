@@ -36,6 +36,8 @@ pub enum End {
     Overloaded,
     #[error("{0}")]
     Login(&'static str),
+    #[error("librdkafka sent no offsets after AddOffsetsToTxn; it will now look for its group coordinator again")]
+    ClientStuck,
 }
 
 impl End {
@@ -45,7 +47,7 @@ impl End {
             End::ByClient | End::Stopping | End::Socket(_) | End::Idle(_) => {
                 tracing::debug!(%peer, client_id, reason = %end, "connection closed");
             }
-            End::Unanswerable { .. } | End::Login(_) => {
+            End::Unanswerable { .. } | End::Login(_) | End::ClientStuck => {
                 tracing::info!(%peer, client_id, reason = %end, "connection closed")
             }
             End::Frame(_) | End::Request(_) | End::Stalled(_) | End::NotReading(_) | End::Overloaded => {

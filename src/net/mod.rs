@@ -118,6 +118,16 @@ pub trait Service: Clone + Send + Unpin + 'static {
         None
     }
 
+    /// Returns whether [`Self::is_client_stuck`] is to be asked every second.
+    fn watches_client(&self) -> bool {
+        false
+    }
+
+    /// Returns whether the client hangs until its connection is closed.
+    fn is_client_stuck(&self) -> bool {
+        false
+    }
+
     /// Returns until when the connection must not be read.
     fn muted_until(&self) -> Option<Instant> {
         None
@@ -156,6 +166,14 @@ impl Service for Api {
 
     fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
         Api::login_ended(self, is_idle)
+    }
+
+    fn watches_client(&self) -> bool {
+        Api::watches_client(self)
+    }
+
+    fn is_client_stuck(&self) -> bool {
+        Api::is_client_stuck(self)
     }
 
     fn muted_until(&self) -> Option<Instant> {

@@ -141,6 +141,45 @@ def test_leader_stopped_between_txns():
     between_txns("stop")
 
 
+def idle_worker_survives(how):
+    """The producer has cached the old leader as its group's coordinator, and has since dropped that broker."""
+    # Kafka does not wake the producer, so there it needs a connection that times out.
+    config = {} if kit.STRICT else {"connections.max.idle.ms": 5000}
+    with restored():
+        out, source = kit.create_topics("idle-out", "idle-in")
+        member = kit.consumer(kit.unique("idle"))
+        producer = kit.transactional_producer(kit.unique("idle"), **config)
+
+        def work(offset):
+            producer.begin_transaction()
+            kit.send(producer, out, str(offset))
+            offsets = [TopicPartition(source, 0, offset)]
+            producer.send_offsets_to_transaction(offsets, member.consumer_group_metadata(), kit.DEADLINE)
+            kit.commit(producer)
+
+        work(1)
+        kit.broker(how, "main", "leader")
+        end = time.monotonic() + kit.DEADLINE
+        while len(producer.list_topics(timeout=kit.DEADLINE).brokers) == 3:
+            assert time.monotonic() < end, "Metadata still lists the old leader"
+            time.sleep(0.2)
+        # In a thread, because the call that hangs ignores its timeout.
+        worker = threading.Thread(target=work, args=(2,), daemon=True)
+        worker.start()
+        worker.join(30)
+        assert not worker.is_alive(), "the producer hangs"
+        assert kit.read_all(out) == ["1", "2"]
+        assert kit.committed(member, source) == 2
+
+
+def test_idle_worker_survives_leader_kill():
+    idle_worker_survives("kill")
+
+
+def test_idle_worker_survives_leader_stop():
+    idle_worker_survives("stop")
+
+
 def around_end_txn(relay, how, side):
     with restored("relayed"):
         application = Application(kit.RELAYED)

@@ -57,6 +57,7 @@ mod security;
 mod send_order;
 mod sessions;
 mod settings;
+mod stuck_offsets;
 mod tiering;
 mod traces;
 mod transactions;

@@ -6,6 +6,7 @@ pub(super) mod guard;
 pub(super) mod link;
 pub(super) mod lockstep;
 pub(crate) mod login;
+pub(super) mod stuck_offsets;
 pub(super) mod throttle;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use guard::Guard;
 use link::Link;
 use lockstep::Lockstep;
 use login::{Authenticator, Login};
+use stuck_offsets::StuckOffsets;
 use throttle::Throttle;
 
 /// Everything a handler may use.
@@ -44,6 +46,8 @@ pub struct Api {
     pub(super) backlog: Backlog,
     /// Holds this connection's fetches until its client's commit is answered.
     pub(super) lockstep: Lockstep,
+    /// Whether this connection's producer hangs before it sends its offsets.
+    pub(super) stuck_offsets: StuckOffsets,
     /// Which topics and partitions the file system can hold.
     pub(super) folders: Folders,
     /// False with `katomic.produce.validation=uncompressed`.
@@ -73,6 +77,7 @@ impl Api {
             gaps: Gaps::default(),
             backlog: Backlog::default(),
             lockstep: Lockstep::default(),
+            stuck_offsets: StuckOffsets::default(),
             folders: Folders::default(),
             validates_compressed: true,
             guard: Arc::default(),
@@ -127,6 +132,16 @@ impl Api {
         self.throttle.muted_until()
     }
 
+    /// Returns whether the client can get stuck in a way that [`Self::is_client_stuck`] detects.
+    pub(crate) fn watches_client(&self) -> bool {
+        self.stuck_offsets.is_watched()
+    }
+
+    /// Returns whether the client hangs until this connection is closed.
+    pub(crate) fn is_client_stuck(&self) -> bool {
+        self.stuck_offsets.is_stuck(std::time::Instant::now())
+    }
+
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
     pub fn names_leaders(&self) -> bool {
         !self.settings.proxy && !self.link.is_relayed()
@@ -139,7 +154,7 @@ impl Api {
 
     /// Returns a copy with fresh state for a new connection.
     pub fn for_connection(&self) -> Self {
-        let lockstep = self.lockstep.for_connection();
+        let (lockstep, stuck_offsets) = (self.lockstep.for_connection(), self.stuck_offsets.for_connection());
         let standby = self.standby.as_ref().filter(|_| self.rules().needs_login);
         let authenticator = self.login.as_ref().map(|login| &login.authenticator).or(standby);
         let (link, login) = (Link::default(), authenticator.cloned().map(Login::new));
@@ -147,6 +162,6 @@ impl Api {
             link.set_relayed();
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
-        Self { link, gaps, backlog, lockstep, login, throttle, ..self.clone() }
+        Self { link, gaps, backlog, lockstep, stuck_offsets, login, throttle, ..self.clone() }
     }
 }

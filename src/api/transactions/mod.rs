@@ -13,6 +13,7 @@
 pub mod describe;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
@@ -219,9 +220,13 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         producer: id_and_epoch(request.producer_id, request.producer_epoch),
         group: arc(&request.group_id),
     };
+    let (stuck_offsets, producer_id) = (call.api.stuck_offsets.clone(), request.producer_id.0);
     Ok(call.answer(Request::AddOffsetsToTxn(add), move |response| {
         let code = match response {
-            Response::Done => 0,
+            Response::Done => {
+                stuck_offsets.added(&caller, producer_id, Instant::now());
+                0
+            }
             Response::Refused(refusal) => errors::code(refusal, ApiKey::AddOffsetsToTxn, version, &caller),
             _ => return None,
         };
@@ -235,6 +240,7 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: EndTxnRequest = call.decode("EndTxn")?;
+    call.api.stuck_offsets.went_on(request.producer_id.0);
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let end = EndTxn {
         version,
@@ -268,6 +274,7 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
 pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     const API: ApiKey = ApiKey::TxnOffsetCommit;
     let request: TxnOffsetCommitRequest = call.decode("TxnOffsetCommit")?;
+    call.api.stuck_offsets.went_on(request.producer_id.0);
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let named = request
         .topics

@@ -45,7 +45,7 @@ impl Caller {
     }
 
     /// Returns whether the client is librdkafka or one of its wrappers.
-    pub(in crate::leader) fn is_librdkafka(&self) -> bool {
+    pub(crate) fn is_librdkafka(&self) -> bool {
         self.software.contains("rdkafka") || self.software.starts_with("confluent-kafka-")
     }
 

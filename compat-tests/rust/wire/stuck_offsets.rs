@@ -1,0 +1,70 @@
+//! The node closes the connection of a librdkafka producer that sends no TxnOffsetCommit after AddOffsetsToTxn.
+
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages as m;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+
+use super::client::{Broker, batch, fresh};
+use super::fetching::read_all;
+use super::transactions::{Producer, transactional_id};
+
+/// Returns a producer whose open transaction has one record and a group, and the request that commits its offset.
+fn with_group_added(
+    broker: &Broker,
+    software: &'static str,
+    topic: &m::TopicName,
+) -> (Producer, m::TxnOffsetCommitRequest) {
+    let mut producer = Producer::new(broker, software, &transactional_id());
+    assert_eq!(producer.add(&[topic], 3), [0]);
+    assert_eq!(producer.produce(topic, batch(producer.writer, 0, &[software]), 11).0, 0);
+    let add = m::AddOffsetsToTxnRequest::default()
+        .with_transactional_id(producer.id.clone())
+        .with_producer_id(m::ProducerId(producer.writer.id))
+        .with_producer_epoch(producer.writer.epoch)
+        .with_group_id(m::GroupId(fresh("group")));
+    assert_eq!(producer.client.ask(&add, 3).expect("an answer").error_code, 0);
+    let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(1);
+    let offsets = TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![offset]);
+    let commit = m::TxnOffsetCommitRequest::default()
+        .with_transactional_id(add.transactional_id)
+        .with_group_id(add.group_id)
+        .with_producer_id(add.producer_id)
+        .with_producer_epoch(add.producer_epoch)
+        .with_generation_id(-1)
+        .with_topics(vec![offsets]);
+    (producer, commit)
+}
+
+#[test]
+fn only_a_stuck_librdkafka_producer_is_disconnected_and_its_transaction_still_commits() {
+    let broker = Broker::start();
+    if broker.is_kafka() {
+        return;
+    }
+    let topic = broker.topic(1);
+    let (mut java, _) = with_group_added(&broker, "apache-kafka-java", &topic);
+    let (mut aborted, _) = with_group_added(&broker, "librdkafka", &topic);
+    assert_eq!(aborted.end(false, 3).error_code, 0);
+    let (mut slow, commit) = with_group_added(&broker, "confluent-kafka-python", &topic);
+    let response = broker.connect().ask(&commit, 3).expect("an answer");
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+
+    let began = Instant::now();
+    let (mut stuck, commit) = with_group_added(&broker, "librdkafka", &topic);
+    assert!(stuck.client.is_closed());
+    assert!(began.elapsed() >= Duration::from_secs(2), "closed after {:?}", began.elapsed());
+    // Each connection has its own timer. This gives the others one more check.
+    std::thread::sleep(Duration::from_secs(1));
+
+    stuck.client = broker.connect().introduced("librdkafka");
+    assert_eq!(stuck.commit_offsets(&commit, 3), 0);
+    for producer in [&mut java, &mut slow, &mut stuck] {
+        assert_eq!(producer.end(true, 3).error_code, 0);
+    }
+    assert!(!aborted.client.ask(&m::ApiVersionsRequest::default(), 0).expect("an answer").api_keys.is_empty());
+    let values: Vec<String> = read_all(&mut broker.connect(), &topic, 0).into_iter().map(|(_, value)| value).collect();
+    assert_eq!(values, ["apache-kafka-java", "confluent-kafka-python", "librdkafka"]);
+}

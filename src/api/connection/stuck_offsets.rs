@@ -1,0 +1,128 @@
+//! Wakes a librdkafka producer that hangs between AddOffsetsToTxn and TxnOffsetCommit.
+//!
+//! The producer caches its group's coordinator. Since version 2.10, it also drops a broker that Metadata no longer
+//! lists. If that was the cached coordinator, `send_offsets_to_transaction` waits for it without a timeout
+//! (librdkafka's issue 5511). So a worker that is idle while its leader stops hangs in its next transaction.
+//!
+//! The producer looks for the coordinator again when any of its connections changes state. The node therefore closes
+//! the connection of an AddOffsetsToTxn that no TxnOffsetCommit follows. The transaction stays open.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::leader::request::Caller;
+use crate::types::ConnectionId;
+
+/// librdkafka ignores a change of state in the first second of its wait.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// By producer id: the connection and the time of an AddOffsetsToTxn that no TxnOffsetCommit has followed.
+type Awaited = HashMap<i64, (ConnectionId, Instant)>;
+
+/// One connection's handle to the node's table. The two requests arrive on different connections.
+#[derive(Clone, Debug, Default)]
+pub(in crate::api) struct StuckOffsets {
+    awaited: Arc<Mutex<Awaited>>,
+    own: Arc<OnceLock<Watch>>,
+}
+
+/// The producer of a connection's latest AddOffsetsToTxn. A connection has at most one row in the table.
+#[derive(Debug)]
+struct Watch {
+    awaited: Arc<Mutex<Awaited>>,
+    connection: ConnectionId,
+    producer_id: Mutex<i64>,
+}
+
+impl Watch {
+    /// Returns since when the offsets are awaited, unless the producer has moved to another connection.
+    fn since(&self, awaited: &Awaited) -> Option<Instant> {
+        let &(connection, since) = awaited.get(&self.producer_id.lock())?;
+        (connection == self.connection).then_some(since)
+    }
+
+    fn remove_row(&self, awaited: &mut Awaited) {
+        if self.since(awaited).is_some() {
+            awaited.remove(&self.producer_id.lock());
+        }
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.remove_row(&mut self.awaited.lock());
+    }
+}
+
+impl StuckOffsets {
+    /// Returns a handle for a new connection.
+    pub(in crate::api) fn for_connection(&self) -> Self {
+        Self { awaited: Arc::clone(&self.awaited), own: Arc::default() }
+    }
+
+    /// Records that an AddOffsetsToTxn of this connection has succeeded.
+    pub(in crate::api) fn added(&self, caller: &Caller, producer_id: i64, now: Instant) {
+        if !caller.is_librdkafka() {
+            return;
+        }
+        let connection = caller.connection;
+        let new = || Watch { awaited: Arc::clone(&self.awaited), connection, producer_id: Mutex::new(producer_id) };
+        let watch = self.own.get_or_init(new);
+        let mut awaited = self.awaited.lock();
+        watch.remove_row(&mut awaited);
+        *watch.producer_id.lock() = producer_id;
+        awaited.insert(producer_id, (connection, now));
+    }
+
+    /// Records a TxnOffsetCommit or an EndTxn, on any connection: the producer does not hang.
+    pub(in crate::api) fn went_on(&self, producer_id: i64) {
+        self.awaited.lock().remove(&producer_id);
+    }
+
+    /// Returns whether this connection's producer can get stuck.
+    pub(in crate::api) fn is_watched(&self) -> bool {
+        self.own.get().is_some()
+    }
+
+    /// Returns whether this connection is to be closed.
+    pub(in crate::api) fn is_stuck(&self, now: Instant) -> bool {
+        let since = self.own.get().and_then(|watch| watch.since(&self.awaited.lock()));
+        since.is_some_and(|since| now.saturating_duration_since(since) >= WAIT_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn librdkafka(connection: u64) -> Caller {
+        Caller { connection: ConnectionId(connection), software: "librdkafka".into(), ..Caller::this_node() }
+    }
+
+    #[test]
+    fn a_closed_connection_does_not_remove_the_row_of_its_producers_new_connection() {
+        let (node, now) = (StuckOffsets::default(), Instant::now());
+        let (old, new) = (node.for_connection(), node.for_connection());
+        old.added(&librdkafka(1), 7, now);
+        new.added(&librdkafka(2), 7, now);
+        assert!(!old.is_stuck(now + WAIT_MAX));
+        drop(old);
+        assert!(!new.is_stuck(now + WAIT_MAX / 2));
+        assert!(new.is_stuck(now + WAIT_MAX));
+    }
+
+    #[test]
+    fn a_connection_has_one_row_until_it_is_closed() {
+        let node = StuckOffsets::default();
+        let connection = node.for_connection();
+        for producer_id in 0..100 {
+            connection.added(&librdkafka(1), producer_id, Instant::now());
+        }
+        assert_eq!(node.awaited.lock().len(), 1);
+        drop(connection);
+        assert!(node.awaited.lock().is_empty());
+    }
+}
