@@ -10,7 +10,11 @@ class Quix(Application):
     counted = True
 
     def start(self) -> Process:
-        return self.case.spawn("quix", [sys.executable, APPS / "quix/app.py", self.cluster.bootstrap])
+        command = [sys.executable, APPS / "quix/app.py", self.cluster.bootstrap]
+        if self.case.options.target == "kafka":
+            # Kafka does not wake a librdkafka producer that waits for a dropped group coordinator.
+            command.append("connections.max.idle.ms=10000")
+        return self.case.spawn("quix", command)
 
     def check(self) -> None:
         self.process.check_running()

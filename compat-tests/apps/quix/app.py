@@ -1,4 +1,4 @@
-"""app.py BOOTSTRAP: copies `in` to `out` exactly once, and appends to each value the count of its key."""
+"""app.py BOOTSTRAP [PRODUCER_SETTING=VALUE...]: copies `in` to `out` exactly once, and appends each key's count."""
 
 import sys
 
@@ -17,6 +17,7 @@ def main() -> None:
         consumer_group="quix",
         auto_offset_reset="earliest",
         processing_guarantee="exactly-once",
+        producer_extra_config=dict(setting.split("=", 1) for setting in sys.argv[2:]),
     )
     source = app.topic("in", value_deserializer="str")
     app.dataframe(source).apply(count, stateful=True).to_topic(app.topic("out", value_serializer="str"))
