@@ -141,7 +141,7 @@ def test_leader_stopped_between_txns():
     between_txns("stop")
 
 
-def idle_worker_survives(how):
+def idle_worker_survives(event):
     """The producer has cached the old leader as its group's coordinator, and has since dropped that broker."""
     # Kafka does not wake the producer, so there it needs a connection that times out.
     config = {} if kit.STRICT else {"connections.max.idle.ms": 5000}
@@ -158,11 +158,7 @@ def idle_worker_survives(how):
             kit.commit(producer)
 
         work(1)
-        kit.broker(how, "main", "leader")
-        end = time.monotonic() + kit.DEADLINE
-        while len(producer.list_topics(timeout=kit.DEADLINE).brokers) == 3:
-            assert time.monotonic() < end, "Metadata still lists the old leader"
-            time.sleep(0.2)
+        event(producer)
         # In a thread, because the call that hangs ignores its timeout.
         worker = threading.Thread(target=work, args=(2,), daemon=True)
         worker.start()
@@ -172,12 +168,20 @@ def idle_worker_survives(how):
         assert kit.committed(member, source) == 2
 
 
+def drop_leader(how, producer):
+    kit.broker(how, "main", "leader")
+    end = time.monotonic() + kit.DEADLINE
+    while len(producer.list_topics(timeout=kit.DEADLINE).brokers) == 3:
+        assert time.monotonic() < end, "Metadata still lists the old leader"
+        time.sleep(0.2)
+
+
 def test_idle_worker_survives_leader_kill():
-    idle_worker_survives("kill")
+    idle_worker_survives(lambda producer: drop_leader("kill", producer))
 
 
 def test_idle_worker_survives_leader_stop():
-    idle_worker_survives("stop")
+    idle_worker_survives(lambda producer: drop_leader("stop", producer))
 
 
 def around_end_txn(relay, how, side):

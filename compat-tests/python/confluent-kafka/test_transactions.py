@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka import KafkaException, TopicPartition
 
 import kit
+from test_failover import idle_worker_survives
 
 
 def test_txn_commit():
@@ -267,6 +268,16 @@ def test_end_txn_cut(relay):
         kit.commit(producer)
         relay.fired(rule)
     assert kit.read_all(a, b, bootstrap=kit.RELAYED) == {a: ["0", "1", "2"], b: ["0", "1", "2"]}
+
+
+def test_idle_worker_survives_restart():
+    """With no broker left, the producer bootstraps again and drops the brokers that it knew."""
+
+    def restart(_producer):
+        kit.broker("kill")
+        kit.broker("start")
+
+    idle_worker_survives(restart)
 
 
 def test_broker_killed_in_txn():

@@ -1,8 +1,8 @@
 //! Wakes a librdkafka producer that hangs between AddOffsetsToTxn and TxnOffsetCommit.
 //!
 //! The producer caches its group's coordinator. Since version 2.10, it also drops a broker that Metadata no longer
-//! lists. If that was the cached coordinator, `send_offsets_to_transaction` waits for it without a timeout
-//! (librdkafka's issue 5511). So a worker that is idle while its leader stops hangs in its next transaction.
+//! lists, and 2.16 drops all brokers when none answers. `send_offsets_to_transaction` then waits for the dropped
+//! coordinator without a timeout (librdkafka's issue 5511).
 //!
 //! The producer looks for the coordinator again when any of its connections changes state. The node therefore closes
 //! the connection of an AddOffsetsToTxn that no TxnOffsetCommit follows. The transaction stays open.
