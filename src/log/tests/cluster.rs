@@ -40,7 +40,7 @@ impl Cluster {
 
     /// Starts a node on each disk.
     pub(super) async fn opened_by(disks: Vec<FaultyDisk>, opener: Opener) -> Self {
-        let listeners: Vec<TcpListener> = disks.iter().map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let listeners: Vec<TcpListener> = disks.iter().map(|_| peer_listener()).collect();
         let addresses: Vec<String> = listeners.iter().map(|l| l.local_addr().unwrap().to_string()).collect();
         let mut cluster = Self { disks, addresses, nodes: Vec::new(), opener };
         let starting = listeners.into_iter().enumerate().map(|(at, listener)| cluster.open(at, Some(listener)));

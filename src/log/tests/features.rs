@@ -137,7 +137,7 @@ async fn a_new_cluster_raises_the_feature_level_and_then_refuses_old_builds() {
     let cluster = Cluster::new(31).await;
     cluster.reaches_latest().await;
     let leader = cluster.node(cluster.leader().await);
-    let old = OldNode::start(4, "127.0.0.1:0", leader).await;
+    let old = OldNode::start(4, &peer_address(), leader).await;
     let refused = leader.log.add_node(None, &old.address).await.unwrap_err();
     assert!(matches!(&refused, MembershipError::NotAddable { why, .. } if why.contains("feature level")), "{refused}");
     assert_eq!(leader.log.status().members.len(), 3);
@@ -179,7 +179,7 @@ async fn one_capped_down_or_rolled_back_member_blocks_a_feature_level_raise() {
 async fn a_learner_on_an_old_build_blocks_a_feature_level_raise_until_it_is_removed() {
     let cluster = Cluster::with(33, hold).await;
     let leader = cluster.node(cluster.leader().await);
-    let old = OldNode::start(4, "127.0.0.1:0", leader).await;
+    let old = OldNode::start(4, &peer_address(), leader).await;
     assert_eq!(leader.log.add_node(None, &old.address).await, Ok(Changed::Learns(4)));
     cluster.allow_latest();
     cluster.stays_at_level_0("the learner could not read the raise").await;
@@ -194,7 +194,7 @@ async fn an_old_build_cannot_join_while_a_feature_level_raise_is_in_flight() {
     let gated: Arc<dyn Disk> = Arc::new(gate.clone());
     let node = start_with(&gated, LogOptions { feature_level_max: INITIAL, ..options() }).await;
     node.create_topic().await;
-    let old = OldNode::start(2, "127.0.0.1:0", &node).await;
+    let old = OldNode::start(2, &peer_address(), &node).await;
     gate.close();
     node.log.allow_feature_level(LATEST);
     let began = Instant::now();

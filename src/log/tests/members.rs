@@ -1,7 +1,5 @@
 //! Tests of adding and removing nodes, over loopback.
 
-use std::net::TcpListener;
-
 use super::cluster::{Cluster, node_options};
 use super::*;
 use crate::log::cluster::membership::{Changed, MembershipError};
@@ -12,7 +10,7 @@ impl Cluster {
     /// Starts a node with an empty disk that is given one node as its seed, and asks the others too; its place.
     pub(super) async fn join(&mut self) -> usize {
         let at = self.nodes.len();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = peer_listener();
         let seeds = vec![self.addresses[0].clone()];
         self.addresses.push(listener.local_addr().unwrap().to_string());
         self.disks.push(FaultyDisk::new(700 + at as u64));

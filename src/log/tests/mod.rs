@@ -31,6 +31,7 @@ mod lossy;
 mod maintenance;
 mod members;
 mod moving;
+mod ports;
 mod rebuild;
 mod repair;
 mod samples;
@@ -39,6 +40,7 @@ mod space;
 mod suite;
 
 use gate::GateDisk;
+use ports::{peer_address, peer_listener};
 
 const DIR: &str = "/data";
 const TOPIC: TopicId = TopicId([7; 16]);

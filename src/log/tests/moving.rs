@@ -10,7 +10,7 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::Class;
 
 fn listener() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = peer_listener();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
 }

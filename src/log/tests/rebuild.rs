@@ -1,7 +1,5 @@
 //! Tests of rebuilding a data directory as a new single-node cluster.
 
-use std::net::TcpListener;
-
 use super::cluster::{Cluster, node_options};
 use super::moving::copied;
 use super::*;
@@ -21,7 +19,7 @@ fn bodies(count: u8) -> Vec<Vec<u8>> {
 
 /// Starts node `at + 1` of a cluster at a new address, with the first node as its seed.
 async fn start_node(cluster: &mut Cluster, at: usize) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = peer_listener();
     cluster.addresses[at] = listener.local_addr().unwrap().to_string();
     let mut options = node_options(at as u64 + 1, &cluster.addresses, Some(listener));
     options.seeds.truncate(1);

@@ -4,7 +4,6 @@
 //! matters, so no test depends on timing.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -139,7 +138,7 @@ impl Rig {
 
     /// Starts an empty node, and has the leader add it. Returns its place.
     async fn join(&mut self) -> usize {
-        let (at, listener) = (self.cluster.nodes.len(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let (at, listener) = (self.cluster.nodes.len(), peer_listener());
         self.cluster.addresses.push(listener.local_addr().unwrap().to_string());
         self.cluster.disks.push(FaultyDisk::new(800 + at as u64));
         let node = self.cluster.open(at, Some(listener)).await.unwrap();

@@ -1,6 +1,5 @@
 //! Real nodes behind relays, for tests that set one lasting fault by hand.
 
-use std::net::TcpListener;
 use std::sync::atomic::AtomicI64;
 
 use super::super::cluster::node_options;
@@ -30,7 +29,7 @@ pub(super) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 impl Rig {
     /// Founds a cluster with one topic, and waits until all nodes have compared their logs.
     pub async fn new(count: usize) -> Self {
-        let relays: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let relays: Vec<_> = (0..count).map(|_| peer_listener()).collect();
         let addresses = relays.iter().map(|relay| relay.local_addr().unwrap().to_string()).collect();
         let disks: Vec<_> = (0..count as u64).map(FaultyDisk::new).collect();
         let gates = disks.iter().cloned().map(GateDisk::new).collect();
@@ -49,7 +48,7 @@ impl Rig {
 
     /// Opens a node on its present disk.
     pub fn open(&mut self, at: usize) -> tokio::task::JoinHandle<Result<TestNode, LogError>> {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = peer_listener();
         self.net.door(at, Door::Open(listener.local_addr().unwrap().port()));
         self.gates[at] = GateDisk::new(self.disks[at].clone());
         let disk: Arc<dyn Disk> = Arc::new(self.gates[at].clone());

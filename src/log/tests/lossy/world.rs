@@ -70,7 +70,7 @@ impl World {
     /// Relays, empty disks and no nodes.
     pub(super) fn new(seed: u64, wrap: Option<Wrap>) -> Arc<Self> {
         let mut rng = Rng::new(seed ^ 0x006e_6574);
-        let listeners: Vec<TcpListener> = (0..NODES_MAX).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let listeners: Vec<TcpListener> = (0..NODES_MAX).map(|_| peer_listener()).collect();
         let addresses = listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
         let slot = |_| Slot {
             node: None,
@@ -146,7 +146,7 @@ impl World {
             slot.gate = Some(gate.clone());
             self.wrap.map_or_else(|| Arc::new(gate) as Arc<dyn Disk>, |wrap| wrap(slot.disk.clone()))
         };
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = peer_listener();
         self.net.door(at, Door::Open(listener.local_addr().unwrap().port()));
         let options = self.options(at, listener);
         let opened = tokio::task::spawn_blocking(move || open(&disk, options)).await;
