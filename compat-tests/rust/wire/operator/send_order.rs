@@ -50,7 +50,9 @@ fn a_restore_aborts_an_open_transaction_and_drops_its_offsets() {
     let ((mut site, mut open), group) = (site_with_open_record(""), members::group());
     open_transactions::stage_offset(&mut open.producer, (&group, &name(ORDERS.0)), None, 7);
     commit_records(&site, 2);
-    until("everything is backed up", || site.restore(&[ORDERS]).is_ok_and(|all| all[&ORDERS].1.len() == 6));
+    until("everything is backed up", || {
+        site.health().is_backed_up && site.restore(&[ORDERS]).is_ok_and(|all| all[&ORDERS].1.len() == 6)
+    });
     assert!(site.recover());
     site.start(0, BOTH, &[0]);
     site.await_ready(0);
