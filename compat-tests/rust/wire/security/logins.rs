@@ -65,6 +65,18 @@ fn a_sasl_session_expires_with_either_handshake_version_unless_reauthenticated()
 }
 
 #[test]
+fn a_reauthentication_finishes_although_the_session_expires_during_it() {
+    let node = Secured::start(&["connections.max.reauth.ms=3000"]);
+    let (mut slow, mut idle) = (node.log_in("admin"), node.log_in("admin"));
+    assert_eq!(slow.ask(&m::SaslHandshakeRequest::default().with_mechanism(text("PLAIN")), 1).unwrap().error_code, 0);
+    std::thread::sleep(Duration::from_millis(4_500));
+    assert!(idle.is_closed());
+    let token = m::SaslAuthenticateRequest::default().with_auth_bytes(format!("\0admin\0{PASSWORD}").into());
+    assert_eq!(slow.ask(&token, 1).unwrap().error_code, 0);
+    assert!(is_served(&mut slow));
+}
+
+#[test]
 fn users_survive_a_restart_and_a_deleted_one_is_disconnected() {
     let mut node = Secured::start(&[]);
     node.run("user create ann; user create bob; acl create --allow-principal ann --operation read --topic t");

@@ -31,6 +31,9 @@ use crate::types::acl::{SECOND_NAME, ScramHash, USER_PREFIX};
 /// How long a failed login waits for its response, which slows down guessing.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
+/// How long after a login has expired its renewal may still finish. No other request is admitted during a renewal.
+const RENEWAL_GRACE: Duration = Duration::from_secs(10);
+
 /// Why a connection from before that is closed.
 pub(in crate::api) const TURNED_ON: &str = "logins were turned on for the cluster";
 
@@ -102,11 +105,12 @@ impl Session {
         self.created.is_some_and(|created| !can_log_in(created))
     }
 
-    fn ended(&self, security: &Security, may_expire: bool) -> Option<&'static str> {
+    /// `grace` is how long the session outlasts its expiry, or `None` if the expiry does not count now.
+    fn ended(&self, security: &Security, grace: Option<Duration>) -> Option<&'static str> {
         if self.is_deleted(security) {
             return Some("the user was deleted");
         }
-        self.ends.filter(|ends| may_expire && Instant::now() >= *ends).map(|_| "the login has expired")
+        (Instant::now().checked_duration_since(self.ends?)? >= grace?).then_some("the login has expired")
     }
 }
 
@@ -147,7 +151,9 @@ impl Login {
     pub fn admit(&self, key: ApiKey, security: &Security) -> Result<Option<Arc<str>>, &'static str> {
         let mut state = self.state.lock();
         let refusal = match (&state.step, &state.session, key) {
-            (Step::Idle, Some(session), _) => session.ended(security, key != ApiKey::SaslHandshake),
+            (Step::Idle, Some(session), _) => {
+                session.ended(security, (key != ApiKey::SaslHandshake).then_some(Duration::ZERO))
+            }
             (Step::Idle, None, ApiKey::ApiVersions | ApiKey::SaslHandshake) => None,
             (Step::Idle, None, _) => Some("this listener requires SASL, and the client has not logged in"),
             (Step::Chosen(_) | Step::Challenged(..), _, ApiKey::SaslAuthenticate) if !state.is_raw => None,
@@ -172,10 +178,12 @@ impl Login {
     /// Returns why the connection must be closed. An expired login may finish the requests that it began in time.
     pub fn ended(&self, security: &Security, is_idle: bool) -> Option<&'static str> {
         let state = self.state.lock();
-        match state.step {
-            Step::Failed => is_idle.then_some("the login failed"),
-            _ => state.session.as_ref()?.ended(security, is_idle),
-        }
+        let grace = match state.step {
+            Step::Failed => return is_idle.then_some("the login failed"),
+            Step::Idle => Duration::ZERO,
+            Step::Chosen(_) | Step::Challenged(..) | Step::Checking => RENEWAL_GRACE,
+        };
+        state.session.as_ref()?.ended(security, is_idle.then_some(grace))
     }
 
     /// Handles SaslHandshake.

@@ -161,6 +161,21 @@ fn a_sasl_session_ends_when_it_expires_or_its_user_is_deleted() {
 }
 
 #[test]
+fn a_renewal_outlasts_the_expiry_by_a_bounded_time_and_admits_no_other_request() {
+    let renewing = Connection::new(Some(Duration::ZERO));
+    assert!(renewing.log_in("ann", "ann").is_some() && renewing.handshake("PLAIN", false));
+    let ended = || renewing.login.ended(&renewing.security, true);
+    assert_eq!(ended(), None);
+    renewing.login.state.lock().session.as_mut().unwrap().ends = Some(Instant::now() - RENEWAL_GRACE);
+    assert_eq!(ended(), Some("the login has expired"));
+
+    let impatient = Connection::new(Some(Duration::ZERO));
+    assert!(impatient.log_in("ann", "ann").is_some() && impatient.handshake("PLAIN", false));
+    assert_eq!(impatient.principal(), None);
+    assert_eq!(impatient.login.ended(&impatient.security, true), Some("the login failed"));
+}
+
+#[test]
 fn a_lagging_node_leaves_the_login_of_an_unknown_user_undecided() {
     assert_eq!(Connection::new(None).log_in("eve", "eve"), Some(Progress::Refused));
     let behind = Connection { is_current: false, ..Connection::new(None) };
