@@ -61,8 +61,8 @@ impl Leader {
         let is_first = self.transactions.live(id).is_some_and(|stage| stage.has_send_order(at).is_none());
         // Apply accepts any first sequence of such a producer, whose topic may have been deleted and created again.
         if is_first && batch.base_sequence() != 0 && cx.machine.producers().at(batch.producer_id(), at).is_none() {
-            if !txn_caller.tv1 {
-                // Each TV2 transaction begins at sequence 0.
+            // A TV2 transaction begins at sequence 0, unless it continues the epoch of an aborted TV1 transaction.
+            if !txn_caller.tv1 && !cx.machine.producers().may_skip(txn_caller.producer) {
                 return Err(Refusal::OutOfOrderSequenceNumber);
             }
             if !self.produces.admission.may_begin_staged(cx.now.mono_ms, at, batch) {

@@ -205,6 +205,22 @@ fn an_abort_does_not_hide_its_producers_next_transaction_from_any_offset() {
 }
 
 #[test]
+fn a_producer_changes_to_tv2_and_keeps_its_sequences_after_a_new_leader_has_aborted_its_transaction() {
+    if is_foreign() {
+        return;
+    }
+    let mut broker = Broker::start();
+    let (topic, mut sender) = (topic(&broker), Sender::new(&broker, false));
+    sender.send(&topic, &["aborted", "aborted too"]);
+    assert!(broker.restart());
+    sender.producer.client = broker.connect();
+    sender.end(false);
+    sender.is_tv2 = true;
+    sender.transact(&topic, "committed", true);
+    assert_eq!(fetch(&mut broker.connect(), &topic, COMMITTED, 0).values(), ["committed"]);
+}
+
+#[test]
 fn a_fetch_that_ends_between_two_abort_markers_lists_the_longer_transaction_too() {
     let broker = Broker::start();
     let (topic, client) = (topic(&broker), &mut broker.connect());
