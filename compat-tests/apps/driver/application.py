@@ -45,6 +45,10 @@ class Application(abc.ABC):
         """Returns the function that gives numbers to the application."""
         return TopicWriter(self.case, self.cluster.bootstrap).write
 
+    def librdkafka_settings(self) -> list[str]:
+        """For a transactional producer. Kafka does not wake one that waits for a dropped group coordinator."""
+        return ["connections.max.idle.ms=10000"] if self.case.options.target == "kafka" else []
+
     def restart_broker(self, number: int) -> None:
         self.cluster.stop_leader()
         self.cluster.start()

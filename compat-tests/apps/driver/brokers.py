@@ -82,7 +82,11 @@ class ScriptedCluster(Cluster):
         folder.mkdir()
         options = case.options
         (case.home / "target").write_text(f"TARGET={options.target}\nPROGRAM={shlex.quote(options.program)}\n")
-        (folder / "settings").write_text("".join(f"{setting}\n" for setting in options.settings))
+        settings = list(options.settings)
+        if options.target == "kafka" and case.nodes == 1:
+            # In a controlled shutdown its Metadata lists no broker, and librdkafka may then never connect again.
+            settings.append("controlled.shutdown.enable=false")
+        (folder / "settings").write_text("".join(f"{setting}\n" for setting in settings))
         ports = {"PORT": self.ports, "ADVERTISED": self.advertised, "RPC": self.rpc_ports, "ADMIN": self.admin_ports}
         lines = [f"{name}=({' '.join(map(str, values))})\n" for name, values in ports.items()]
         nodes = " ".join(str(node + 1) for node in range(case.nodes))

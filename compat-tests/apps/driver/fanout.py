@@ -11,7 +11,8 @@ class Fanout(Application):
     rate = 400
 
     def start(self) -> Process:
-        command = [sys.executable, APPS / "fanout/worker.py", self.cluster.bootstrap, *self.outputs]
+        command = [sys.executable, APPS / "fanout/worker.py", self.cluster.bootstrap, ",".join(self.outputs)]
+        command += self.librdkafka_settings()
         return self.case.spawn("fanout", command)
 
     def check(self) -> None:

@@ -10,10 +10,7 @@ class Quix(Application):
     counted = True
 
     def start(self) -> Process:
-        command = [sys.executable, APPS / "quix/app.py", self.cluster.bootstrap]
-        if self.case.options.target == "kafka":
-            # Kafka does not wake a librdkafka producer that waits for a dropped group coordinator.
-            command.append("connections.max.idle.ms=10000")
+        command = [sys.executable, APPS / "quix/app.py", self.cluster.bootstrap, *self.librdkafka_settings()]
         return self.case.spawn("quix", command)
 
     def check(self) -> None:

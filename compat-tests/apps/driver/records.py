@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
 from case import Case, Failure
 
@@ -94,7 +94,8 @@ class Reader:
         self.values: list[str] = []
         self.unfinished = {(topic, partition) for topic in topics for partition in range(PARTITIONS)}
         self.bootstrap = bootstrap
-        self.positions = dict.fromkeys(self.unfinished, OFFSET_BEGINNING)
+        # Not OFFSET_BEGINNING: its lookup fails for good at a Kafka node that has just started.
+        self.positions = dict.fromkeys(self.unfinished, 0)
         self.consumer = self.connect()
         case.cleanup.callback(lambda: self.consumer.close())
 

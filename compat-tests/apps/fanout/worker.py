@@ -1,4 +1,4 @@
-"""worker.py BOOTSTRAP SHARD...: the fan-out worker on librdkafka's default settings.
+"""worker.py BOOTSTRAP SHARD,... [PRODUCER_SETTING=VALUE...]: the fan-out worker on librdkafka's default settings.
 
 It reads up to 128 records of `in`, sends each to the shard topic of its key, and commits the records and the source
 offsets in one transaction. After an abortable error it aborts and rewinds. Any other error ends the process.
@@ -43,8 +43,9 @@ def rewind(consumer: Consumer) -> None:
 
 
 def main() -> None:
-    bootstrap, *shards = sys.argv[1:]
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "fanout"})
+    bootstrap, shards = sys.argv[1], sys.argv[2].split(",")
+    settings = dict(setting.split("=", 1) for setting in sys.argv[3:])
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "fanout", **settings})
     retry(producer.init_transactions)
     consumer = Consumer(
         {
