@@ -205,13 +205,17 @@ fn an_abort_does_not_hide_its_producers_next_transaction_from_any_offset() {
 }
 
 #[test]
-fn a_producer_changes_to_tv2_and_keeps_its_sequences_after_a_new_leader_has_aborted_its_transaction() {
+fn a_producer_changes_to_tv2_and_keeps_its_sequences_after_a_timeout_under_an_earlier_leader() {
     if is_foreign() {
         return;
     }
     let mut broker = Broker::start();
     let (topic, mut sender) = (topic(&broker), Sender::new(&broker, false));
+    let init = m::InitProducerIdRequest::default().with_transactional_id(Some(sender.producer.id.clone()));
+    let init = init.with_transaction_timeout_ms(2_000).with_producer_id((-1).into()).with_producer_epoch(-1);
+    sender.producer.writer.epoch = sender.producer.client.ask(&init, 4).unwrap().producer_epoch;
     sender.send(&topic, &["aborted", "aborted too"]);
+    await_ends(&mut broker.connect(), &topic, (3, 3));
     assert!(broker.restart());
     sender.producer.client = broker.connect();
     sender.end(false);
