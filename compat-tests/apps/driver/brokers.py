@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
@@ -40,7 +40,12 @@ class Cluster(abc.ABC):
         admin = AdminClient(client_config(self.bootstrap))
         topics = [NewTopic(name, PARTITIONS, self.case.nodes) for name in names]
         for created in admin.create_topics(topics, request_timeout=self.case.options.patience).values():
-            created.result()
+            try:
+                created.result()
+            except KafkaException as error:
+                # The cluster is new, so this is the answer to a retry.
+                if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+                    raise
 
 
 class ReadmeNode(Cluster):
