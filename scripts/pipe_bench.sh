@@ -25,7 +25,7 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 [ "$rounds" -ge 5 ] || die "a result needs at least 5 rounds"
-need kcat "apt-get install kcat"
+need_kcat
 
 katomic=$(katomic_bin)
 own_cluster pipe "the node's data and output"
