@@ -53,6 +53,8 @@ if [ -n "$tiers" ]; then
   [[ $tiers != *full ]] || need strace "apt-get install strace"
   [[ $tiers != *full ]] || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null ||
     { echo "missing: PostgreSQL. Install it with: apt-get install postgresql" >&2; exit 1; }
+  [[ $tiers != *full ]] || cc -E - <<<'#include <librdkafka/rdkafka.h>' >/dev/null 2>&1 ||
+    { echo "missing: librdkafka's header. Install it with: apt-get install librdkafka-dev" >&2; exit 1; }
   python3 -c 'import ensurepip, venv' 2>/dev/null || { echo "missing: Python's venv. Install it with: apt-get install python3-venv" >&2; exit 1; }
 fi
 
