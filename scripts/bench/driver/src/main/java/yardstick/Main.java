@@ -145,7 +145,7 @@ public final class Main {
             throw e;
         } catch (Exception e) {
             Result result = new Result();
-            result.problem("broken off: " + e);
+            result.problem("broken off: " + e + (e.getCause() == null ? "" : ", caused by " + e.getCause()));
             return result;
         }
     }

@@ -1,6 +1,7 @@
 package yardstick;
 
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -8,8 +9,10 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.UnsupportedVersionException;
 
 /** Creates uniquely named topics for one run, and deletes them afterwards. */
 final class Topics implements AutoCloseable {
@@ -39,7 +42,7 @@ final class Topics implements AutoCloseable {
         return admin;
     }
 
-    /** Creates {@code count} topics called NAME-0, NAME-1 … and waits until every partition has a leader. */
+    /** Creates {@code count} topics called NAME-0, NAME-1 … and waits until every partition accepts writes. */
     List<String> create(String name, int count, int partitions, long recordSize) throws Exception {
         List<String> names = new ArrayList<>();
         List<NewTopic> wanted = new ArrayList<>();
@@ -62,7 +65,25 @@ final class Topics implements AutoCloseable {
             }
             Thread.sleep(50);
         }
+        awaitLeaders(partitions(names, partitions));
         return names;
+    }
+
+    /**
+     * Returns when each leader has answered for its partition. Kafka names a leader before that node accepts writes. If it
+     * then rejects an idempotent producer's first batch and takes the second, the first one expires (KAFKA-15591).
+     */
+    private void awaitLeaders(List<TopicPartition> partitions) throws Exception {
+        Map<TopicPartition, OffsetSpec> ends = new HashMap<>();
+        partitions.forEach(partition -> ends.put(partition, OffsetSpec.latest()));
+        try {
+            admin.listOffsets(ends).all().get(READY_SECONDS, TimeUnit.SECONDS);
+        } catch (ExecutionException e) {
+            // The floor has no ListOffsets, and accepts writes at once.
+            if (!(e.getCause() instanceof UnsupportedVersionException)) {
+                throw e;
+            }
+        }
     }
 
     private boolean haveLeaders(List<String> names, int partitions) throws InterruptedException {
