@@ -13,6 +13,8 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import warmup
+
 DRIVER = Path(__file__).parent / "driver" / "yardstick"
 PASSWORD = "benchmark"
 STAGES = ("commit", "produce", "consume", "strangers")
@@ -160,8 +162,10 @@ class Bench:
 
     def throughput(self, scenario: str, kafka_pid: int) -> str:
         kafka = (5, kafka_pid, [*self.tls, "security.protocol=SSL"])
-        print(f"{scenario}: warming Kafka up", flush=True)
-        self.drive(scenario, "mb_per_s", kafka)
+        readings: list[float] = []
+        while len(readings) < warmup.WINDOWS_MAX and not warmup.is_warm(readings):
+            print(f"{scenario}: warming Kafka up, run {len(readings) + 1} of at most {warmup.WINDOWS_MAX}", flush=True)
+            readings.append(self.drive(scenario, "mb_per_s", kafka))
         return self.compare(
             f"{scenario} MB/s, secured / Kafka with TLS",
             lambda: self.drive(scenario, "mb_per_s", (2, self.pid, self.sasl)),
