@@ -18,7 +18,7 @@ need_java
 # shellcheck source=bench/tools.sh
 . scripts/bench/tools.sh
 
-(cd scripts/bench && python3 -B -m unittest -q test_warmup) || die "the warm-up fails its own tests"
+(cd scripts/bench && python3 -B -m unittest -q test_rounds test_warmup) || die "the benchmark fails its own tests"
 echo "bench: building" >&2
 cache=$COMPAT_CACHE/bench
 mkdir -p "$cache"

@@ -12,6 +12,7 @@ from servers import Katomic, Server
 
 # The errors that follow the Java client's EndTxn race: see compat-tests/java/kafka-clients/findings.md.
 RACE_ERRORS = ("InvalidTxnStateException", "awaiting EndTxn")
+EMPTY = "no operation ended in the measured span"
 
 
 @dataclass
@@ -51,8 +52,8 @@ def follow(lines: Iterable[str], server: Server) -> Run:
         elif "metrics" in message:
             run = Run({name: value or 0.0 for name, value in message["metrics"].items()}, message["problems"])
             rate = run.metrics.get("tps") or run.metrics.get("msgs_per_s")
-            if not rate and not run.problems:
-                run.problems.append("no operation ended in the measured span")
+            if not rate and run.problems in ([], ["nothing was read"]):
+                run.problems = [EMPTY]
             if len(samples) == 2 and rate:
                 begin, end = samples
                 run.metrics["cpu_us"] = 1e6 * (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at) / rate

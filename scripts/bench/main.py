@@ -98,7 +98,7 @@ def main() -> int:
     # The servers are stopped by the context managers that this unwinds.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     options, out = options_and_folder()
-    form, stages, results = form_of(options), stages_of(options), Results(out)
+    form, stages, results = form_of(options), stages_of(options), Results(out, options.quick)
     # --help works without matplotlib.
     import plots
 

@@ -9,12 +9,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from clients import Run
+from clients import EMPTY, Run
 from servers import Server
 
 STOLEN_MAX = 0.1
 # A row may drop this many turns for each round that it needs.
 DROPS_PER_ROUND = 8
+# A turn in which no operation ends is repeated for twice as long, until it has lasted this many seconds.
+EMPTY_SECONDS_MAX = 16
 
 Metrics = dict[str, float]
 
@@ -36,13 +38,13 @@ class Row:
     races: int = 0
     problems: list[str] = field(default_factory=list)
 
-    def keeps(self, side: str, run: Run) -> bool:
+    def keeps(self, side: str, run: Run, stolen_max: float) -> bool:
         """Returns whether a turn counts. Otherwise it is noted as dropped, or as a problem."""
         if run.met_race():
             self.races += 1
         elif run.problems:
             self.problems.append(f"{side}: {run.problems[0]}")
-        elif run.stolen > STOLEN_MAX:
+        elif run.stolen > stolen_max:
             self.stolen += 1
         else:
             return True
@@ -64,6 +66,8 @@ def run_side(side: Side, warmup: float, seconds: float) -> Run:
     os.sync()
     before = side.server.counters()
     run = side.run(warmup, seconds)
+    if run.problems == [EMPTY] and seconds < EMPTY_SECONDS_MAX:
+        return run_side(side, warmup, 2 * seconds)
     grown = {name: value - before[name] for name, value in side.server.counters().items()}
     if grown.get("txn_commits"):
         run.metrics["entries_per_txn"] = grown["txn_entries"] / grown["txn_commits"]
@@ -74,8 +78,10 @@ def run_side(side: Side, warmup: float, seconds: float) -> Run:
 class Results:
     """The rows of a run, one file each, so that an interrupted run can go on."""
 
-    def __init__(self, out: Path) -> None:
+    def __init__(self, out: Path, is_quick: bool = False) -> None:
         self.out, self.began = out, time.monotonic()
+        # A quick run's figures are not used, so it keeps turns with stolen time.
+        self.stolen_max = 1.0 if is_quick else STOLEN_MAX
         self.stage = ""
 
     def get(self, name: str) -> Row:
@@ -102,7 +108,7 @@ class Results:
             waiting, done = list(sides)[:: -1 if len(row.rounds) % 2 else 1], {}
             while waiting and not row.problems:
                 run = run_side(sides[waiting[0]], warmup, seconds)
-                if row.keeps(waiting[0], run):
+                if row.keeps(waiting[0], run, self.stolen_max):
                     done[waiting.pop(0)] = run.metrics
                 elif row.races + row.stolen > dropped_max:
                     row.problems.append(f"dropped {row.stolen} turns for stolen time, {row.races} for the EndTxn race")
