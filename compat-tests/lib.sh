@@ -178,15 +178,16 @@ kafka_peer() {
   (cd "$dir" && pwd)
 }
 
-# The broker under test; built unless KATOMIC_BIN names one.
+# The broker under test; built unless KATOMIC_BIN names one. A script that measures sets KATOMIC_PROFILE=release.
 katomic_bin() {
+  local profile=${KATOMIC_PROFILE:-fast}
   if [ -n "${KATOMIC_BIN:-}" ]; then
     [ -x "$KATOMIC_BIN" ] || die "KATOMIC_BIN=$KATOMIC_BIN is not a program"
     (cd "$(dirname "$KATOMIC_BIN")" && echo "$PWD/$(basename "$KATOMIC_BIN")")
   else
     need cargo "the Rust toolchain (README.md)"
-    (cd "$ROOT" && cargo build --locked --release --bin katomic >&2) || die "cargo build failed"
-    echo "${CARGO_TARGET_DIR:-$ROOT/target}/release/katomic"
+    (cd "$ROOT" && cargo build --locked --profile "$profile" --bin katomic >&2) || die "cargo build failed"
+    echo "${CARGO_TARGET_DIR:-$ROOT/target}/$profile/katomic"
   fi
 }
 

@@ -32,7 +32,7 @@ cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml
 cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
 cc -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
 "$driver" help >/dev/null
-KATOMIC_BIN=$(katomic_bin)
+KATOMIC_BIN=$(KATOMIC_PROFILE=release katomic_bin)
 
 export KATOMIC_BIN BENCH_DRIVER=$driver BENCH_KAFKA=$kafka_launcher BENCH_FLOOR=$floor_launcher
 export BENCH_RELAY=$FLOOR_CACHE/target/release/relay BENCH_SLOW_SYNC=$cache/slow_sync.so

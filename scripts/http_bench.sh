@@ -20,7 +20,7 @@ need gcc "apt-get install gcc"
 need python3 "apt-get install python3"
 gcc -E - <<<'#include <librdkafka/rdkafka.h>' >/dev/null 2>&1 ||
   die "librdkafka's header is missing; install it with: apt-get install librdkafka-dev"
-binary=$(katomic_bin)
+binary=$(KATOMIC_PROFILE=release katomic_bin)
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-http-bench.XXXXXX")
 trap 'rm -rf "$dir"' EXIT
 gcc -O2 -Wall -Werror -pthread "$ROOT/scripts/http_bench/client.c" -o "$dir/client" -lrdkafka

@@ -10,5 +10,5 @@ case $* in '' | --update) ;; *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit
 need valgrind "apt-get install valgrind"
 need strip "apt-get install binutils"
 python=$(python_venv)
-binary=$(katomic_bin)
+binary=$(KATOMIC_PROFILE=release katomic_bin)
 exec "$python" -B "$ROOT/scripts/instructions/count.py" "$binary" "$(free_port 2)" "$@"

@@ -29,7 +29,7 @@ while [ $# -gt 0 ]; do
 done
 need curl "apt-get install curl"
 python=$(python_venv)
-binary=$(katomic_bin)
+binary=$(KATOMIC_PROFILE=release katomic_bin)
 
 own_cluster large "the nodes' data and output"
 "$cluster" --dir "$dir" up --nodes "$nodes" --binary "$binary" --no-namespaces --no-disks --no-clock >/dev/null

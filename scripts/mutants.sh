@@ -5,7 +5,7 @@
 #
 #   --seconds   how long each try may disturb its cluster (default 60)
 #   --tries     how many seeds a mutant is given (default 6); the first that finds something ends it
-#   --release   release builds; the default is the quicker debug build
+#   --release   release builds; the default is the profile `fast`
 #   --build     only builds; --no-build takes what was built before
 #   --pace, --patience   as in faults.sh
 #   NAME        only these; all of scripts/mutants/*.patch if none
@@ -17,12 +17,12 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
-seconds=60 tries=6 release=() profile=debug names=() building=yes trying=yes more=()
+seconds=60 tries=6 profile=fast names=() building=yes trying=yes more=()
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
     --tries) tries=${2:?}; shift ;;
-    --release) release=(--release) profile=release ;;
+    --release) profile=release ;;
     --build) trying= ;;
     --no-build) building= ;;
     --pace | --patience) more+=("$1" "${2:?}"); shift ;;
@@ -51,7 +51,7 @@ build() {
   (cd "$work/tree" && git apply --whitespace=nowarn "$ROOT/scripts/mutants/$1.patch") || return 1
   # Unpacked files are as old as the tree's: cargo must not take what the last mutant made of them for this one.
   find "$work/tree/src" -name '*.rs' -exec touch {} +
-  (cd "$work/tree" && cargo build -q --locked ${release[@]+"${release[@]}"} --bin katomic) || return 1
+  (cd "$work/tree" && cargo build -q --locked --profile "$profile" --bin katomic) || return 1
   cp "$CARGO_TARGET_DIR/$profile/katomic" "$work/bin/$1"
 }
 

@@ -27,7 +27,7 @@ done
 [ "$rounds" -ge 5 ] || die "a result needs at least 5 rounds"
 need_kcat
 
-katomic=$(katomic_bin)
+katomic=$(KATOMIC_PROFILE=release katomic_bin)
 own_cluster pipe "the node's data and output"
 "$cluster" --dir "$dir" up --nodes 1 --binary "$katomic" --no-namespaces --no-disks --no-clock >/dev/null
 KATOMIC_BOOTSTRAP=$("$cluster" --dir "$dir" bootstrap)

@@ -16,6 +16,6 @@ case ${1:-} in -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "$0"; exit 0 ;; es
 need openssl "apt-get install openssl"
 need python3 "apt-get install python3"
 need_java
-binary=$(katomic_bin)
+binary=$(KATOMIC_PROFILE=release katomic_bin)
 ulimit -n 16384 || die "this needs 16,384 open files"
 exec python3 "$ROOT/scripts/bench/security.py" --binary "$binary" --kafka "$(kafka_peer)" --port "$(free_port 8)" "$@"

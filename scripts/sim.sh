@@ -24,7 +24,7 @@ build_mutants() {
   patch -s -p1 -d "$tree" <scripts/sim/mutants.patch
   # With a version of its own, the copy shares the dependencies' builds but never replaces the real sources' build.
   sed -i 's/^version = "\(.*\)"/version = "\1-mutants"/' "$tree/Cargo.toml"
-  cargo test --manifest-path "$tree/Cargo.toml" --target-dir "$target" --profile sim --features simulation --test sim \
+  cargo test --manifest-path "$tree/Cargo.toml" --target-dir "$target" --profile fast --features simulation --test sim \
     --no-run --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\/sim-[^"]*\)".*/\1/p'
 }
 
@@ -59,7 +59,7 @@ mutants() {
   [ "$missed" = 0 ]
 }
 
-sim=(cargo test --locked --profile sim --features simulation --test sim --)
+sim=(cargo test --locked --profile fast --features simulation --test sim --)
 case ${1:-} in
   '') "${sim[@]}" ;;
   --short) SIM_COUNT=${2:-50} cargo test --locked --features simulation --test sim \

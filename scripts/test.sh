@@ -3,7 +3,7 @@
 # usage: scripts/test.sh [--extended | --full | --only STAGE... | --list]
 #
 # Without a flag it runs the gate: linters, unit and wire tests, and short runs of clients and faults.
-#   --extended   the simulator, and on a release build all clients, faults, failover, security, backup and applications
+#   --extended   the simulator, and on optimised builds all clients, faults, failover, security, backup and applications
 #   --full       both, and then the long checks, for many hours. UPGRADE_FROM names another build to upgrade from.
 #   --only       these stages, of any tier
 #   --list       prints the tier, name and command of every stage
