@@ -27,8 +27,10 @@ impl FeatureLevel {
     pub(crate) const SEND_ORDER: Self = Self(2);
     /// The link to another cluster.
     pub(crate) const LINK: Self = Self(2);
+    /// What keeps ids, epochs and offsets valid for clients that run through a promotion or a restore.
+    pub(crate) const MOVES: Self = Self(3);
     /// The highest level that this build reads.
-    pub const LATEST: Self = Self::TIERED_OFFSETS;
+    pub const LATEST: Self = Self::MOVES;
 }
 
 impl From<u16> for FeatureLevel {
