@@ -72,6 +72,7 @@ impl Leader {
             Request::Archive(change) => self.propose_change(cx, token, Command::Archive(change)),
             Request::RaiseTieredOffsets(to) => self.propose_change(cx, token, Command::RaiseTieredOffsets(to)),
             Request::Link(change) => self.propose_change(cx, token, Command::Link(change)),
+            Request::LinkUpdate(id, update) => self.propose_change(cx, token, Command::LinkUpdate(id, update)),
             Request::Atomic(atomic) => self.atomic(cx, token, atomic),
             Request::ListTransactions => self.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
@@ -84,7 +85,7 @@ impl Leader {
         if cx.machine.feature_level() < command.feature_level() {
             return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
         }
-        let is_link = matches!(command, Command::Link(_));
+        let is_link = matches!(command, Command::Link(_) | Command::LinkUpdate(..));
         self.proposals.propose(cx, command, if is_link { Purpose::Link(Some(token)) } else { Purpose::Configs(token) });
     }
 

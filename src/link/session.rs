@@ -10,7 +10,8 @@ use tokio::sync::{oneshot, watch};
 use crate::api::Api;
 use crate::leader::request::{Caller, Request, Response};
 use crate::state::Machine;
-use crate::state::link::{Link, LinkAction, LinkChange, Phase};
+use crate::state::command::FeatureLevel;
+use crate::state::link::{Link, LinkAction, LinkChange, LinkUpdate, Phase};
 use crate::types::{LogIndex, Refusal, Term};
 
 /// How soon a sleeping thread notices the end.
@@ -74,7 +75,20 @@ impl Session {
 
     /// Submits a change once the log has room for it, as it would a client's write.
     pub fn submit(&self, action: LinkAction) -> Result<Pending, String> {
-        let request = Request::Link(LinkChange::Of(self.link, action));
+        self.send(Request::Link(LinkChange::Of(self.link, action)))
+    }
+
+    /// Returns whether the cluster has the feature level for [`Session::update`].
+    pub fn has_updates(&self) -> bool {
+        self.api.log.read(Machine::feature_level) >= FeatureLevel::MOVES
+    }
+
+    /// Submits an update and waits until it is applied. Below its feature level it does nothing.
+    pub fn update(&self, update: LinkUpdate) -> Result<(), String> {
+        if self.has_updates() { self.send(Request::LinkUpdate(self.link, update))?.wait() } else { Ok(()) }
+    }
+
+    fn send(&self, request: Request) -> Result<Pending, String> {
         self.runtime.block_on(async {
             self.api.log.admitted().await;
             if self.is_over() {

@@ -41,6 +41,8 @@ pub(super) struct SourceTopic {
     pub id: Option<TopicId>,
     /// The leader of each partition, or −1.
     pub leaders: Vec<i32>,
+    /// The leader epoch of each partition, or −1.
+    pub epochs: Vec<i32>,
 }
 
 impl Layout {
@@ -60,18 +62,17 @@ impl Layout {
             return Err(format!("the source has more than {BROKERS_MAX} brokers"));
         }
         for topic in response.topics {
-            let mut leaders = vec![-1; topic.partitions.len()];
+            let [mut leaders, mut epochs] = [(); 2].map(|()| vec![-1; topic.partitions.len()]);
             for partition in &topic.partitions {
-                if let Some(leader) = usize::try_from(partition.partition_index).ok().and_then(|at| leaders.get_mut(at))
-                {
-                    *leader = partition.leader_id.0;
+                if let Some(at) = usize::try_from(partition.partition_index).ok().filter(|at| *at < leaders.len()) {
+                    (leaders[at], epochs[at]) = (partition.leader_id.0, partition.leader_epoch);
                 }
             }
             let id = Some(topic.topic_id).filter(|id| !id.is_nil()).map(|id| TopicId(id.into_bytes()));
             match (topic.name, E::try_from_code(topic.error_code)) {
                 (None, _) | (_, Some(E::UnknownTopicOrPartition)) => {}
                 (Some(name), error) => {
-                    _ = self.topics.insert(shortened(&name).into(), SourceTopic { error, id, leaders })
+                    _ = self.topics.insert(shortened(&name).into(), SourceTopic { error, id, leaders, epochs })
                 }
             }
         }

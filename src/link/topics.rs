@@ -14,9 +14,10 @@ use super::source::{Layout, Place, Source, SourceTopic, shortened};
 use crate::api::MirrorCheck;
 use crate::api::topics::fresh_topic_id;
 use crate::client::text;
+use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::state::Machine;
 use crate::state::command::NewTopic;
-use crate::state::link::{COPIED_SETTINGS, Link, LinkAction, SCHEMAS};
+use crate::state::link::{COPIED_SETTINGS, Link, LinkAction, LinkUpdate, SCHEMAS};
 use crate::types::TopicPartition;
 
 pub(super) const DENIED: &str = "the source denies it; the link's user needs Read and DescribeConfigs";
@@ -100,11 +101,23 @@ impl Topics {
             survey.partitions.extend(mirror.iter().flat_map(|it| (0..count as i32).map(|at| partition(it.id, at))));
         }
         self.stopped = survey.stopped.keys().cloned().collect();
-        Ok(Survey { layout, ..survey })
+        survey.layout = layout;
+        survey.error = survey.error.take().or(survey.store_epochs(session, &machine).err());
+        Ok(survey)
     }
 }
 
 impl Survey {
+    /// Stores the source's leader epochs where they have risen.
+    fn store_epochs(&self, session: &Session, machine: &Machine) -> Result<(), String> {
+        let risen = self.partitions.iter().filter_map(|(of, (topic, partition))| {
+            let epoch = *self.layout.topics[topic].epochs.get(usize::try_from(*partition).ok()?)?;
+            (epoch > machine.moves.link.epochs.get(of).copied().unwrap_or(0)).then_some((*of, epoch))
+        });
+        let risen: Vec<_> = risen.collect();
+        risen.chunks(TRIMS_PER_ENTRY_MAX).try_for_each(|part| session.update(LinkUpdate::Epochs(part.to_vec())))
+    }
+
     /// Returns whether a topic's metadata allows copying it, and otherwise notes why not.
     fn admit(&mut self, name: &Arc<str>, topic: &SourceTopic, machine: &Machine, link: &Link) -> bool {
         let mirror = machine.topics().named(name);

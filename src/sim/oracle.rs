@@ -250,6 +250,9 @@ impl Oracle {
         for topic in &applied.effects.deleted {
             self.logs.retain(|at, _| at.topic != *topic);
         }
+        if let Some(Command::LinkUpdate(id, update)) = applied.entry.as_ref().map(|entry| &entry.command) {
+            invariants::mirrors::updated(self, applied, *id, update);
+        }
         if let Some(Command::Link(change)) = applied.entry.as_ref().map(|entry| &entry.command) {
             invariants::mirrors::applied(self, applied, change, &records);
             self.follow(applied, &[]);

@@ -88,6 +88,9 @@ pub struct Machine {
     /// The link to another cluster. State format 12 stores it.
     #[serde(skip)]
     pub(crate) link: Option<link::Link>,
+    /// What feature level 3 adds to the link, and what outlasts it. State format 13 stores it.
+    #[serde(skip)]
+    pub(crate) moves: link::Moves,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -167,7 +170,7 @@ impl Machine {
             Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, at.index, fused, effects)),
             Command::StampedFused(stamp, fused) => Outcome::Fused(self.apply_fused(at, *stamp, fused, effects)),
             Command::FusedForget(forget) => done(self.outbox.apply_forget(forget)),
-            Command::RaiseFeatureLevel(level) => done(self.feature_level = self.feature_level.max(*level)),
+            Command::RaiseFeatureLevel(level) => done(self.apply_feature_level(at, *level)),
             Command::Group(change) => done(self.groups.apply(change)),
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
             Command::Archive(change) => done(self.apply_archive(at, change, effects)),
@@ -175,6 +178,7 @@ impl Machine {
             Command::Atomic(atomic) => Outcome::Atomic(self.apply_atomic(at, atomic, effects)),
             Command::ExpireReceipts(present_ms) => done(self.receipts.apply_expire(*present_ms)),
             Command::Link(change) => self.apply_link(at, change, effects),
+            Command::LinkUpdate(id, update) => self.apply_link_update(at, (*id, update), effects),
         }
     }
 

@@ -4,12 +4,16 @@
 //! proposes a new log start offset. Only whole segments are deleted, oldest first. The active segment is deleted too
 //! once it has expired and no records are still to be written to it. Timestamps in the future delay deletion.
 //! Nothing is deleted while `katomic.retention.paused` is true.
+//!
+//! A promotion deletes nothing by age. The source may count from a record's arrival, as Redpanda does, so a segment
+//! that was overdue at its topic's promotion ages from then on.
 
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::leader::proposals::Purpose;
 use crate::leader::{Action, EventContext, Leader, LeaderSettings, Role};
 use crate::state::Machine;
 use crate::state::command::{Command, Trim};
+use crate::state::link::Promoted;
 use crate::state::topics::Topic;
 use crate::types::{Now, Offset, PartitionFacts, SegmentFacts};
 
@@ -31,7 +35,17 @@ impl RetentionLimits {
     /// Returns a topic's limits: its own config, else the cluster-wide broker config, else this node's defaults `node`.
     /// A mirror has none, because it follows its source.
     pub fn by(node: Self, machine: &Machine, topic: &Topic) -> Self {
-        if !topic.settings.delete || machine.is_mirror(topic.id) {
+        if machine.is_mirror(topic.id) { Self::ALL } else { Self::once_promoted(node, machine, topic) }
+    }
+
+    /// Returns the offset below which these limits delete a log that ends at `end`, if they delete anything.
+    pub(crate) fn deletes_to(self, segments: &[SegmentFacts], now_ms: i64, end: Offset) -> Option<Offset> {
+        expired_to(segments, self, now_ms, end)
+    }
+
+    /// Returns the limits that a topic has unless it is a mirror.
+    pub(crate) fn once_promoted(node: Self, machine: &Machine, topic: &Topic) -> Self {
+        if !topic.settings.delete {
             return Self::ALL;
         }
         let of_brokers = |name, unit: i64| {
@@ -88,9 +102,18 @@ impl Leader {
         let topic = machine.topics().get(facts.of.topic)?;
         let partition = machine.topics().partition(facts.of)?;
         let kept = RetentionLimits::by(self.settings.kept(), machine, topic);
-        let to = expired_to(&facts.segments, kept, now_ms, partition.next_offset)?;
+        // An operator who lowers `retention.ms` wants the space.
+        let promoted = machine.moves.promoted.get(&topic.id).filter(|it| kept.ms >= it.retention_ms);
+        let renewed = promoted.map(|promoted| renewed(&facts.segments, *promoted, kept));
+        let to = expired_to(renewed.as_ref().unwrap_or(&facts.segments), kept, now_ms, partition.next_offset)?;
         (to > partition.log_start_offset).then_some(Trim { of: facts.of, to })
     }
+}
+
+/// Gives the segments that were overdue at a promotion the time of that promotion.
+fn renewed(segments: &[SegmentFacts], Promoted { at_ms, .. }: Promoted, kept: RetentionLimits) -> Vec<SegmentFacts> {
+    let was_overdue = |segment: &SegmentFacts| at_ms.saturating_sub(segment.greatest_ms) > kept.ms;
+    segments.iter().map(|it| if was_overdue(it) { SegmentFacts { greatest_ms: at_ms, ..*it } } else { *it }).collect()
 }
 
 /// Returns the offset after the last segment to delete, if there is one. Applies the size limit, then the age limit.

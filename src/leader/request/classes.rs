@@ -37,6 +37,7 @@ impl Request {
             | Self::Archive(_)
             | Self::RaiseTieredOffsets(_)
             | Self::Link(_)
+            | Self::LinkUpdate(..)
             | Self::Security(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
         }
@@ -57,7 +58,8 @@ impl Request {
             | Self::CreatePartitions(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
             Self::Link(change) => change.takes_space(),
-            Self::JoinGroup(_)
+            Self::LinkUpdate(..)
+            | Self::JoinGroup(_)
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
             | Self::LeaveGroup(_)
@@ -113,6 +115,7 @@ impl Request {
             | Self::Security(_)
             | Self::Atomic(_)
             | Self::Link(_)
+            | Self::LinkUpdate(..)
             | Self::DescribeTransactions(_) => None,
         }
     }

@@ -97,6 +97,8 @@ pub enum Request {
     Atomic(AtomicWrite),
     /// Changes the link. Refused with `PolicyViolation` below feature level 2.
     Link(crate::state::command::link::LinkChange),
+    /// Changes the link with this id. Refused with `PolicyViolation` below feature level 3.
+    LinkUpdate(crate::types::LogIndex, crate::state::command::link::LinkUpdate),
 }
 
 /// An atomic write.

@@ -113,6 +113,7 @@ impl Leader {
             | Request::Atomic(_)
             | Request::Archive(_)
             | Request::Link(_)
+            | Request::LinkUpdate(..)
             | Request::RaiseTieredOffsets(_)
             | Request::JoinGroup(_)
             | Request::SyncGroup(_)

@@ -14,9 +14,9 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
 use crate::log::sequencer::{Handling, Sequencer};
 use crate::state::command::ConfigChange;
-use crate::state::link::LinkChange;
+use crate::state::link::{LinkChange, LinkUpdate};
 use crate::state::security::SecurityChange;
-use crate::types::{Offset, Refusal, TopicPartition};
+use crate::types::{LogIndex, Offset, Refusal, TopicPartition};
 
 /// Why the leader refuses users, ACLs and quotas at feature level 0.
 pub(crate) const SECURITY_NEEDS_UPGRADE: &str =
@@ -33,6 +33,8 @@ pub(in crate::log) enum Change {
     TieredOffsets(Vec<(TopicPartition, Offset)>),
     /// From feature level 2 on.
     Link(LinkChange),
+    /// From feature level 3 on.
+    LinkUpdate(LogIndex, LinkUpdate),
 }
 
 async fn change_here(sequencer: &Arc<Sequencer>, change: Change) -> Result<(), String> {
@@ -41,6 +43,7 @@ async fn change_here(sequencer: &Arc<Sequencer>, change: Change) -> Result<(), S
         Change::Configs(changes) => Request::AlterConfigs(changes),
         Change::TieredOffsets(offsets) => Request::RaiseTieredOffsets(offsets),
         Change::Link(change) => Request::Link(change),
+        Change::LinkUpdate(id, update) => Request::LinkUpdate(id, update),
     };
     let handling = Handling { within: Some(CHANGE_WITHIN), ..Handling::default() };
     match sequencer.submit(&Caller::this_node(), request, handling).await {

@@ -16,10 +16,10 @@ use super::{Log, Member, Relayed};
 use crate::leader::LeaderSettings;
 use crate::leader::request::Caller;
 use crate::state::command::ConfigChange;
-use crate::state::link::LinkChange;
+use crate::state::link::{LinkChange, LinkUpdate};
 use crate::state::security::SecurityChange;
 use crate::tls::{ReadHalf, WriteHalf};
-use crate::types::{Now, Term};
+use crate::types::{LogIndex, Now, Term};
 
 impl Log {
     /// Returns the wall time that this node uses for decisions.
@@ -65,6 +65,11 @@ impl Log {
     /// Does the same for the link. The cluster must have its feature level.
     pub(crate) async fn change_link(&self, change: LinkChange) -> Result<(), String> {
         self.change(Change::Link(change)).await
+    }
+
+    /// Does the same for the link with this id, from feature level 3 on.
+    pub(crate) async fn update_link(&self, id: LogIndex, update: LinkUpdate) -> Result<(), String> {
+        self.change(Change::LinkUpdate(id, update)).await
     }
 
     async fn change(&self, change: Change) -> Result<(), String> {

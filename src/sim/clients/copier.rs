@@ -6,8 +6,9 @@
 use std::ops::Range;
 
 use katomic::leader::request::{Request, Response};
-use katomic::state::command::link::{CopiedRecords, LinkAction, LinkChange, Patterns};
-use katomic::state::command::{Batch, GroupOffsets, NewTopic, OffsetWrite};
+use katomic::state::command::link::{CopiedRecords, LinkAction, LinkChange, LinkOptions, LinkUpdate, Patterns};
+use katomic::state::command::{Batch, DeletedOffsets, GroupOffsets, NewTopic, OffsetWrite};
+use katomic::state::security::{Entity, Name, QuotaKind, SecurityChange};
 use katomic::types::{LogIndex, Offset, RecordBatch, TopicId, TopicPartition};
 
 use super::super::invariants::mirrors::Phase;
@@ -48,6 +49,28 @@ pub fn copy(to: TopicPartition, offsets: Range<i64>) -> LinkAction {
     LinkAction::Copy(CopiedRecords { ends, batches: offsets.filter_map(stored).collect(), starts: Vec::new() })
 }
 
+/// Returns one of the entries that change no records. The replicas and their checkpoints must agree on them.
+fn update(world: &mut World, of: TopicPartition) -> LinkUpdate {
+    match world.rng.index(8) {
+        0 => LinkUpdate::DeleteOffsets(vec![DeletedOffsets { group: GROUP.to_owned(), partitions: Some(vec![of]) }]),
+        1 => LinkUpdate::GoneGroups(vec![GROUP.to_owned()]),
+        2 => LinkUpdate::Doubt(vec![of]),
+        3 => LinkUpdate::Compared(of, LogIndex(world.rng.between(0, 2_000))),
+        4 => LinkUpdate::Epochs(vec![(of, world.rng.between(1, 100) as i32)]),
+        5 => LinkUpdate::Review(Box::default()),
+        6 => {
+            let entity = Entity { user: Some(Name::Exact(GROUP.to_owned())), client: None };
+            LinkUpdate::Access(SecurityChange::Quotas(vec![(entity, vec![(QuotaKind::Produce, Some(1e6))])]))
+        }
+        _ => {
+            let mut options = LinkOptions::default();
+            options.groups = Some(if world.rng.chance(800) { GROUP } else { "" }.to_owned());
+            options.quotas = Some(world.rng.chance(800));
+            LinkUpdate::Options(Box::new(options))
+        }
+    }
+}
+
 /// The state of the client.
 #[derive(Debug, Default)]
 pub struct Copier {
@@ -74,6 +97,7 @@ impl Copier {
             (Phase::Promoted, ..) => LinkAction::Delete { with_topics: false },
             (_, _, 0) => LinkAction::Delete { with_topics: true },
             (_, _, 1) => LinkAction::Promote { force: true },
+            (_, Some((of, _)), 10..15) => return Some(Request::LinkUpdate(id, update(world, of))),
             (Phase::Paused, ..) => LinkAction::Pause(false),
             (_, _, 2 | 3) => LinkAction::Pause(true),
             (_, None, _) => create_mirror(world),

@@ -3,7 +3,7 @@
 
 use katomic::log::simulation::Applied;
 use katomic::state::command::Outcome;
-use katomic::state::command::link::{LinkAction, LinkChange};
+use katomic::state::command::link::{LinkAction, LinkChange, LinkUpdate};
 use katomic::types::{LogIndex, TopicPartition};
 
 use super::super::clients::copier::source_number;
@@ -16,6 +16,14 @@ pub enum Phase {
     Copying,
     Paused,
     Promoted,
+}
+
+/// Checks that an update is applied only to its own link, and to a paused one only if it is the operator's.
+pub fn updated(oracle: &Oracle, applied: &Applied, id: LogIndex, update: &LinkUpdate) {
+    let is_due = oracle.link == Some((id, Phase::Copying))
+        || (oracle.link == Some((id, Phase::Paused)) && matches!(update, LinkUpdate::Options(_)));
+    let is_done = matches!(applied.outcome, Outcome::Link(Ok(()), _));
+    assert_eq!(is_done, is_due, "late copy: the update in entry {}", applied.index.0);
 }
 
 /// Follows an entry of the link.

@@ -88,6 +88,7 @@ impl Command {
             Command::Atomic(_) | Command::ExpireReceipts(_) => FeatureLevel::ATOMIC,
             Command::AppendStep(_) => FeatureLevel::SEND_ORDER,
             Command::Link(_) => FeatureLevel::LINK,
+            Command::LinkUpdate(..) => FeatureLevel::MOVES,
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Batch, GroupOffsets, NewTopic, Trim};
+use super::{Batch, DeletedOffsets, GroupOffsets, NewTopic, Trim};
+use crate::state::security::SecurityChange;
 use crate::types::{LogIndex, Offset, PartitionId, TopicId, TopicPartition};
 
 /// What a link copies. The patterns have RE2's syntax, and must match whole names.
@@ -63,6 +64,70 @@ pub enum LinkAction {
         /// Ignores what blocks it.
         force: bool,
     },
+}
+
+/// What happens to a link, from feature level 3 on.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum LinkUpdate {
+    /// Changes what it copies.
+    Options(Box<LinkOptions>),
+    /// Deletes offsets of linked groups, as the source has.
+    DeleteOffsets(Vec<DeletedOffsets>),
+    /// Lists the linked groups that the source no longer has. A promotion deletes them, unless it is forced.
+    GoneGroups(Vec<String>),
+    /// Says that these partitions may miss a tombstone with their next batches.
+    Doubt(Vec<TopicPartition>),
+    /// Ends a partition's doubt, because a comparison that began after this entry found the source's keys.
+    Compared(TopicPartition, LogIndex),
+    /// Records the leader epochs that partitions have on the source.
+    Epochs(Vec<(TopicPartition, i32)>),
+    /// Copies ACLs or quotas.
+    Access(SecurityChange),
+    /// Replaces the review.
+    Review(Box<Review>),
+}
+
+/// A change of what a link copies. What is `None` stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LinkOptions {
+    /// As in [`Patterns`].
+    pub topics: Option<String>,
+    /// As in [`Patterns`].
+    pub groups: Option<String>,
+    /// Whether `_schemas` is copied.
+    pub schemas: Option<bool>,
+    /// A pattern for the groups that may stay behind although they read a mirror.
+    pub ignored_groups: Option<String>,
+    /// Whether ACLs are copied.
+    pub acls: Option<bool>,
+    /// Whether quotas are copied.
+    pub quotas: Option<bool>,
+    /// Deletes the mirrors that no longer match. Without it, such a change is refused.
+    pub with_topics: bool,
+}
+
+/// What a promotion would mean, beyond records and linked offsets. Unlike a report, it is written only if it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Review {
+    pub(crate) equal: Vec<String>,
+    pub(crate) not_compared: Vec<String>,
+    pub(crate) stays_behind: Vec<String>,
+    pub(crate) users_without_password: Vec<String>,
+    /// The report repeats the first of them.
+    pub(crate) blockers: Vec<String>,
+}
+
+impl Review {
+    /// Returns the first findings of each kind that block nothing.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        const LINES_MAX: usize = 20;
+        let lists = [("not compared", &self.not_compared), ("stays behind", &self.stays_behind)];
+        let lines = lists.map(|(kind, list)| list.iter().take(LINES_MAX).map(move |line| format!("{kind}: {line}")));
+        lines.into_iter().flatten().collect()
+    }
 }
 
 /// Batches from the source.

@@ -115,6 +115,8 @@ pub enum Command {
     AppendStep(AppendStep),
     /// Changes the link, its mirrors or its groups' offsets.
     Link(link::LinkChange),
+    /// Changes the link with this id. It has the outcome of [`Command::Link`].
+    LinkUpdate(LogIndex, link::LinkUpdate),
 }
 
 /// An offset for one partition, as a client commits it.

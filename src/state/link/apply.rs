@@ -40,8 +40,13 @@ impl Machine {
             Some(_) => return Err("the cluster has a link already, and can have only one".to_owned()),
             None => {}
         }
-        let scope = Scope::from(patterns.clone());
-        match self.topics.iter().map(|topic| topic.name.as_str()).find(|name| scope.has_topic(name)) {
+        self.check_scope(&patterns.clone().into())
+    }
+
+    /// Refuses a scope that has one of this cluster's own topics or groups.
+    pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), String> {
+        let own = self.topics.iter().filter(|topic| !self.is_mirror(topic.id));
+        match own.map(|topic| topic.name.as_str()).find(|name| scope.has_topic(name)) {
             Some(SCHEMAS) => {
                 return Err(format!("this cluster has its own {SCHEMAS}; delete that topic, or give --no-schemas"));
             }
@@ -50,7 +55,7 @@ impl Machine {
         }
         let with_members = self.groups.iter().filter(|(_, group)| !group.members.is_empty()).map(|(name, _)| &**name);
         let mut groups = self.group_offsets.iter().map(|(name, _)| name).chain(with_members);
-        match groups.find(|name| scope.has_group(name)) {
+        match groups.find(|name| scope.has_group(name) && !self.is_linked_group(name)) {
             Some(name) => Err(format!("the group {name:?} matches the pattern and exists here already")),
             None => Ok(()),
         }
@@ -77,7 +82,7 @@ impl Machine {
             }
             LinkAction::Delete { with_topics } => {
                 let mirrors: Vec<TopicId> = link.mirrors.keys().copied().filter(|_| *with_topics).collect();
-                self.link = None;
+                (self.link, self.moves.link) = Default::default();
                 self.apply_delete_topics(&mirrors, effects);
             }
             LinkAction::Topics { source_id, mirrors } => {
@@ -112,7 +117,10 @@ impl Machine {
             LinkAction::Report(report) => link.take_report(at, report),
             LinkAction::AwaitRound => link.changed_at = at.index,
             LinkAction::Promote { .. } if link.phase == Phase::Promoted => {}
-            LinkAction::Promote { .. } => self.apply_promote(at),
+            LinkAction::Promote { force } => {
+                self.note_promotion(at, *force);
+                self.apply_promote(at);
+            }
         }
         Ok(())
     }
@@ -157,6 +165,7 @@ impl Machine {
             link.partitions.insert(TopicPartition { topic: id, partition }, mirrored);
         }
         link.changed_at = at.index;
+        self.note_link_settings(id, &wanted.configs);
         Ok(())
     }
 
@@ -183,6 +192,7 @@ impl Machine {
 
     /// Forgets deleted mirrors. The link copies such a topic again.
     pub(in crate::state) fn forget_mirrors(&mut self, gone: &[TopicId]) {
+        gone.iter().for_each(|topic| self.moves.forget(*topic));
         let Some(link) = &mut self.link else { return };
         for &topic in gone {
             if link.mirrors.remove(&topic).is_some() {

@@ -8,19 +8,23 @@ mod records;
 mod scope;
 #[cfg(test)]
 mod tests;
+mod updates;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
-pub(crate) use super::command::link::{CopiedRecords, LinkAction, LinkChange, Patterns, Report, Round, Stopped};
+pub(crate) use super::command::link::{
+    CopiedRecords, LinkAction, LinkChange, LinkOptions, LinkUpdate, Patterns, Report, Review, Round, Stopped,
+};
 use super::ordered::ordered;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 pub(crate) use records::GAP_OFFSETS_MAX;
 pub(crate) use scope::{SCHEMAS, Scope};
+pub(crate) use updates::{Moves, Promoted};
 
-/// The topic settings that a mirror takes from the source.
+/// The topic settings that a mirror takes from the source, and that nobody else may change.
 pub(crate) const COPIED_SETTINGS: [&str; 8] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -79,7 +83,7 @@ pub(crate) struct Link {
     /// The offsets that the source deleted before they were copied.
     pub missed_records: u64,
     /// A promotion needs a round that began after this entry.
-    changed_at: LogIndex,
+    pub changed_at: LogIndex,
 }
 
 impl Link {

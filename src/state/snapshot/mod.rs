@@ -9,12 +9,13 @@
 //! | from format 9 on: the tiered offsets in postcard
 //! | from format 10 on: the receipts of atomic writes in postcard
 //! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
-//! | format 12 only: the link in postcard
+//! | from format 12 on: the link in postcard
+//! | format 13 only: the details of the link, and the promoted topics, in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 12 are written from feature level 2 on, each if it has something to add to the one before.
+//! Formats 9 to 12 are written from feature level 2 on, and 13 from level 3 on, each if it has something to add.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -47,7 +48,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_LINK}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_MOVES}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -81,6 +82,8 @@ const FORMAT_WITH_RECEIPTS: u8 = 10;
 const FORMAT_WITH_SEND_ORDER: u8 = 11;
 /// The format of a state with a link.
 const FORMAT_WITH_LINK: u8 = 12;
+/// The format of a state with the additions of feature level 3.
+const FORMAT_WITH_MOVES: u8 = 13;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -123,6 +126,7 @@ impl Machine {
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self.feature_level {
+            _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.link.is_some() => FORMAT_WITH_LINK,
             _ if !self.open().is_unused() => FORMAT_WITH_SEND_ORDER,
             _ if self.receipts.usage() != (0, 0, 0) => FORMAT_WITH_RECEIPTS,
@@ -167,6 +171,9 @@ impl Machine {
         if format >= FORMAT_WITH_LINK {
             out = postcard::to_extend(&self.link, out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_MOVES {
+            out = postcard::to_extend(&self.moves, out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -192,7 +199,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_LINK).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_MOVES).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -288,6 +295,9 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     if format >= FORMAT_WITH_LINK {
         (machine.link, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if format >= FORMAT_WITH_MOVES {
+        (machine.moves, rest) = postcard::take_from_bytes(rest)?;
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

@@ -170,6 +170,7 @@ impl Summary {
             Command::Archive(ArchiveChange::Tiered(_)) => "tier_topics",
             Command::Archive(ArchiveChange::Restored { .. }) => "restore",
             Command::Link(change) => return self.add_link(change),
+            Command::LinkUpdate(..) => "link_update",
         })
     }
 

@@ -273,7 +273,7 @@ impl Player {
                 let offsets = offsets.map(|it| self.writes_told(&it.group, std::slice::from_ref(&it.write)));
                 format!("Atomic{}{}", self.batches(&atomic.writes.batches), offsets.collect::<String>())
             }
-            Command::Link(_) => "Link".to_owned(),
+            Command::Link(_) | Command::LinkUpdate(..) => "Link".to_owned(),
             Command::ExpireReceipts(_) => "ExpireReceipts".to_owned(),
             Command::Group(change) => super::groups::shown(change),
             Command::TxnStaging { replicated } => {
