@@ -59,6 +59,7 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
     value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
     value["store"] = json!(store);
     value["store"]["problems"] = store.problems().into_iter().map(|(_, message)| message).collect();
+    value["link_problem"] = json!(super::link::problem(&rooms.log).map(|(_, message)| message));
     let maintenance = rooms.log.maintenance();
     for member in value["members"].as_array_mut().into_iter().flatten() {
         let own = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);

@@ -55,6 +55,7 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     if state.rooms.get().is_some_and(|rooms| rooms.log.damaged_segments() > 0) {
         reasons.push("segments_damaged");
     }
+    reasons.extend(state.rooms.get().and_then(|rooms| super::link::problem(&rooms.log)).map(|(reason, _)| reason));
     let status = status(&state).unwrap_or_default();
     // Nodes that are out of sync are reported anyway, and may not answer.
     let in_sync = |id| status.members.iter().any(|member| member.node_id == id && member.in_sync);

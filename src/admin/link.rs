@@ -5,10 +5,12 @@
 //! | `GET /v1/link` | returns the status |
 //! | `GET /v1/link/mirrors` | lists the mirrors with their ends |
 //! | `POST /v1/link` | creates the link |
+//! | `PATCH /v1/link` | changes what it copies |
 //! | `POST /v1/link/pause`, `POST /v1/link/resume` | stop and continue the copying |
-//! | `POST /v1/link/promote` | waits until nothing would be lost, and promotes |
+//! | `POST /v1/link/promote` | waits until nothing would be lost, and promotes, unless it is a dry run |
 //! | `DELETE /v1/link?with_topics=true` | deletes the link |
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
@@ -27,7 +29,7 @@ use crate::config::security::client::BOOTSTRAP;
 use crate::log::Log;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
-use crate::state::link::{Link, LinkAction, LinkChange, Patterns, Phase};
+use crate::state::link::{Link, LinkAction, LinkChange, LinkOptions, LinkUpdate, Patterns, Phase};
 use crate::types::TopicPartition;
 
 type Failure = (StatusCode, Json<Value>);
@@ -37,6 +39,8 @@ const POLL: Duration = Duration::from_millis(20);
 /// How long a follower waits until it has applied a change, so that its response shows it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const PROMOTE_MS_DEFAULT: u64 = 30_000;
+/// Within this time the leader reviews the source, also a busy one.
+const DRY_RUN_MS_DEFAULT: u64 = 12_000;
 const PROMOTE_MS_MAX: u64 = 600_000;
 
 #[derive(Deserialize)]
@@ -45,6 +49,9 @@ struct Creation {
     topics: String,
     groups: String,
     schemas: Option<bool>,
+    ignored_groups: Option<String>,
+    acls: Option<bool>,
+    quotas: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -52,6 +59,8 @@ struct Creation {
 struct Promotion {
     #[serde(default)]
     force: bool,
+    #[serde(default)]
+    dry_run: bool,
     timeout_ms: Option<u64>,
 }
 
@@ -64,7 +73,7 @@ struct Deletion {
 
 pub(super) fn routes() -> Router<AdminState> {
     Router::new()
-        .route("/v1/link", get(show).post(create).delete(delete))
+        .route("/v1/link", get(show).post(create).patch(update).delete(delete))
         .route("/v1/link/mirrors", get(mirrors))
         .route("/v1/link/pause", post(|state| pause(state, true)))
         .route("/v1/link/resume", post(|state| pause(state, false)))
@@ -73,7 +82,10 @@ pub(super) fn routes() -> Router<AdminState> {
 
 /// Returns the status of the link, if there is one.
 pub(super) fn status(log: &Log) -> Option<Value> {
-    let (link, now_ms) = (log.read(|machine| machine.link().cloned())?, log.now().wall_ms);
+    let (machine, now_ms) = (log.read(Machine::clone), log.now().wall_ms);
+    let (link, details) = (machine.link()?, &machine.moves.link);
+    let groups = machine.group_offsets().iter().filter(|(name, _)| link.scope.has_group(name)).count();
+    let notes = [link.report.notes.clone(), details.review.notes()].concat();
     let (report, patterns, is_copying) = (&link.report, &link.scope.patterns, link.phase == Phase::Copying);
     let (error_ms, error) = link.last_error.clone().unzip();
     let is_promoted = link.phase == Phase::Promoted;
@@ -82,9 +94,13 @@ pub(super) fn status(log: &Log) -> Option<Value> {
         "topics": patterns.topics,
         "groups": patterns.groups,
         "schemas": patterns.has_schemas,
+        "ignored_groups": details.ignored_groups,
+        "acls": details.copies_acls,
+        "quotas": details.copies_quotas,
         "source_cluster_id": link.source_id,
         "mirrors": link.mirrors.len(),
         "partitions": link.partitions.len(),
+        "linked_groups": groups,
         "lag_records": report.lag_records,
         "records_per_second": if is_copying { report.records_per_second } else { 0 },
         "bytes_per_second": if is_copying { report.bytes_per_second } else { 0 },
@@ -96,8 +112,15 @@ pub(super) fn status(log: &Log) -> Option<Value> {
         "stopped_partitions": if is_promoted { 0 } else { report.stopped_partitions },
         "stopped": if is_promoted { &[][..] } else { &report.stopped },
         "blockers": link.blockers(),
-        "notes": report.notes,
+        "notes": notes,
+        "review": details.review,
     }))
+}
+
+/// Returns the reason and the message for the cluster's health, if the link needs an operator.
+pub(super) fn problem(log: &Log) -> Option<(&'static str, String)> {
+    let now_ms = log.now().wall_ms;
+    log.read(|machine| machine.link()?.problem(now_ms))
 }
 
 fn missing() -> Failure {
@@ -118,11 +141,43 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
 async fn change(log: &Log, change: LinkChange, is_shown: impl Fn(Option<&Link>) -> bool) -> Result<(), Failure> {
     log.read(Machine::clone).check_link_change(&change).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
     log.change_link(change).await.map_err(|why| refused(StatusCode::SERVICE_UNAVAILABLE, &why))?;
+    await_link(log, APPLIED_WITHIN, is_shown).await;
+    Ok(())
+}
+
+/// Waits until `is_so` holds on this node, but at most for this long.
+async fn await_link(log: &Log, within: Duration, is_so: impl Fn(Option<&Link>) -> bool) {
     let began = Instant::now();
-    while !log.read(|machine| is_shown(machine.link())) && began.elapsed() < APPLIED_WITHIN {
+    while !log.read(|machine| is_so(machine.link())) && began.elapsed() < within {
         tokio::time::sleep(POLL).await;
     }
+}
+
+/// Checks options for a link that has these patterns.
+fn check_options(log: &Log, options: &LinkOptions, old: &Patterns) -> Result<(), Failure> {
+    let ignored = Patterns { groups: options.ignored_groups.clone().unwrap_or_default(), ..old.clone() };
+    options.patterns(old).check().and(ignored.check()).map_err(|why| refused(StatusCode::BAD_REQUEST, &why))?;
+    if log.read(Machine::feature_level) < FeatureLevel::MOVES {
+        return Err(refused(StatusCode::CONFLICT, "this option of a link needs feature level 3: upgrade every node"));
+    }
     Ok(())
+}
+
+async fn set_options(log: &Log, options: LinkOptions) -> Result<(), Failure> {
+    tracing::info!(?options, "the admin API changes what the link copies");
+    let (old, update) = (current(log)?, LinkUpdate::Options(Box::new(options)));
+    log.read(Machine::clone).check_link_update(old.id, &update).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
+    log.update_link(old.id, update).await.map_err(|why| refused(StatusCode::SERVICE_UNAVAILABLE, &why))?;
+    // Each such entry compiles the patterns anew.
+    await_link(log, APPLIED_WITHIN, |link| link.is_none_or(|link| !Arc::ptr_eq(&link.scope, &old.scope))).await;
+    Ok(())
+}
+
+async fn update(State(state): State<AdminState>, body: Bytes) -> Reply {
+    let (log, options) = (log(&state)?, parse(&body)?);
+    check_options(log, &options, &current(log)?.scope.patterns)?;
+    set_options(log, options).await?;
+    show(State(state)).await
 }
 
 async fn show(State(state): State<AdminState>) -> Reply {
@@ -144,7 +199,7 @@ async fn mirrors(State(state): State<AdminState>) -> Reply {
 }
 
 async fn create(State(state): State<AdminState>, body: Bytes) -> Reply {
-    let (log, Creation { topics, groups, schemas }) = (log(&state)?, parse(&body)?);
+    let (log, Creation { topics, groups, schemas, ignored_groups, acls, quotas }) = (log(&state)?, parse(&body)?);
     let patterns = Patterns { topics, groups, has_schemas: schemas.unwrap_or(true) };
     patterns.check().map_err(|why| refused(StatusCode::BAD_REQUEST, &why))?;
     if !state.reload.settings().security.has(BOOTSTRAP) {
@@ -154,8 +209,15 @@ async fn create(State(state): State<AdminState>, body: Bytes) -> Reply {
     if log.read(Machine::feature_level) < FeatureLevel::LINK {
         return Err(refused(StatusCode::CONFLICT, "a link needs feature level 2: upgrade every node"));
     }
+    let [acls, quotas] = [acls, quotas].map(|flag| flag.filter(|is_on| *is_on));
+    let options = LinkOptions { ignored_groups, acls, quotas, ..LinkOptions::default() };
+    let options = Some(options).filter(|options| *options != LinkOptions::default());
+    options.iter().try_for_each(|options| check_options(log, options, &patterns))?;
     tracing::info!(topics = patterns.topics, groups = patterns.groups, "the admin API creates a link");
     change(log, LinkChange::Create(patterns), |link| link.is_some()).await?;
+    if let Some(options) = options {
+        set_options(log, options).await?;
+    }
     show(State(state)).await
 }
 
@@ -169,14 +231,20 @@ async fn pause(State(state): State<AdminState>, is_paused: bool) -> Reply {
 
 /// A refusal has the status too, whose `blockers` say what is missing.
 async fn promote(State(state): State<AdminState>, body: Bytes) -> Reply {
-    let (log, Promotion { force, timeout_ms }) = (log(&state)?, parse(&body)?);
-    let timeout_ms = timeout_ms.unwrap_or(PROMOTE_MS_DEFAULT);
+    let (log, Promotion { force, dry_run, timeout_ms }) = (log(&state)?, parse(&body)?);
+    let timeout_ms = timeout_ms.unwrap_or(if dry_run { DRY_RUN_MS_DEFAULT } else { PROMOTE_MS_DEFAULT });
     if timeout_ms > PROMOTE_MS_MAX {
         return Err(refused(StatusCode::BAD_REQUEST, &format!("timeout_ms may be at most {PROMOTE_MS_MAX}")));
     }
     let (link, deadline) = (current(log)?, Instant::now() + Duration::from_millis(timeout_ms));
     if !force && link.phase == Phase::Copying {
-        change(log, LinkChange::Of(link.id, LinkAction::AwaitRound), |_| true).await?;
+        let is_shown = |now: Option<&Link>| now.is_none_or(|now| now.changed_at > link.changed_at);
+        change(log, LinkChange::Of(link.id, LinkAction::AwaitRound), is_shown).await?;
+    }
+    if dry_run {
+        let is_final = |link: &Link| force || link.phase != Phase::Copying || link.blockers().is_empty();
+        await_link(log, Duration::from_millis(timeout_ms), |link| link.is_none_or(is_final)).await;
+        return show(State(state)).await;
     }
     let is_shown = |link: Option<&Link>| link.is_none_or(|link| link.phase == Phase::Promoted);
     while let Err((code, Json(mut failure))) =

@@ -63,7 +63,6 @@ pub use frame::{Called, Fault, Frame};
 #[cfg(test)]
 pub use reply::whole;
 pub use reply::{Encoded, Malformed, Reply, encode};
-pub(crate) use resources::mirrors::MirrorCheck;
 pub(crate) use rules::subjects::RegistryAccess;
 pub use security::acls;
 pub use settings::ApiSettings;

@@ -148,6 +148,7 @@ fn problems(overview: &Value) -> Vec<String> {
         }
     }
     problems.extend(store(overview).problems().into_iter().map(|(_, message)| message));
+    problems.extend(overview["link_problem"].as_str().map(crate::config::escape::line));
     problems
 }
 

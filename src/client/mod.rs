@@ -33,6 +33,9 @@ const CHECKED_BYTES_MAX: usize = 32 << 20;
 /// A response that arrives more slowly than this counts as lost.
 const BYTES_PER_SECOND_MIN: usize = 16 << 10;
 
+/// Ends the error for a broker whose responses cannot be checked.
+pub(crate) const TOO_OLD: &str = "which is too old";
+
 /// How a client connects.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
@@ -104,6 +107,11 @@ impl Client {
     /// Returns the broker's address.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Returns whether the broker has an API.
+    pub(crate) fn serves(&self, key: ApiKey) -> bool {
+        self.served.contains_key(&(key as i16))
     }
 
     fn open(address: &str, options: &Arc<Options>) -> Result<Self, String> {
@@ -193,7 +201,7 @@ impl Client {
             return Err(format!("{} serves {name} from version {least} on only", self.address));
         }
         if self.options.checks_responses && responses::schema(R::KEY, version).is_none() {
-            return Err(format!("{} serves {name} only up to version {most}, which is too old", self.address));
+            return Err(format!("{} serves {name} only up to version {most}, {TOO_OLD}", self.address));
         }
         let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name));
         let frame = frame.map_err(|error| format!("{name}: {error}"))?;

@@ -1,6 +1,6 @@
 //! The schemas of the responses that are checked, from Kafka's message definitions.
 //!
-//! The versions are those that Kafka from 2.8 on and Redpanda both serve.
+//! The versions are those that Kafka from 2.8 on or Redpanda serves.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -23,8 +23,8 @@ const METADATA: &[Field] = &[
         all(Str),
         since(10, Uuid),
         all(I8),
-        all(Structs(&[all(I16), all(I32), all(I32), all(I32), NODES, NODES, NODES])),
-        all(I32),
+        all(Structs(&[all(I16), all(I32), all(I32), since(7, I32), NODES, NODES, NODES])),
+        since(8, I32),
     ])),
     between(8, 10, I32),
 ];
@@ -35,11 +35,27 @@ const LIST_OFFSETS: &[Field] =
     &[all(I32), all(Structs(&[all(Str), all(Structs(&[all(I32), all(I16), all(I64), all(I64), all(I32)]))]))];
 const OFFSET_FETCH: &[Field] =
     &[all(I32), all(Structs(&[all(Str), all(Structs(&[all(I32), all(I64), all(I32), all(Str), all(I16)]))])), all(I16)];
-const LIST_GROUPS: &[Field] = &[all(I32), all(I16), all(Structs(&[all(Str), all(Str), all(Str)]))];
+const LIST_GROUPS: &[Field] = &[since(1, I32), all(I16), all(Structs(&[all(Str), all(Str), since(4, Str)]))];
+const MEMBERS: Field = all(Structs(&[all(Str), since(4, Str), all(Str), all(Str), all(Bytes), all(Bytes)]));
+const DESCRIBE_GROUPS: &[Field] =
+    &[since(1, I32), all(Structs(&[all(I16), all(Str), all(Str), all(Str), all(Str), MEMBERS, since(3, I32)]))];
 const FIND_COORDINATOR: &[Field] = &[all(I32), all(I16), all(Str), all(I32), all(Str), all(I32)];
 const SYNONYMS: Field = all(Structs(&[all(Str), all(Str), all(I8)]));
-const CONFIGS: Field = all(Structs(&[all(Str), all(Str), all(I8), all(I8), all(I8), SYNONYMS, all(I8), all(Str)]));
+const CONFIGS: Field =
+    all(Structs(&[all(Str), all(Str), all(I8), all(I8), all(I8), SYNONYMS, since(3, I8), since(3, Str)]));
 const DESCRIBE_CONFIGS: &[Field] = &[all(I32), all(Structs(&[all(I16), all(Str), all(I8), all(Str), CONFIGS]))];
+const RULES: Field = all(Structs(&[all(Str), all(Str), all(I8), all(I8)]));
+const DESCRIBE_ACLS: &[Field] = &[all(I32), all(I16), all(Str), all(Structs(&[all(I8), all(Str), all(I8), RULES]))];
+/// A rate is a float of 8 bytes.
+const QUOTA: &[Field] = &[all(Structs(&[all(Str), all(Str)])), all(Structs(&[all(Str), all(I64)]))];
+const DESCRIBE_QUOTAS: &[Field] = &[all(I32), all(I16), all(Str), all(Structs(QUOTA))];
+const USER: &[Field] = &[all(Str), all(I16), all(Str), all(Structs(&[all(I8), all(I32)]))];
+const DESCRIBE_USERS: &[Field] = &[all(I32), all(I16), all(Str), all(Structs(USER))];
+const LIST_TRANSACTIONS: &[Field] =
+    &[all(I32), all(I16), all(Plain(&Str)), all(Structs(&[all(Str), all(I64), all(Str)]))];
+const WRITTEN: Field = all(Structs(&[all(Str), all(Plain(&I32))]));
+const DESCRIBE_TRANSACTIONS: &[Field] =
+    &[all(I32), all(Structs(&[all(I16), all(Str), all(Str), all(I32), all(I64), all(I64), all(I16), WRITTEN]))];
 
 /// Returns the schema of a response, if this version of it can be checked.
 pub(super) fn schema(key: i16, version: i16) -> Option<Schema> {
@@ -47,13 +63,19 @@ pub(super) fn schema(key: i16, version: i16) -> Option<Schema> {
         (ApiKey::ApiVersions, 2) => (NEVER, API_VERSIONS),
         (ApiKey::SaslHandshake, 1) => (NEVER, SASL_HANDSHAKE),
         (ApiKey::SaslAuthenticate, 0..=2) => (2, SASL_AUTHENTICATE),
-        (ApiKey::Metadata, 8..=12) => (9, METADATA),
+        (ApiKey::Metadata, 5..=12) => (9, METADATA),
         (ApiKey::Fetch, 11) => (NEVER, FETCH),
         (ApiKey::ListOffsets, 4) => (NEVER, LIST_OFFSETS),
         (ApiKey::OffsetFetch, 7) => (6, OFFSET_FETCH),
-        (ApiKey::ListGroups, 4) => (3, LIST_GROUPS),
-        (ApiKey::FindCoordinator, 3) => (3, FIND_COORDINATOR),
-        (ApiKey::DescribeConfigs, 4) => (4, DESCRIBE_CONFIGS),
+        (ApiKey::ListGroups, 0..=4) => (3, LIST_GROUPS),
+        (ApiKey::FindCoordinator, 1..=3) => (3, FIND_COORDINATOR),
+        (ApiKey::DescribeConfigs, 1..=4) => (4, DESCRIBE_CONFIGS),
+        (ApiKey::DescribeGroups, 0..=4) => (NEVER, DESCRIBE_GROUPS),
+        (ApiKey::DescribeAcls, 1..=2) => (2, DESCRIBE_ACLS),
+        (ApiKey::DescribeClientQuotas, 0..=1) => (1, DESCRIBE_QUOTAS),
+        (ApiKey::DescribeUserScramCredentials, 0) => (0, DESCRIBE_USERS),
+        (ApiKey::ListTransactions, 0) => (0, LIST_TRANSACTIONS),
+        (ApiKey::DescribeTransactions, 0) => (0, DESCRIBE_TRANSACTIONS),
         _ => return None,
     };
     Some(Schema { flexible_since, fields })
@@ -121,5 +143,11 @@ mod tests {
         agrees::<m::ListGroupsResponse>(ApiKey::ListGroups);
         agrees::<m::FindCoordinatorResponse>(ApiKey::FindCoordinator);
         agrees::<m::DescribeConfigsResponse>(ApiKey::DescribeConfigs);
+        agrees::<m::DescribeGroupsResponse>(ApiKey::DescribeGroups);
+        agrees::<m::DescribeAclsResponse>(ApiKey::DescribeAcls);
+        agrees::<m::DescribeClientQuotasResponse>(ApiKey::DescribeClientQuotas);
+        agrees::<m::DescribeUserScramCredentialsResponse>(ApiKey::DescribeUserScramCredentials);
+        agrees::<m::ListTransactionsResponse>(ApiKey::ListTransactions);
+        agrees::<m::DescribeTransactionsResponse>(ApiKey::DescribeTransactions);
     }
 }

@@ -1,6 +1,9 @@
 //! Copies the records of the partitions that one broker of the source leads, on a thread of its own.
 //!
 //! It fetches while its previous entry is being committed. It uses the response only where that entry was applied.
+//!
+//! Redpanda charges a response the whole limit of each partition that is behind, even if it then serves nothing. So
+//! only a partition with a backlog gets a large limit, and one that a transaction holds comes last.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,18 +20,21 @@ use super::cursor::{Cursor, Fetched, Problem, tombstone_ms};
 use super::session::{Pending, Session};
 use super::source::{Place, Source, fetch, list_offsets};
 use crate::client::{EARLIEST, LATEST};
+use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::config::security::client::LinkSource;
 use crate::state::command::{Batch, Trim};
-use crate::state::link::{CopiedRecords, LinkAction};
+use crate::state::link::{CopiedRecords, LinkAction, LinkUpdate};
 use crate::types::records::aborted::AbortedTransaction;
 use crate::types::{Offset, RecordBatch, TopicPartition};
 
 /// How long a broker may be silent. One that throttles reads no request for some seconds.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after an error, for the broker or for one partition.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The least time between two fetches that bring nothing.
 const IDLE_EVERY: Duration = Duration::from_millis(100);
+/// The limit of a partition in a fetch: at first, and at least.
+const PARTITION_BYTES: (i32, i32) = (1 << 20, 64 << 10);
 
 /// What a fetcher knows of a partition.
 #[derive(Clone, Debug)]
@@ -36,7 +42,11 @@ pub(super) struct Progress {
     pub place: Place,
     pub cursor: Cursor,
     pub problem: Option<Problem>,
-    retry_at: Option<Instant>,
+    /// When it got that problem.
+    failed_at: Option<Instant>,
+    bytes_max: i32,
+    /// The next `known_start` of the cursor. A request that is in flight may be older than this.
+    stored_start: i64,
 }
 
 /// What the rounds and a fetcher exchange. The fetcher ends when the rounds drop it.
@@ -119,16 +129,12 @@ impl Fetcher {
     /// Fetches once, and submits what is new. Returns whether any partition has moved.
     fn step(&mut self, assigned: &BTreeMap<TopicPartition, Place>, bytes_max: i32) -> Result<bool, String> {
         let (now, now_ms) = (Instant::now(), self.session.now_ms());
-        let is_due = |(_, it): &(&TopicPartition, &Progress)| it.retry_at.is_none_or(|at| at <= now);
-        let mut due: Vec<_> = self.partitions.iter().filter(is_due).map(|(of, it)| (*of, it.cursor.position)).collect();
-        let first = due.partition_point(|(of, _)| Some(*of) <= self.first_served);
-        due.rotate_left(first);
-        let from: Vec<_> = due.iter().map(|(of, position)| (self.partitions[of].place.clone(), *position)).collect();
+        let (due, from) = self.due(now);
         let response = match from.is_empty() {
             true => Ok(FetchResponse::default()),
             false => self.source.with(&self.address, |client| fetch(client, &from, bytes_max)),
         };
-        let applied = self.settle();
+        let (took_ms, applied) = (now.elapsed().as_millis() as i64, self.settle());
         let renewed = self.follow_state(assigned)?;
         self.publish();
         let response = applied.and(response)?;
@@ -137,21 +143,44 @@ impl Fetcher {
             .flat_map(|of| of.partitions.iter().map(|it| ((of.topic.as_str(), it.partition_index), it)))
             .collect();
         let (mut copied, mut has_moved, mut out_of_range) = (CopiedRecords::default(), false, Vec::new());
-        for ((of, position), (place, _)) in due.into_iter().zip(&from) {
+        let (mut first, mut doubted) = (None, Vec::new());
+        for (of, &(ref place, position, _)) in due.into_iter().zip(&from) {
             let partition = self.partitions.get_mut(&of).filter(|_| renewed.binary_search(&of).is_err());
             let Some((partition, data)) = partition.zip(found.get(&(&*place.0, place.1))) else { continue };
             if data.error_code == E::OffsetOutOfRange.code() {
                 out_of_range.push(of);
                 continue;
             }
-            let result = take(of, &mut partition.cursor, data, now_ms, &mut copied);
-            if partition.cursor.position > position && !std::mem::replace(&mut has_moved, true) {
-                self.first_served = Some(of);
+            let mut result = take(of, &mut partition.cursor, data, (now_ms, took_ms), &mut copied);
+            let is_served = partition.cursor.position > position;
+            let is_first = (is_served || position < data.high_watermark && !partition.cursor.is_held)
+                && *first.get_or_insert(of) == of;
+            // The first partition that is behind gets a batch, if the source has one for it.
+            let has_none = is_first && !is_served && response.throttle_time_ms <= 0;
+            if has_none && result.is_ok() && partition.cursor.seeks_compacted_batch() {
+                result = Err(Problem::Doubt);
             }
+            has_moved |= is_served;
+            doubted.extend(std::mem::take(&mut partition.cursor.has_doubt).then_some(of));
+            partition.adapt_limit(data, has_none);
             partition.note(result);
+        }
+        self.first_served = first.or(self.first_served);
+        // The doubt must be in the log before the batches that cause it.
+        for part in doubted.chunks(TRIMS_PER_ENTRY_MAX) {
+            self.session.update(LinkUpdate::Doubt(part.to_vec())).inspect_err(|_| self.partitions.clear())?;
         }
         self.submit(copied, &response)?;
         Ok(self.find_starts(&out_of_range, now_ms)? || has_moved || !renewed.is_empty())
+    }
+
+    /// Returns the partitions to fetch, in order, and what to ask for each.
+    fn due(&self, now: Instant) -> (Vec<TopicPartition>, Vec<(Place, i64, i32)>) {
+        let mut due: Vec<_> = self.partitions.iter().filter(|(_, it)| it.is_due(now)).collect();
+        let first = due.partition_point(|(of, _)| Some(**of) <= self.first_served);
+        due.rotate_left(first);
+        due.sort_by_key(|(_, it)| it.cursor.is_held);
+        due.into_iter().map(|(of, it)| (*of, (it.place.clone(), it.cursor.position, it.bytes_max))).unzip()
     }
 
     /// Waits for the entry in flight.
@@ -172,13 +201,24 @@ impl Fetcher {
             let (Some(topic), Some(stored), Some(mirrored)) = (topic, stored, link.partitions.get(of)) else {
                 continue;
             };
+            let has_no_id = |_: &i64| link.mirrors.get(&of.topic) == Some(&None);
+            let stored_start = Some(stored.log_start_offset.0).filter(has_no_id).unwrap_or(0);
             match self.partitions.get_mut(of).filter(|known| known.cursor.end == stored.next_offset.0) {
-                Some(known) => known.cursor.tombstone_ms = tombstone_ms(topic),
+                Some(known) => {
+                    known.cursor.tombstone_ms = tombstone_ms(topic);
+                    known.cursor.known_start = std::mem::replace(&mut known.stored_start, stored_start);
+                    if known.doubted_since().is_some_and(|at| self.session.checks.has_passed(*of, known.cursor.end, at))
+                    {
+                        known.cursor.skip_last();
+                        known.note(Ok(()));
+                    }
+                }
                 None => {
                     let cursor =
                         Cursor::new(stored.log_start_offset.0..stored.next_offset.0, mirrored, tombstone_ms(topic));
-                    self.partitions
-                        .insert(*of, Progress { place: place.clone(), cursor, problem: None, retry_at: None });
+                    let (place, bytes_max) = (place.clone(), PARTITION_BYTES.0);
+                    let new = Progress { place, cursor, problem: None, failed_at: None, bytes_max, stored_start };
+                    self.partitions.insert(*of, new);
                     renewed.push(*of);
                 }
             }
@@ -232,10 +272,36 @@ impl Progress {
         if matches!(result, Err(Problem::Error(_))) {
             self.cursor.rewind();
         }
-        // A fetch after a stop may bring megabytes that cannot be used.
-        let pause = if matches!(result, Err(Problem::Error(_))) { RETRY_AFTER } else { 4 * RETRY_AFTER };
-        self.retry_at = result.is_err().then(|| Instant::now() + pause);
+        self.failed_at = result.is_err().then(Instant::now);
         self.problem = result.err();
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.failed_at.is_none_or(|at| match self.problem {
+            Some(Problem::Error(_)) => at + RETRY_AFTER <= now,
+            Some(Problem::Doubt) => false,
+            // A fetch after a stop may bring megabytes that cannot be used.
+            _ => at + 4 * RETRY_AFTER <= now,
+        })
+    }
+
+    /// Returns whether it is being copied from the log that the mirror has.
+    pub fn is_confirmed(&self) -> bool {
+        self.cursor.is_confirmed() && self.problem.is_none()
+    }
+
+    /// Returns since when it waits for a comparison of its keys, if it does.
+    pub fn doubted_since(&self) -> Option<Instant> {
+        self.failed_at.filter(|_| self.problem == Some(Problem::Doubt))
+    }
+
+    fn adapt_limit(&mut self, data: &PartitionData, has_none: bool) {
+        self.bytes_max = match data.records.as_ref().map_or(0, Bytes::len) {
+            0 if has_none => PARTITION_BYTES.1,
+            0 => self.bytes_max,
+            _ if self.cursor.position < data.high_watermark && !self.cursor.is_held => i32::MAX,
+            bytes => i32::try_from(4 * bytes).unwrap_or(i32::MAX).max(PARTITION_BYTES.1),
+        };
     }
 }
 
@@ -244,7 +310,7 @@ fn take(
     of: TopicPartition,
     cursor: &mut Cursor,
     data: &PartitionData,
-    now_ms: i64,
+    (now_ms, took_ms): (i64, i64),
     copied: &mut CopiedRecords,
 ) -> Result<(), Problem> {
     match E::try_from_code(data.error_code) {
@@ -253,7 +319,7 @@ fn take(
         None => {}
     }
     let end = Offset(cursor.end);
-    let taken = cursor.take(fetched(data), now_ms)?;
+    let taken = cursor.take(Fetched { took_ms, ..fetched(data) }, now_ms)?;
     if cursor.end > end.0 {
         copied.ends.push((of, end));
         copied.batches.extend(taken.batches.iter().map(|batch: &RecordBatch| Batch::new(of, batch)));
@@ -272,5 +338,7 @@ pub(super) fn fetched(data: &PartitionData) -> Fetched {
         aborted: aborted.collect(),
         high_watermark,
         last_stable_offset: if stable < 0 { high_watermark } else { stable },
+        log_start_offset: Some(data.log_start_offset).filter(|start| *start >= 0),
+        took_ms: 0,
     }
 }

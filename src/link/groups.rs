@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 
 use super::source::{Layout, Place, Source, address, shortened};
@@ -18,8 +18,11 @@ const PIPELINED: usize = 50;
 const BYTES_MAX: usize = 128 << 20;
 const OFFSET_BYTES: usize = 120;
 const GROUP_BYTES: usize = 1 << 10;
+/// The protocol type of a share group (KIP-932).
+const SHARE: &str = "share";
+const DENIED: E = E::GroupAuthorizationFailed;
 
-/// A group that matches the pattern.
+/// A group of the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Group {
     /// The offset and the metadata of each partition.
@@ -27,6 +30,16 @@ pub(super) struct Group {
     pub has_members: bool,
     /// An open transaction may still commit offsets. Known only for a group without members.
     pub is_unstable: bool,
+    pub is_listed: bool,
+    pub is_share: bool,
+    pub is_denied: bool,
+}
+
+impl Group {
+    /// Returns whether the source has deleted the whole group.
+    pub fn is_gone(&self) -> bool {
+        !self.is_listed && self.offsets.is_empty()
+    }
 }
 
 /// Groups by name.
@@ -44,13 +57,11 @@ impl Source {
         let (mut groups, mut bytes_left) = (Groups::new(), BYTES_MAX);
         let mut by_coordinator = BTreeMap::<String, BTreeSet<String>>::new();
         for broker in layout.brokers.values() {
-            let response = self.with(broker, |client| client.request(&ListGroupsRequest::default(), 4))?;
-            check(response.error_code, Some(&format!("ListGroups at {broker}")))?;
-            for listed in response.groups.iter().filter(|group| scope.has_group(&group.group_id)) {
-                bytes_left = charge(bytes_left, GROUP_BYTES + 2 * listed.group_id.len())?;
-                let is_idle = ["Empty", "Dead"].iter().any(|state| listed.group_state.eq_ignore_ascii_case(state));
-                groups.entry(listed.group_id.to_string()).or_default().has_members |= !is_idle;
-                by_coordinator.entry(broker.clone()).or_default().insert(listed.group_id.to_string());
+            let is_wanted = |name: &str, is_share: bool| !is_share && scope.has_group(name);
+            for (name, listed) in self.with(broker, |client| list(client, is_wanted))? {
+                bytes_left = charge(bytes_left, GROUP_BYTES + 2 * name.len())?;
+                groups.entry(name.clone()).and_modify(|it| it.has_members |= listed.has_members).or_insert(listed);
+                by_coordinator.entry(broker.clone()).or_default().insert(name);
             }
         }
         for name in known.filter(|name| !groups.contains_key(*name)).collect::<Vec<_>>() {
@@ -64,8 +75,62 @@ impl Source {
                 self.with(&broker, |client| fetch_offsets(client, names, &mut groups, &mut bytes_left))?;
             }
         }
-        Ok(groups)
+        match groups.iter().find(|(_, group)| group.is_denied) {
+            Some((name, _)) => Err(format!("OffsetFetch for the group {:?}: {DENIED:?}", shortened(name))),
+            None => Ok(groups),
+        }
     }
+
+    /// Returns the share groups, and the groups outside the scope that are denied or have offsets in its topics.
+    pub(super) fn other_groups(&mut self, layout: &Layout, scope: &Scope) -> Result<Groups, String> {
+        let (mut found, mut bytes_left) = (Groups::new(), BYTES_MAX);
+        for broker in layout.brokers.values() {
+            let listed =
+                self.with(broker, |client| list(client, |name, is_share| is_share || !scope.has_group(name)))?;
+            for part in listed.chunks(PIPELINED) {
+                let (mut groups, mut left) = (part.iter().cloned().collect(), bytes_left);
+                let names: Vec<String> = part.iter().filter(|it| !it.1.is_share).map(|it| it.0.clone()).collect();
+                self.with(broker, |client| fetch_offsets(client, &names, &mut groups, &mut left))?;
+                for (name, mut group) in groups {
+                    group.offsets.retain(|(topic, _), _| layout.topics.contains_key(topic) && scope.has_topic(topic));
+                    group.offsets.values_mut().for_each(|(_, metadata)| *metadata = String::new());
+                    if group.is_share || group.is_denied || !group.offsets.is_empty() {
+                        bytes_left = charge(bytes_left, GROUP_BYTES + name.len() + OFFSET_BYTES * group.offsets.len())?;
+                        found.insert(name, group);
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns whether the user may not describe a group. Any broker checks that, before it looks for the group.
+    pub(super) fn denies_group(&mut self, name: &str) -> Result<bool, String> {
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(text(name))).with_topics(None);
+        Ok(self.ask_any(&request, 7)?.error_code == DENIED.code())
+    }
+}
+
+/// Lists the groups of one broker, without their offsets. `is_wanted` gets the name, and whether it is a share group.
+fn list(client: &mut Client, is_wanted: impl Fn(&str, bool) -> bool) -> Result<Vec<(String, Group)>, String> {
+    let mut response = client.request(&ListGroupsRequest::default(), 4)?;
+    check(response.error_code, Some(&format!("ListGroups at {}", client.address())))?;
+    response.groups.retain(|it| is_wanted(&it.group_id, &*it.protocol_type == SHARE));
+    // Before version 4 the list has no states. A group whose state stays unknown counts as running.
+    for part in response.groups.chunks_mut(PIPELINED).filter(|part| part.iter().any(|it| it.group_state.is_empty())) {
+        let request = DescribeGroupsRequest::default().with_groups(part.iter().map(|it| it.group_id.clone()).collect());
+        for described in client.request(&request, 4)?.groups.into_iter().filter(|it| it.error_code == 0) {
+            if let Some(listed) = part.iter_mut().find(|it| it.group_id == described.group_id) {
+                listed.group_state = text(&shortened(&described.group_state));
+            }
+        }
+    }
+    let groups = response.groups.iter().map(|listed| {
+        let has_members = !["Empty", "Dead"].iter().any(|state| listed.group_state.eq_ignore_ascii_case(state));
+        let is_share = &*listed.protocol_type == SHARE;
+        (listed.group_id.to_string(), Group { has_members, is_share, is_listed: true, ..Group::default() })
+    });
+    Ok(groups.collect())
 }
 
 fn charge(left: usize, bytes: usize) -> Result<usize, String> {
@@ -87,13 +152,16 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
         let of_partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         if of_partitions.chain([response.error_code]).any(|code| code == E::UnstableOffsetCommit.code()) {
             unstable.push(name);
+        } else if response.error_code == DENIED.code() {
+            groups.entry(name.clone()).or_default().is_denied = true;
         } else {
             groups.entry(name.clone()).or_default().offsets = offsets_in(&response, name, left)?;
         }
     }
     for name in unstable {
         let offsets = offsets_in(&client.request(&request(name, false), 7)?, name, left)?;
-        groups.insert(name.clone(), Group { offsets, has_members: false, is_unstable: true });
+        let group = groups.entry(name.clone()).or_default();
+        (group.offsets, group.is_unstable) = (offsets, true);
     }
     Ok(())
 }

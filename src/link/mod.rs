@@ -4,12 +4,18 @@
 //! runs the rounds, and one for each of the source's brokers copies records. A new leader goes on from the replicated
 //! state alone (`state/link/mod.rs`).
 
+mod checks;
 mod cursor;
 mod fetcher;
 mod groups;
+mod keys;
+mod offsets;
 mod progress;
+mod reader;
+mod review;
 mod rounds;
 mod session;
+mod settings;
 pub(crate) mod source;
 mod topics;
 pub(crate) mod verify;

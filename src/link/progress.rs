@@ -10,8 +10,9 @@ use super::groups::Groups;
 use super::session::Session;
 use super::source::{Place, shortened};
 use super::topics::{COPY_AGAIN, Survey};
+use crate::client::TOO_OLD;
 use crate::state::Machine;
-use crate::state::link::{Report, Round, SCHEMAS, Stopped};
+use crate::state::link::{Report, Review, Round, SCHEMAS, SOURCE, Stopped};
 use crate::types::TopicPartition;
 
 /// The items of one kind in a report, which is an entry of the log.
@@ -38,11 +39,31 @@ fn add_some(list: &mut Vec<String>, mut lines: impl Iterator<Item = String>, oth
 impl Findings {
     /// Keeps the first error.
     pub fn add_error(&mut self, error: Option<String>) {
+        if let Some(error) = error.as_ref().filter(|error| error.ends_with(TOO_OLD) && !self.has_stops()) {
+            self.stop(SOURCE, None, 1, &shortened(error));
+        }
         self.report.error = self.report.error.take().or(error.map(|error| shortened(&error)));
     }
 
     pub fn block(&mut self, why: String) {
         self.report.blockers.push(why);
+    }
+
+    pub fn block_all(&mut self, lines: impl Iterator<Item = String>, others: &str) {
+        add_some(&mut self.report.blockers, lines, others);
+    }
+
+    /// Returns whether nothing so far keeps the link from being promoted.
+    pub fn is_clear(&self) -> bool {
+        self.round.is_some() && self.report.blockers.is_empty() && !self.has_problems()
+    }
+
+    /// Adds a review's blockers, and the rest too unless the state can store it.
+    pub fn add_review(&mut self, review: &Review, is_stored: bool) {
+        self.block_all(review.blockers.iter().cloned(), "findings block it");
+        if !is_stored {
+            self.report.notes.extend(review.notes());
+        }
     }
 
     pub fn has_stops(&self) -> bool {
@@ -61,9 +82,17 @@ impl Findings {
     }
 
     /// Adds the problems of single partitions.
-    pub fn add_partitions(&mut self, progress: &BTreeMap<TopicPartition, Progress>, machine: &Machine) {
+    pub fn add_partitions(
+        &mut self,
+        progress: &BTreeMap<TopicPartition, Progress>,
+        survey: Option<&Survey>,
+        machine: &Machine,
+    ) {
         for (of, mirrored) in machine.link().iter().flat_map(|link| link.partitions.iter()) {
             let Some(topic) = machine.topics().get(of.topic).map(|topic| &topic.name) else { continue };
+            if survey.is_some_and(|it| it.deleted.contains(topic) || it.stopped.contains_key(topic.as_str())) {
+                continue;
+            }
             match (&mirrored.stopped, progress.get(of).and_then(|it| it.problem.as_ref())) {
                 (Some(why), _) | (None, Some(Problem::Stop(why))) => self.stop(topic, Some(of.partition), 1, why),
                 (None, Some(Problem::Diverged(why))) => {
@@ -72,7 +101,7 @@ impl Findings {
                 (None, Some(Problem::Error(why))) => {
                     self.add_error(Some(format!("partition {} of {topic}: {why}", of.partition)));
                 }
-                (None, None) => {}
+                (None, Some(Problem::Doubt) | None) => {}
             }
         }
     }
@@ -118,7 +147,9 @@ impl Findings {
             |(topic, _): &&Place| survey.layout.topics.contains_key(topic) && !machine.is_linked_topic(topic);
         let blockers = groups.iter().filter_map(|(name, group)| {
             let why = match group.offsets.keys().find(is_outside) {
-                Some((topic, _)) => format!("has offsets in {topic}, which the link does not copy"),
+                Some((topic, _)) => {
+                    format!("has offsets in {topic}, which the link does not copy; 'katomic link update' adds it")
+                }
                 None if group.is_unstable => "has offsets in an open transaction".to_owned(),
                 None if group.has_members && !group.offsets.is_empty() => "has members on the source".to_owned(),
                 None => return None,
@@ -126,10 +157,10 @@ impl Findings {
             Some(format!("the group {:?} {why}", shortened(name)))
         });
         add_some(&mut self.report.blockers, blockers, "groups block it");
-        let gone =
-            groups.iter().filter(|(name, it)| it.offsets.is_empty() && machine.group_offsets().group(name).is_some());
-        let gone =
-            gone.map(|(name, _)| format!("the source no longer has the group {:?}; its offsets stay", shortened(name)));
+        let gone = groups.iter().filter(|(name, it)| it.is_gone() && machine.group_offsets().group(name).is_some());
+        let gone = gone.map(|(name, _)| {
+            format!("the source no longer has the group {:?}; its offsets stay for now", shortened(name))
+        });
         add_some(&mut self.report.notes, gone, "groups are gone");
     }
 

@@ -7,9 +7,11 @@
 //!
 //! What a commit depends on was acknowledged before it, so it lies below the cut. An offset therefore never arrives
 //! before such records, in any topic. Step 3 is repeated while a round waits, to find new topics and leaders.
+//! So is step 1, to bound the size of the mirrors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -20,15 +22,15 @@ use super::groups::Groups;
 use super::progress::{Findings, Rates};
 use super::session::Session;
 use super::source::{Place, Source};
-use super::topics::{COPY_AGAIN, Survey, Topics};
+use super::topics::{COPY_AGAIN, STOPS_PER_ENTRY, Survey, Topics};
+use super::{checks, offsets, review};
 use crate::client::{EARLIEST, LATEST};
-use crate::config::limits::{COMMITTED_OFFSETS_BYTES_MAX, ENTRY_METADATA_BYTES_MAX, TRIMS_PER_ENTRY_MAX};
+use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::config::log_throttle::LogThrottle;
 use crate::config::security::client::LinkSource;
 use crate::state::Machine;
-use crate::state::command::{GroupOffsets, OffsetWrite, Trim};
-use crate::state::link::{self, LinkAction, Report};
-use crate::types::{LogIndex, Offset, TopicPartition};
+use crate::state::link::{self, LinkAction, LinkUpdate, Report, Review};
+use crate::types::{LogIndex, TopicPartition};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// How long a broker may be silent.
@@ -37,6 +39,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
 /// How long the source must have been unchanged for a promotion.
 const QUIET: Duration = Duration::from_secs(5);
+const REVIEW_EVERY: Duration = Duration::from_secs(10);
+/// The least time between two entries that say when a partition was caught up.
+const CAUGHT_UP_EVERY_MS: i64 = 3_000;
 /// The bytes that the fetches of all brokers ask for together, and the bounds for one.
 const FETCH_BYTES: (usize, usize, usize) = (24 << 20, 256 << 10, 4 << 20);
 
@@ -48,6 +53,17 @@ struct Round {
     groups: Groups,
     partitions: BTreeMap<TopicPartition, Place>,
     cut: BTreeMap<Place, i64>,
+}
+
+/// The last review.
+#[derive(Default)]
+struct Reviewed {
+    review: Review,
+    ended: Option<Instant>,
+    /// The last entry that was applied when it began, if it is complete.
+    began_after: Option<LogIndex>,
+    /// Whether nothing else blocked a promotion at the last step, and the bytes that were copied by then.
+    last_step: (bool, u64),
 }
 
 struct Rounds<'a> {
@@ -64,6 +80,7 @@ struct Rounds<'a> {
     waiting: Option<Round>,
     /// The last round that has ended, and since when all rounds have found the same.
     ended: Option<(Round, Instant)>,
+    reviewed: Reviewed,
     rates: Rates,
 }
 
@@ -82,6 +99,7 @@ pub(super) fn run(session: &Arc<Session>, settings: &LinkSource) {
         ends: BTreeMap::new(),
         waiting: None,
         ended: None,
+        reviewed: Reviewed::default(),
         rates: Rates::default(),
     };
     while !session.is_over() {
@@ -104,56 +122,104 @@ impl Rounds<'_> {
     /// Begins a round unless one is waiting, and ends it if the mirrors reach its cut within a second.
     fn step(&mut self, began: Instant) -> Report {
         let mut findings = Findings::default();
-        let asked = self.ask_source(began);
+        let starts = self.ask_source(began, &mut findings).inspect_err(|it| findings.add_error(Some(it.clone()))).ok();
         let finished = self.await_cut(began + EVERY - POLL, &mut findings);
-        findings.add_error(asked.and(finished).err());
+        findings.add_error(finished.err());
+        let (progress, machine) = (self.progress().0, self.session.api.log.read(Machine::clone));
+        if let Some(survey) = &self.survey {
+            let round = self.waiting.as_ref().or(self.ended.as_ref().map(|(round, _)| round));
+            round.inspect(|round| findings.add_groups(&round.groups, survey, &machine));
+            if let Some(starts) = starts.as_ref().filter(|_| findings.round.is_none()) {
+                let mut trims = offsets::new_starts(&machine, &survey.partitions, starts);
+                trims.retain(|trim| progress.get(&trim.of).is_some_and(Progress::is_confirmed));
+                let waiting = self.waiting.as_ref().map(|round| &round.groups);
+                findings.add_error(offsets::trim_between_rounds(self.session, trims, waiting).err());
+            }
+        }
         if findings.has_problems() {
             self.ended = None;
         }
-        let machine = self.session.api.log.read(Machine::clone);
-        if let Some(survey) = &self.survey {
-            findings.add_survey(survey, &machine);
-            let round = self.waiting.as_ref().or(self.ended.as_ref().map(|(round, _)| round));
-            round.inspect(|round| findings.add_groups(&round.groups, survey, &machine));
-        }
+        let started = checks::start_due((self.session, self.settings), &progress, &mut findings);
+        findings.add_error(started.err());
+        let reviewed = starts.map_or(Ok(()), |_| self.review(&mut findings));
+        findings.add_error(reviewed.err());
+        self.survey.as_ref().inspect(|survey| findings.add_survey(survey, &machine));
+        self.reviewed.last_step = (findings.is_clear(), self.session.copied.1.load(Ordering::Relaxed));
+        let stored = self.store_review(&machine, &mut findings);
+        findings.add_error(stored.err());
         let lag = self.lag(&machine);
         findings.into_report(self.rates.measure(self.session, lag))
     }
 
-    /// Steps 1 to 3.
-    fn ask_source(&mut self, began: Instant) -> Result<(), String> {
-        let applied = self.session.api.log.read(Machine::applied);
-        let facts =
-            link::Round { began_ms: self.session.now_ms(), began_after: applied.map_or(LogIndex(0), |it| it.0) };
-        let before = self.waiting.is_none().then(|| self.read_offsets()).transpose();
+    /// Steps 1 to 3. Returns the log starts, unless the source cannot be reached.
+    fn ask_source(&mut self, began: Instant, findings: &mut Findings) -> Result<BTreeMap<Place, i64>, String> {
+        let facts = link::Round { began_ms: self.session.now_ms(), began_after: self.session.applied() };
+        let last = match &mut self.survey {
+            Some(survey) => survey,
+            none => none.insert(self.topics.survey(self.session, &mut self.source)?),
+        };
+        let (mut starts, mut cut) = (BTreeMap::new(), BTreeMap::new());
+        // A start that is missing is stored by a later round. Its topic may have been deleted since the last survey.
+        let _ = self.source.list_offsets(&last.layout, last.partitions.values(), (EARLIEST, &mut starts));
+        self.starts.extend(starts.clone());
+        let (machine, link) = self.session.read()?;
+        let known = machine.group_offsets().iter().map(|(name, _)| name).filter(|name| link.scope.has_group(name));
+        let groups = self.waiting.is_none().then(|| self.source.groups(&last.layout, &link.scope, known)).transpose();
         // Records are copied even if the groups cannot be read.
         let survey = self.topics.survey(self.session, &mut self.source)?;
-        let mut cut = BTreeMap::new();
         let assigned = self.assign(&survey);
         let listed = self.source.list_offsets(&survey.layout, survey.partitions.values(), (LATEST, &mut cut));
         self.ends.extend(cut.clone());
-        let is_complete = survey.stopped.is_empty();
         let survey = self.survey.insert(survey);
-        let before = survey.error.clone().map_or(Ok(()), Err).and(assigned).and(listed).and(before)?;
-        if let Some((starts, groups)) = before.filter(|_| is_complete) {
-            self.waiting = Some(Round { began, facts, starts, groups, partitions: survey.partitions.clone(), cut });
+        match survey.error.clone().map_or(Ok(()), Err).and(assigned).and(listed).and(groups) {
+            Ok(Some(groups)) if survey.stopped.is_empty() => {
+                let (starts, partitions) = (starts.clone(), survey.partitions.clone());
+                self.waiting = Some(Round { began, facts, starts, groups, partitions, cut });
+            }
+            other => findings.add_error(other.err()),
+        }
+        Ok(starts)
+    }
+
+    /// Reads the settings and reviews the source, if that is due. No report allows a promotion without a review that
+    /// began after the last change.
+    fn review(&mut self, findings: &mut Findings) -> Result<(), String> {
+        let Reviewed { ended, began_after, last_step: (was_clear, bytes), .. } = self.reviewed;
+        let is_outdated = began_after < Some(self.session.read()?.1.changed_at);
+        let is_due = match findings.is_clear() {
+            true => is_outdated || !was_clear,
+            false => is_outdated && bytes == self.session.copied.1.load(Ordering::Relaxed),
+        };
+        if !is_due && ended.is_some_and(|at| at.elapsed() < REVIEW_EVERY) {
+            return Ok(());
+        }
+        let applied = self.session.applied();
+        self.topics.knows_settings = false;
+        let survey = self.survey.insert(self.topics.survey(self.session, &mut self.source)?);
+        findings.add_error(survey.error.clone());
+        // Another cluster at the source's address has an empty layout. Its ACLs must not be copied.
+        if !survey.layout.brokers.is_empty() {
+            let linked = self.ended.as_ref().filter(|_| findings.round.is_some()).map(|(round, _)| &round.groups);
+            let (review, is_complete) = review::run(self.session, &mut self.source, survey, linked);
+            let (ended, began_after) = (Some(Instant::now()), is_complete.then_some(applied));
+            self.reviewed = Reviewed { review, ended, began_after, last_step: (was_clear, bytes) };
         }
         Ok(())
     }
 
-    /// Steps 1 and 2.
-    fn read_offsets(&mut self) -> Result<(BTreeMap<Place, i64>, Groups), String> {
-        let survey = match &mut self.survey {
-            Some(survey) => survey,
-            none => none.insert(self.topics.survey(self.session, &mut self.source)?),
-        };
-        let mut starts = BTreeMap::new();
-        // A start that is missing is stored by a later round. Its topic may have been deleted since the last survey.
-        let _ = self.source.list_offsets(&survey.layout, survey.partitions.values(), (EARLIEST, &mut starts));
-        self.starts.extend(starts.clone());
-        let (machine, link) = self.session.read()?;
-        let known = machine.group_offsets().iter().map(|(name, _)| name).filter(|name| link.scope.has_group(name));
-        Ok((starts, self.source.groups(&survey.layout, &link.scope, known)?))
+    /// Adds the review to the report, and stores it if it has changed.
+    fn store_review(&self, machine: &Machine, findings: &mut Findings) -> Result<(), String> {
+        if self.reviewed.ended.is_none() {
+            return Ok(());
+        }
+        let mut review = self.reviewed.review.clone();
+        self.session.checks.add_schemas(machine, &mut review);
+        review::bound(&mut review);
+        findings.add_review(&review, self.session.has_updates());
+        match review == *machine.moves.link.review {
+            true => Ok(()),
+            false => self.session.update(LinkUpdate::Review(Box::new(review))),
+        }
     }
 
     /// Gives each partition that is not stopped to the fetcher of its leader.
@@ -194,7 +260,7 @@ impl Rounds<'_> {
         let (machine, progress, behind) = loop {
             let ((progress, error), machine) = (self.progress(), self.session.read()?.0);
             let is_behind = |(of, place): &(&TopicPartition, &Place), round: &Round| {
-                let is_confirmed = progress.get(of).is_some_and(|it| it.cursor.is_confirmed() && it.problem.is_none());
+                let is_confirmed = progress.get(of).is_some_and(Progress::is_confirmed);
                 !is_confirmed || machine.topics().partition(**of).is_none_or(|it| it.next_offset.0 < round.cut[*place])
             };
             let behind =
@@ -206,7 +272,7 @@ impl Rounds<'_> {
             }
             self.session.sleep(POLL);
         };
-        findings.add_partitions(&progress, &machine);
+        findings.add_partitions(&progress, self.survey.as_ref(), &machine);
         self.store_findings(&progress, &machine)?;
         let (Some(round), Some(survey)) = (self.waiting.take(), &self.survey) else { return Ok(()) };
         if !behind.is_empty() {
@@ -217,7 +283,9 @@ impl Rounds<'_> {
                 survey.error.is_some() || behind.iter().all(|of| survey.partitions.get(of).is_some_and(is_reachable));
             self.waiting = is_current.then_some(round);
         } else if !findings.has_stops() && survey.stopped.is_empty() {
-            self.store_offsets(&round, &machine)?;
+            offsets::store(self.session, &machine, &round.groups, &round.partitions)?;
+            offsets::delete(self.session, &machine, (&round.groups, &round.partitions), findings)?;
+            offsets::trim(self.session, &offsets::new_starts(&machine, &round.partitions, &round.starts))?;
             self.end_round(round, &machine, findings);
         }
         Ok(())
@@ -231,51 +299,14 @@ impl Rounds<'_> {
             if let (Some(Problem::Diverged(why)), None) = (problem, &mirrored.stopped) {
                 stops.push((*of, format!("{why}; {COPY_AGAIN}")));
             }
-            if cursor.tombstone_ms.is_some_and(|ms| cursor.caught_up_ms - mirrored.caught_up_ms > ms / 20) {
+            let since_ms = cursor.caught_up_ms - mirrored.caught_up_ms;
+            if cursor.tombstone_ms.is_some_and(|ms| since_ms > (ms / 20).max(CAUGHT_UP_EVERY_MS)) {
                 times.push((*of, cursor.caught_up_ms));
             }
         }
-        let stops = stops.chunks(TRIMS_PER_ENTRY_MAX).map(|part| LinkAction::Stop(part.to_vec()));
+        let stops = stops.chunks(STOPS_PER_ENTRY).map(|part| LinkAction::Stop(part.to_vec()));
         let times = times.chunks(TRIMS_PER_ENTRY_MAX).map(|part| LinkAction::CaughtUp(part.to_vec()));
         stops.chain(times).try_for_each(|action| self.session.propose(action))
-    }
-
-    /// Stores the offsets and the log starts of a round where the state differs.
-    fn store_offsets(&self, round: &Round, machine: &Machine) -> Result<(), String> {
-        let ids: BTreeMap<&Place, TopicPartition> = round.partitions.iter().map(|(of, place)| (place, *of)).collect();
-        let (mut commits, mut bytes) = (Vec::<GroupOffsets>::new(), 0);
-        for (group, place, (offset, metadata)) in
-            round.groups.iter().flat_map(|(name, group)| group.offsets.iter().map(move |it| (name, it.0, it.1)))
-        {
-            let Some(&of) = ids.get(place) else { continue };
-            match machine.group_offsets().get(group, of) {
-                Some(known) if known.offset.0 == *offset && known.metadata == *metadata => continue,
-                None if machine.group_offsets().bytes() > COMMITTED_OFFSETS_BYTES_MAX => {
-                    return Err("this cluster has no room for more committed offsets".to_owned());
-                }
-                Some(_) | None => {}
-            }
-            if commits.last().is_none_or(|last| last.group != *group) {
-                commits.push(GroupOffsets { group: group.clone(), offsets: Vec::new() });
-                bytes += group.len();
-            }
-            // The source's leader epochs mean nothing here.
-            let write = OffsetWrite { of, offset: Offset(*offset), leader_epoch: -1, metadata: metadata.clone() };
-            commits.last_mut().expect("it was just added").offsets.push(write);
-            bytes += size_of::<OffsetWrite>() + metadata.len();
-            if bytes >= ENTRY_METADATA_BYTES_MAX / 2 {
-                self.session.propose(LinkAction::Offsets(LogIndex(0), std::mem::take(&mut commits)))?;
-                bytes = 0;
-            }
-        }
-        if !commits.is_empty() {
-            self.session.propose(LinkAction::Offsets(LogIndex(0), commits))?;
-        }
-        let trims =
-            round.starts.iter().filter_map(|(place, start)| Some(Trim { of: *ids.get(place)?, to: Offset(*start) }));
-        let is_new = |trim: &Trim| machine.topics().partition(trim.of).is_some_and(|it| it.log_start_offset < trim.to);
-        let trims: Vec<Trim> = trims.filter(is_new).collect();
-        trims.chunks(TRIMS_PER_ENTRY_MAX).try_for_each(|part| self.session.propose(LinkAction::Trim(part.to_vec())))
     }
 
     /// Notes whether the source has been unchanged for long enough.
@@ -312,7 +343,7 @@ impl Rounds<'_> {
         let end_of = |(topic, partition): &Place| {
             Some(machine.topics().named(topic)?.partitions.get(usize::try_from(*partition).ok()?)?.next_offset.0)
         };
-        let is_deleted = |place: &Place| self.survey.iter().flat_map(|it| &it.deleted).any(|name| **name == *place.0);
+        let is_deleted = |place: &Place| self.survey.iter().any(|it| it.deleted.contains(&*place.0));
         self.ends.retain(|place, _| end_of(place).is_some() && !is_deleted(place));
         self.starts.retain(|place, _| self.ends.contains_key(place));
         let lag = |(place, end): (&Place, &i64)| {

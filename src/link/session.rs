@@ -1,4 +1,4 @@
-//! One run of the link on this node. It ends with the term, and when the link is paused, promoted or deleted.
+//! One run of the link on this node. It ends with the term, or when the link is paused, changed, promoted or deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
+use super::checks::Checks;
 use crate::api::Api;
 use crate::leader::request::{Caller, Request, Response};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
-use crate::state::link::{Link, LinkAction, LinkChange, LinkUpdate, Phase};
-use crate::types::{LogIndex, Refusal, Term};
+use crate::state::link::{Link, LinkAction, LinkChange, LinkUpdate, Phase, Scope};
+use crate::types::{LogIndex, Refusal, SegmentFacts, Term, TopicPartition};
 
 /// How soon a sleeping thread notices the end.
 const POLL: Duration = Duration::from_millis(50);
@@ -22,10 +23,12 @@ pub(super) struct Session {
     pub api: Api,
     /// The records and the bytes that were copied in this run.
     pub copied: (AtomicU64, AtomicU64),
-    runtime: Handle,
+    pub checks: Checks,
+    pub runtime: Handle,
     stop: watch::Receiver<bool>,
     term: Term,
     link: LogIndex,
+    scope: Arc<Scope>,
     has_ended: AtomicBool,
 }
 
@@ -35,15 +38,17 @@ pub(super) struct Pending(oneshot::Receiver<Response>);
 impl Session {
     /// Begins a run, if this node leads and a link is copying.
     pub fn begin(api: &Api, runtime: &Handle, stop: &watch::Receiver<bool>) -> Option<Arc<Self>> {
-        let (term, link) = (api.log.serving()?, api.log.read(copying_link)?);
+        let (term, (link, scope)) = (api.log.serving()?, api.log.read(copying_link)?);
         let (api, runtime, stop) = (api.clone(), runtime.clone(), stop.clone());
-        Some(Arc::new(Self { api, copied: Default::default(), runtime, stop, term, link, has_ended: false.into() }))
+        let (copied, checks, has_ended) = Default::default();
+        Some(Arc::new(Self { api, copied, checks, runtime, stop, term, link, scope, has_ended }))
     }
 
     /// Returns whether the run is over. It then stays so.
     pub fn is_over(&self) -> bool {
         let log = &self.api.log;
-        if *self.stop.borrow() || log.serving() != Some(self.term) || log.read(copying_link) != Some(self.link) {
+        let is_same = log.read(copying_link).is_some_and(|(id, scope)| id == self.link && scope == self.scope);
+        if *self.stop.borrow() || log.serving() != Some(self.term) || !is_same {
             self.end();
         }
         self.has_ended.load(Ordering::Relaxed)
@@ -58,6 +63,16 @@ impl Session {
         let machine = self.api.log.read(Machine::clone);
         let link = machine.link().filter(|link| link.id == self.link).ok_or("the link was deleted")?.clone();
         Ok((machine, link))
+    }
+
+    /// Returns the last entry that is applied.
+    pub fn applied(&self) -> LogIndex {
+        self.api.log.read(Machine::applied).map_or(LogIndex(0), |(index, _)| index)
+    }
+
+    /// Returns the segments of a mirror's partition.
+    pub fn segments(&self, of: TopicPartition) -> Vec<SegmentFacts> {
+        self.api.reader.segments().facts_at(of, &[]).map(|(facts, _)| facts.segments).unwrap_or_default()
     }
 
     /// Returns the cluster's time.
@@ -115,6 +130,6 @@ impl Pending {
     }
 }
 
-fn copying_link(machine: &Machine) -> Option<LogIndex> {
-    machine.link().filter(|link| link.phase == Phase::Copying).map(|link| link.id)
+fn copying_link(machine: &Machine) -> Option<(LogIndex, Arc<Scope>)> {
+    machine.link().filter(|link| link.phase == Phase::Copying).map(|link| (link.id, link.scope.clone()))
 }

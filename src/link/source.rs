@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, MetadataResponse};
+use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, ListOffsetsRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 
 use crate::client::{Client, Options, check, refusal, topic_name};
@@ -20,6 +20,7 @@ use crate::types::TopicId;
 const BROKERS_MAX: usize = 256;
 /// How long a Fetch waits for records.
 pub(super) const FETCH_WAIT: Duration = Duration::from_millis(500);
+pub(super) const CLIENT_ID: &str = "katomic-link";
 const READ_COMMITTED: i8 = 1;
 
 /// A topic's name and the number of a partition.
@@ -93,7 +94,7 @@ impl Source {
     /// Connects to no broker yet. `timeout` is how long one may be silent, and `advice` is as in [`Options`].
     pub fn new(source: &LinkSource, timeout: Duration, advice: (&'static str, &'static str)) -> Self {
         let credentials = source.credentials.clone();
-        let options = Arc::new(Options { name: "katomic-link", credentials, timeout, checks_responses: true, advice });
+        let options = Arc::new(Options { name: CLIENT_ID, credentials, timeout, checks_responses: true, advice });
         let bootstrap = source.bootstrap.clone();
         Self { options, contacts: bootstrap.clone(), bootstrap, connections: BTreeMap::new() }
     }
@@ -121,6 +122,21 @@ impl Source {
     pub(super) fn ask_any<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, String> {
         let address = self.contacts.first().cloned().unwrap_or_default();
         self.with(&address, |client| client.request(request, version))
+    }
+
+    /// Returns whether that broker has an API.
+    pub(super) fn serves(&mut self, key: ApiKey) -> Result<bool, String> {
+        let address = self.contacts.first().cloned().unwrap_or_default();
+        self.with(&address, |client| Ok(client.serves(key)))
+    }
+
+    /// Returns what a second broker knows of these topics. One that has just started may know none.
+    pub(super) fn second_opinion(&mut self, layout: &Layout, topics: &[&str]) -> Layout {
+        let (first, mut other) = (self.contacts.first().cloned(), Layout::default());
+        let mut brokers = layout.brokers.values().filter(|it| layout.brokers.len() > 1 && Some(*it) != first.as_ref());
+        _ = brokers
+            .any(|broker| self.with(broker, |client| other.add(client.metadata(Some(topics.to_vec()))?)).is_ok());
+        other
     }
 
     /// Fetches the metadata of all topics. That leaves out denied ones, so it asks for `wanted` by name too.
@@ -208,13 +224,13 @@ pub(super) fn list_offsets(
     Ok(places.iter().map(offset).collect())
 }
 
-/// Fetches the committed records of partitions from these offsets on, in this order.
-pub(super) fn fetch(client: &mut Client, from: &[(Place, i64)], bytes_max: i32) -> Result<FetchResponse, String> {
-    let partition = |((_, partition), offset): &(Place, i64)| {
+/// Fetches the committed records of partitions from these offsets on, in this order, each with its limit in bytes.
+pub(super) fn fetch(client: &mut Client, from: &[(Place, i64, i32)], bytes_max: i32) -> Result<FetchResponse, String> {
+    let partition = |((_, partition), offset, limit): &(Place, i64, i32)| {
         let partition = FetchPartition::default().with_partition(*partition).with_fetch_offset(*offset);
-        partition.with_partition_max_bytes(bytes_max)
+        partition.with_partition_max_bytes(bytes_max.min(*limit))
     };
-    let topic = |of: &[(Place, i64)]| {
+    let topic = |of: &[(Place, i64, i32)]| {
         FetchTopic::default().with_topic(topic_name(&of[0].0.0)).with_partitions(of.iter().map(partition).collect())
     };
     let request = FetchRequest::default()

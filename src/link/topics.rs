@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -10,22 +9,24 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 
 use super::session::Session;
+use super::settings;
 use super::source::{Layout, Place, Source, SourceTopic, shortened};
-use crate::api::MirrorCheck;
 use crate::api::topics::fresh_topic_id;
 use crate::client::text;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::state::Machine;
 use crate::state::command::NewTopic;
-use crate::state::link::{COPIED_SETTINGS, Link, LinkAction, LinkUpdate, SCHEMAS};
+use crate::state::link::{Link, LinkAction, LinkUpdate, SCHEMAS};
+use crate::state::topics::Topic;
 use crate::types::TopicPartition;
 
 pub(super) const DENIED: &str = "the source denies it; the link's user needs Read and DescribeConfigs";
 pub(super) const COPY_AGAIN: &str = "delete the mirror to copy it again";
-/// How often the settings of existing mirrors are read.
-const SETTINGS_EVERY: Duration = Duration::from_secs(10);
+pub(super) const CREATED_AGAIN: &str = "as if it was created again on the source; delete the mirror to copy it again";
+/// The partitions that one entry stops, each with its reason.
+pub(super) const STOPS_PER_ENTRY: usize = 1_000;
 /// The topics of one DescribeConfigs request, and so of one entry.
-const TOPICS_PER_REQUEST: usize = 500;
+const TOPICS_PER_REQUEST: usize = 100;
 /// Kafka's `ConfigResource.Type.TOPIC`.
 const TOPIC: i8 = 2;
 
@@ -38,7 +39,9 @@ pub(super) struct Survey {
     /// The topics that cannot be copied now, each with its number of partitions and the reason.
     pub stopped: BTreeMap<Arc<str>, (usize, String)>,
     /// The mirrors whose topics the source no longer has.
-    pub deleted: Vec<String>,
+    pub deleted: BTreeSet<String>,
+    /// The settings that were read and are not followed, each with the reason and its topics.
+    pub settings_left: BTreeMap<(String, String), Vec<Arc<str>>>,
     /// Why some topic is missing from `partitions` for the moment.
     pub error: Option<String>,
 }
@@ -46,7 +49,8 @@ pub(super) struct Survey {
 /// What is remembered between two surveys.
 #[derive(Default)]
 pub(super) struct Topics {
-    described: Option<Instant>,
+    /// Otherwise the next survey reads the settings of all topics.
+    pub knows_settings: bool,
     /// The topics that were stopped, whose settings are read every time.
     stopped: BTreeSet<Arc<str>>,
 }
@@ -72,8 +76,10 @@ impl Topics {
             return Ok(Survey { error: Some(why), ..survey });
         }
         let gone = mirrors.iter().filter(|mirror| !layout.topics.contains_key(mirror.name.as_str()));
-        survey.deleted = gone.map(|mirror| mirror.name.clone()).collect();
-        let is_due = self.described.is_none_or(|at| at.elapsed() >= SETTINGS_EVERY);
+        let gone: Vec<&Topic> = gone.map(|mirror| &***mirror).collect();
+        survey.deleted = gone.iter().map(|mirror| mirror.name.clone()).collect();
+        survey.error = stop_deleted((session, &link), (source, &layout), gone).err();
+        let is_due = !std::mem::replace(&mut self.knows_settings, true);
         let (mut usable, mut outdated) = (Vec::new(), Vec::new());
         for (name, topic) in layout.topics.iter().filter(|(name, _)| link.scope.has_topic(name)) {
             if survey.admit(name, topic, &machine, &link) {
@@ -82,14 +88,17 @@ impl Topics {
                 usable.push(name);
             }
         }
-        let updated = outdated.chunks(TOPICS_PER_REQUEST).try_for_each(|topics| {
-            let described = describe(source, topics)?;
-            survey.update(session, &layout.cluster_id, topics, &described)
-        });
-        if is_due && updated.is_ok() {
-            self.described = Some(Instant::now());
+        for topics in outdated.chunks(TOPICS_PER_REQUEST) {
+            let described = describe(source, topics);
+            let is_reached = described.is_ok();
+            if let Err(error) = described.and_then(|it| survey.update(session, &layout.cluster_id, topics, &it)) {
+                self.knows_settings &= !is_due;
+                survey.error.get_or_insert(error);
+            }
+            if !is_reached {
+                break;
+            }
         }
-        survey.error = survey.error.take().or(updated.err());
         let machine = session.api.log.read(Machine::clone);
         for name in usable.into_iter().filter(|name| !survey.stopped.contains_key(*name)) {
             let mirror = machine.topics().named(name).filter(|mirror| machine.is_mirror(mirror.id));
@@ -136,6 +145,9 @@ impl Survey {
                 format!("it was created again on the source; {COPY_AGAIN}")
             }
             None if topic.leaders.len() < count => format!("it has fewer partitions on the source; {COPY_AGAIN}"),
+            None if known_id.is_none() && mirror.is_some_and(|mirror| has_lower_epoch(topic, mirror, machine)) => {
+                format!("a leader epoch has fallen, {CREATED_AGAIN}")
+            }
             None => return true,
         };
         self.stopped.insert(name.clone(), (count.max(topic.leaders.len()), why));
@@ -155,13 +167,22 @@ impl Survey {
         for (name, topic) in topics {
             let result = described.get(&***name).ok_or_else(|| format!("DescribeConfigs has left out {name}"))?;
             let wanted = match E::try_from_code(result.error_code) {
-                None => wanted_mirror(&machine, &mut check, topic, result),
+                None => settings::follow(&machine, result),
                 Some(E::TopicAuthorizationFailed) => Err(DENIED.to_owned()),
                 Some(error) => {
                     self.error.get_or_insert_with(|| format!("DescribeConfigs for {name}: {error:?}"));
                     continue;
                 }
             };
+            let wanted = wanted.and_then(|settings::Followed { configs, is_changed, left }| {
+                left.into_iter().for_each(|it| self.settings_left.entry(it).or_default().push(Arc::clone(name)));
+                let (existing, count) = (machine.topics().named(name), topic.leaders.len());
+                let id = existing.map_or_else(fresh_topic_id, |mirror| mirror.id);
+                let mirror = NewTopic { id, name: name.to_string(), partitions: count as i32, configs };
+                check.check(&machine, &mirror)?;
+                let is_current = !is_changed && existing.is_some_and(|it| it.partitions.len() == count);
+                Ok((!is_current).then(|| NewTopic { id: fresh_topic_id(), ..mirror }))
+            });
             match wanted {
                 Ok(mirror) => mirrors.extend(mirror.map(|mirror| (mirror, topic.id))),
                 Err(why) => _ = self.stopped.insert(Arc::clone(name), (topic.leaders.len(), shortened(&why))),
@@ -177,36 +198,39 @@ impl Survey {
 fn describe(source: &mut Source, topics: &[(&Arc<str>, &SourceTopic)]) -> Result<Vec<DescribeConfigsResult>, String> {
     let resource = |(name, _): &(&Arc<str>, _)| {
         let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text(name));
-        resource.with_configuration_keys(Some(COPIED_SETTINGS.map(text).into()))
+        resource.with_configuration_keys(None)
     };
     let request = DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect());
     Ok(source.ask_any(&request, 4)?.results)
 }
 
-/// Returns the mirror as it must be, unless it is so already.
-fn wanted_mirror(
-    machine: &Machine,
-    check: &mut MirrorCheck,
-    topic: &SourceTopic,
-    described: &DescribeConfigsResult,
-) -> Result<Option<NewTopic>, String> {
-    let copied = |name: &str| {
-        let value = described.configs.iter().find(|it| it.name.as_str() == name)?.value.as_deref()?;
-        // Redpanda has -1 for tombstones that stay for ever.
-        let is_unlimited = name == "delete.retention.ms" && value.starts_with('-');
-        Some((name.to_owned(), if is_unlimited { i64::MAX.to_string() } else { value.to_owned() }))
+fn has_lower_epoch(topic: &SourceTopic, mirror: &Topic, machine: &Machine) -> bool {
+    (0..).zip(&topic.epochs).any(|(partition, epoch)| {
+        let known = machine.moves.link.epochs.get(&TopicPartition { topic: mirror.id, partition });
+        known.is_some_and(|known| (0..*known).contains(epoch))
+    })
+}
+
+/// Stops the mirrors of deleted topics that had no id, because nothing would tell a new topic from the old one. Such a
+/// stop counts only once the source has the name again.
+fn stop_deleted(
+    (session, link): (&Session, &Link),
+    (source, layout): (&mut Source, &Layout),
+    mut gone: Vec<&Topic>,
+) -> Result<(), String> {
+    let running = |mirror: &Topic| -> Vec<TopicPartition> {
+        let all = (0..mirror.partitions.len() as i32).map(|partition| TopicPartition { topic: mirror.id, partition });
+        all.filter(|of| link.partitions.get(of).is_some_and(|it| it.stopped.is_none())).collect()
     };
-    let existing = machine.topics().named(&described.resource_name);
-    let mut mirror = NewTopic {
-        id: existing.map_or_else(fresh_topic_id, |mirror| mirror.id),
-        name: described.resource_name.to_string(),
-        partitions: topic.leaders.len() as i32,
-        configs: COPIED_SETTINGS.into_iter().filter_map(copied).collect(),
-    };
-    check.check(machine, &mut mirror)?;
-    let is_current = existing.is_some_and(|known| {
-        let is_same = |(name, value): &(String, String)| known.configs.get(name) == Some(value);
-        known.partitions.len() == topic.leaders.len() && mirror.configs.iter().all(is_same)
-    });
-    Ok((!is_current).then(|| NewTopic { id: fresh_topic_id(), ..mirror }))
+    gone.retain(|mirror| link.mirrors.get(&mirror.id) == Some(&None) && !running(mirror).is_empty());
+    if gone.is_empty() {
+        return Ok(());
+    }
+    let other = source.second_opinion(layout, &gone.iter().map(|it| it.name.as_str()).collect::<Vec<_>>());
+    if let Some(name) = other.topics.keys().next() {
+        return Err(format!("the source's brokers disagree on whether {name} exists"));
+    }
+    let why = format!("it was deleted and created again on the source; {COPY_AGAIN}");
+    let stops: Vec<_> = gone.into_iter().flat_map(running).map(|of| (of, why.clone())).collect();
+    stops.chunks(STOPS_PER_ENTRY).try_for_each(|part| session.propose(LinkAction::Stop(part.to_vec())))
 }

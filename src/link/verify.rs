@@ -1,27 +1,21 @@
 //! Compares a link's mirrors and groups with the source, by reading both clusters as a consumer does.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use siphasher::sip128::SipHasher13;
+use super::groups::Group;
+use super::reader::{Cluster, Digest, NAMES, Records, audit_schemas, difference};
+use super::review::readers::Readers;
+use super::source::{Layout, Place, Source, shortened};
+use crate::registry::STACK_BYTES;
+use crate::state::link::{Review, SCHEMAS, Scope};
 
-use super::fetcher::fetched;
-use super::source::{Layout, Place, Source, fetch, shortened};
-use crate::client::{EARLIEST, LATEST, check};
-use crate::state::link::Scope;
-use crate::types::records::reader::{RECORD_BYTES_MAX, Record, read_from};
-
-const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// How long a cluster may fail, for example while it elects a leader.
 const RETRY_FOR: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// After this many empty responses that were not throttled, the remaining offsets count as a gap.
-const EMPTY_FETCHES_MAX: usize = 3;
-/// The clusters, by their index in a pair.
-const NAMES: [&str; 2] = ["the source", "this cluster"];
 
 /// A mirror.
 #[derive(Debug, serde::Deserialize)]
@@ -56,51 +50,6 @@ pub(crate) struct Comparison<'a> {
     progress: &'a mut dyn FnMut(&Verified),
 }
 
-/// What is compared of a record. A null has no hash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Digest {
-    offset: i64,
-    timestamp: i64,
-    key: Option<u128>,
-    value: Option<u128>,
-    headers: u128,
-}
-
-impl Digest {
-    fn of(record: &Record<'_>) -> Self {
-        let (hash, content) = (|bytes: &[u8]| SipHasher13::new().hash(bytes).as_u128(), record.content);
-        let (key, value, headers) = (content.key.map(hash), content.value.map(hash), hash(content.encoded_headers));
-        Self { offset: record.offset, timestamp: record.timestamp, key, value, headers }
-    }
-}
-
-/// Returns the offset and the kind of the difference between the source's record and the mirror's.
-fn difference(pair: [Option<Digest>; 2]) -> Option<(i64, String)> {
-    let only = |side: usize, it: Digest| Some((it.offset, format!("only {} has this record", NAMES[side])));
-    let (theirs, ours) = match pair {
-        [None, None] => return None,
-        [Some(theirs), Some(ours)] if theirs.offset == ours.offset => (theirs, ours),
-        [Some(theirs), ours] if ours.is_none_or(|ours| theirs.offset < ours.offset) => return only(0, theirs),
-        [_, ours] => return only(1, ours?),
-    };
-    let fields = [
-        ("timestamps", theirs.timestamp == ours.timestamp),
-        ("keys", theirs.key == ours.key),
-        ("values", theirs.value == ours.value),
-        ("headers", theirs.headers == ours.headers),
-    ];
-    fields.iter().find(|(_, is_same)| !is_same).map(|(field, _)| (ours.offset, format!("the {field} differ")))
-}
-
-/// The records of one partition on one cluster.
-struct Records {
-    side: usize,
-    place: Place,
-    /// The offsets that are not fetched yet.
-    left: Range<i64>,
-    fetched: VecDeque<Digest>,
-}
-
 impl<'a> Comparison<'a> {
     /// Compares mirrors with their topics. `progress` is called after every fetch.
     ///
@@ -109,7 +58,7 @@ impl<'a> Comparison<'a> {
     pub fn run(
         clusters: [Source; 2],
         (scope, mirrors, is_promoted): (&Scope, &[Mirror], bool),
-        source_id: Option<&str>,
+        (source_id, ignored_groups): (Option<&str>, &str),
         progress: &'a mut dyn FnMut(&Verified),
     ) -> Result<Verified, String> {
         let clusters = clusters.map(|source| (source, Layout::default()));
@@ -136,8 +85,10 @@ impl<'a> Comparison<'a> {
                     (this.found.partitions + 1, before.1 + end.unsigned_abs());
             }
         }
-        if !is_promoted {
-            this.retrying(&names, |this| this.compare_groups(scope))?;
+        this.retrying(&names, |this| this.compare_groups(scope, ignored_groups))?;
+        if let Some(end) = mirrors.iter().find(|it| &*it.topic == SCHEMAS).and_then(|it| it.ends.first()) {
+            let lost = this.retrying(&names, |this| this.audit_schemas(*end))?;
+            this.found.differences.extend(lost);
         }
         Ok(this.found)
     }
@@ -181,15 +132,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn bounds(&mut self, side: usize, place: &Place) -> Result<Range<i64>, String> {
-        let (source, layout) = &mut self.clusters[side];
-        let mut list = |timestamp| {
-            let mut offsets = BTreeMap::new();
-            source.list_offsets(layout, [place].into_iter(), (timestamp, &mut offsets))?;
-            Ok(offsets[place])
-        };
-        list(EARLIEST)
-            .and_then(|start| Ok(start..list(LATEST)?))
-            .map_err(|error: String| format!("{}: {error}", NAMES[side]))
+        self.clusters[side].bounds(place).map_err(|error| format!("{}: {error}", NAMES[side]))
     }
 
     /// Returns the first difference of a partition below `end`.
@@ -213,10 +156,15 @@ impl<'a> Comparison<'a> {
         let records = |side: usize, until: i64| {
             // Later records show which keys compaction may have removed.
             let left = start..if is_compacted { until } else { until.min(end) };
-            Records { side, place: place.clone(), left, fetched: VecDeque::new() }
+            Records::new(side, place, left)
         };
         let mut both = [records(0, theirs.end), records(1, ours.end)];
         let found = if is_compacted { self.compare_keys(&mut both, end)? } else { self.compare_records(&mut both)? };
+        if self.is_promoted && theirs.start < ours.start.min(end) {
+            let ((topic, partition), first, last) = (place, theirs.start, ours.start.min(end) - 1);
+            let note = format!("partition {partition} of {topic}: only the source keeps offsets {first} to {last}");
+            self.found.notes.push(note);
+        }
         Ok(found.or_else(|| match theirs.end.cmp(&end) {
             Ordering::Less => Some((theirs.end, format!("the source ends here, and the mirror at offset {end}"))),
             Ordering::Greater if self.is_promoted => {
@@ -252,63 +200,65 @@ impl<'a> Comparison<'a> {
     }
 
     fn next(&mut self, records: &mut Records) -> Result<Option<Digest>, String> {
-        let mut empty = 0;
-        while records.fetched.is_empty() && !records.left.is_empty() && empty < EMPTY_FETCHES_MAX {
-            let (before, name) = (records.left.start, NAMES[records.side]);
-            let is_throttled = self.fetch(records).map_err(|error| {
-                format!("{name}: partition {} of {}, offset {before}: {error}", records.place.1, records.place.0)
-            })?;
-            empty = if records.left.start > before || is_throttled { 0 } else { empty + 1 };
-            if records.side == 1 {
-                self.found.offsets.0 += (records.left.start - before).unsigned_abs();
-            }
+        let (before, record) = (records.left.start, records.next(&mut self.clusters[records.side])?);
+        if records.left.start > before {
+            self.found.offsets.0 += if records.side == 1 { (records.left.start - before).unsigned_abs() } else { 0 };
             (self.progress)(&self.found);
         }
-        Ok(records.fetched.pop_front())
+        Ok(record)
     }
 
-    /// Fetches once. Returns whether the response was throttled.
-    fn fetch(&mut self, records: &mut Records) -> Result<bool, String> {
-        let ((source, layout), Records { place, left, .. }) = (&mut self.clusters[records.side], &mut *records);
-        let from = [(place.clone(), left.start)];
-        let response = source.with(layout.leader(place)?, |client| fetch(client, &from, FETCH_BYTES_MAX))?;
-        let throttled = Duration::from_millis(response.throttle_time_ms.clamp(0, 30_000).unsigned_abs().into());
-        if let Some(data) = response.responses.iter().flat_map(|topic| &topic.partitions).next() {
-            check(data.error_code, None)?;
-            let (mut data, place, end) = (fetched(data), (&*from[0].0.0, from[0].0.1), left.end);
-            let (next, digests) = (&mut records.left.start, &mut records.fetched);
-            read_from(place, data.records, &mut data.aborted, next, RECORD_BYTES_MAX, |record| {
-                digests.extend((record.offset < end).then(|| Digest::of(record)));
-                true
-            })?;
-            // What follows an open transaction is not decided yet.
-            records.left.end = end.min(data.last_stable_offset.max(records.left.start));
-        }
-        std::thread::sleep(throttled);
-        Ok(!throttled.is_zero())
+    fn audit_schemas(&mut self, end: i64) -> Result<Vec<String>, String> {
+        let here = &mut self.clusters[1];
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+            let thread = thread.spawn_scoped(scope, || audit_schemas(here, end)).map_err(|error| error.to_string())?;
+            Ok(thread.join().map_err(|_| "the schemas cannot be read")??.1)
+        })
     }
 
-    fn compare_groups(&mut self, scope: &Scope) -> Result<(), String> {
+    fn compare_groups(&mut self, scope: &Scope, ignored: &str) -> Result<(), String> {
         let [(source, theirs), (here, ours)] = &mut self.clusters;
-        let groups = source.groups(theirs, scope, [].into_iter()).map_err(|error| format!("{}: {error}", NAMES[0]))?;
-        let copied = here.groups(ours, scope, groups.keys().map(String::as_str));
-        let copied = copied.map_err(|error| format!("{}: {error}", NAMES[1]))?;
-        let mirrors: BTreeSet<&Arc<str>> = theirs.topics.keys().filter(|name| scope.has_topic(name)).collect();
-        for (name, group) in groups.iter().filter(|(_, group)| !group.offsets.is_empty()) {
-            let mut offsets = group.offsets.iter().filter(|(place, _)| mirrors.contains(&place.0));
-            self.found.groups += 1;
-            let Some((place, (offset, _))) = offsets.find(|it| copied[name].offsets.get(it.0) != Some(it.1)) else {
-                continue;
-            };
-            let here = copied[name].offsets.get(place).map_or("none".to_owned(), |(offset, _)| offset.to_string());
-            let (name, (topic, partition)) = (shortened(name), place);
-            let line =
-                format!("the group {name:?} has offset {offset} in partition {partition} of {topic}, and {here} here");
-            match group.has_members {
-                true => self.found.notes.push(format!("{line}; it is still running")),
-                false => self.found.differences.push(line),
-            }
+        let failed = |side: usize| move |error: String| format!("{}: {error}", NAMES[side]);
+        let copied = here.groups(ours, scope, [].into_iter()).map_err(failed(1))?;
+        // After a promotion this cluster has groups of its own, which the source may deny.
+        let known = copied.keys().map(String::as_str).filter(|_| !self.is_promoted);
+        let groups = source.groups(theirs, scope, known).map_err(failed(0))?;
+        let copied = here.groups(ours, scope, groups.keys().map(String::as_str)).map_err(failed(1))?;
+        let readers = Readers::find(source, theirs, scope, &groups).map_err(failed(0))?;
+        let (own, mut review) = (here.other_groups(ours, scope).map_err(failed(1))?, Review::default());
+        let is_here = |name: &str, group: &Group| {
+            let at = |place: &Place| Some(own.get(name)?.offsets.get(place)?.0);
+            group.offsets.iter().all(|(of, it)| at(of) == Some(it.0) || self.is_promoted && at(of) > Some(it.0))
+        };
+        readers.judge(ignored, is_here, &mut review);
+        for (name, group) in &groups {
+            self.found.groups += usize::from(!group.offsets.is_empty());
+            self.compare_group(name, [group, &copied[name]], scope);
         }
+        self.found.notes.extend(review.notes());
+        self.found.differences.extend(review.blockers);
         Ok(())
+    }
+
+    fn compare_group(&mut self, name: &str, [theirs, ours]: [&Group; 2], scope: &Scope) {
+        let offsets = |place: &Place| [theirs, ours].map(|group| group.offsets.get(place).map(|it| it.0));
+        let excuse = |place: &Place| match offsets(place) {
+            [there, here] if self.is_promoted => (here >= there).then_some("it may have gone on since the promotion"),
+            _ if theirs.is_gone() => Some("the source no longer has the group"),
+            _ => theirs.has_members.then_some("it is still running"),
+        };
+        let is_mirrored = |(topic, _): &&Place| scope.has_topic(topic) && self.clusters[0].1.topics.contains_key(topic);
+        let places = theirs.offsets.keys().chain(ours.offsets.keys()).filter(is_mirrored);
+        let differing = places.filter(|place| theirs.offsets.get(place) != ours.offsets.get(place));
+        let Some((excuse, place)) = differing.map(|place| (excuse(place), place)).min() else { return };
+        let [there, here] = offsets(place);
+        let there = there.map_or("no offset".to_owned(), |offset| format!("offset {offset}"));
+        let (here, name) = (here.map_or("none".to_owned(), |offset| offset.to_string()), shortened(name));
+        let line = format!("the group {name:?} has {there} in partition {} of {}, and {here} here", place.1, place.0);
+        match excuse {
+            Some(excuse) => self.found.notes.push(format!("{line}; {excuse}")),
+            None => self.found.differences.push(line),
+        }
     }
 }

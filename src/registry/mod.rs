@@ -5,6 +5,7 @@
 //! `http` appends them under that condition, and decides again if another writer came first.
 
 mod answer;
+mod audit;
 mod compatibility;
 mod context;
 mod deletes;
@@ -22,6 +23,7 @@ mod values;
 mod view;
 
 pub(crate) use answer::Answer;
+pub(crate) use audit::Audit;
 pub(crate) use context::{Context, Plan, Rights};
 pub(crate) use error::{Code, Error};
 pub(crate) use parser::Parser;

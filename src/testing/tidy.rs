@@ -43,7 +43,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls"]),
     ("http", &["types", "config", "state", "api", "read", "registry", "sasl", "tls"]),
     ("client", &["types", "config", "sasl", "tls"]),
-    ("link", &["types", "config", "state", "leader", "api", "client"]),
+    ("link", &["types", "config", "state", "leader", "read", "registry", "api", "client"]),
     (
         "cli",
         &[

@@ -25,7 +25,7 @@ type Derived = (Configs, Arc<Rules>);
 
 impl Api {
     /// Returns who must log in, and who is a superuser, as this node has applied it.
-    pub(in crate::api) fn rules(&self) -> Arc<Rules> {
+    pub(crate) fn rules(&self) -> Arc<Rules> {
         self.log.read(|machine| {
             let (guard, configs) = (&self.guard, machine.configs());
             let known = guard.derived.read().as_ref().filter(|(of, _)| of.is_same(configs)).map(|it| it.1.clone());

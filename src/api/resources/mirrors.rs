@@ -8,7 +8,7 @@ use super::tiering;
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::link::COPIED_SETTINGS;
-use crate::types::settings::{check_together, read_topic_config};
+use crate::types::settings::check_together;
 
 type Values = BTreeMap<String, String>;
 
@@ -32,18 +32,15 @@ pub(crate) struct MirrorCheck {
 }
 
 impl MirrorCheck {
-    /// Checks a new or changed mirror, and gives its settings the form in which they are stored.
-    pub fn check(&mut self, machine: &Machine, mirror: &mut NewTopic) -> Result<(), String> {
+    /// Checks a new or changed mirror, each of whose settings is valid by itself.
+    pub fn check(&mut self, machine: &Machine, mirror: &NewTopic) -> Result<(), String> {
         check_name(&mirror.name)?;
         if let Some(other) = machine.topics().colliding(&mirror.name).filter(|other| other.id != mirror.id) {
             return Err(format!("its name collides with that of the topic {}", other.name));
         }
         self.folders.claim(machine, &mirror.name, mirror.partitions).map_err(|(_, message)| message)?;
         let mut wanted = machine.topics().get(mirror.id).map(|topic| topic.configs.clone()).unwrap_or_default();
-        for (name, value) in &mut mirror.configs {
-            *value = read_topic_config(name, value)?;
-            wanted.insert(name.clone(), value.clone());
-        }
+        wanted.extend(mirror.configs.iter().cloned());
         check_together(wanted.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
         tiering::check(&mirror.name, &wanted, machine, &self.of_node)
     }

@@ -1,7 +1,7 @@
 //! The APIs that log a client in, and those that manage users, ACLs and quotas (`docs/security.md`).
 
 pub mod acls;
-pub(super) mod quotas;
+pub(crate) mod quotas;
 pub(super) mod sasl;
 pub(super) mod users;
 

@@ -20,7 +20,7 @@ const CLIENT_ID_PREFIX: &str = "client-id-prefix";
 const IP: &str = "ip";
 
 /// Returns the entity types and names of an entity. The default has no name.
-fn parts(entity: &Entity) -> impl Iterator<Item = (&'static str, Option<&str>)> {
+pub(crate) fn parts(entity: &Entity) -> impl Iterator<Item = (&'static str, Option<&str>)> {
     [(USER, &entity.user), (CLIENT_ID, &entity.client)].into_iter().filter_map(|(kind, name)| {
         Some(match name.as_ref()? {
             Name::Default => (kind, None),
@@ -70,7 +70,8 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::now(&response.with_entries(Some(entries.collect())), call.version))
 }
 
-fn parse(entry: &alter_client_quotas_request::EntryData) -> Result<QuotaChange, &'static str> {
+/// Checks one entry of AlterClientQuotas.
+pub(crate) fn parse(entry: &alter_client_quotas_request::EntryData) -> Result<QuotaChange, &'static str> {
     let mut entity = Entity::default();
     for part in &entry.entity {
         let given = part.entity_name.as_deref();

@@ -1,4 +1,4 @@
-//! Words the status of the link, and the steps after its promotion.
+//! Words the status of the link, the report of a dry run, and the steps after its promotion.
 
 use serde_json::Value;
 
@@ -19,6 +19,10 @@ fn text(value: &Value) -> String {
     escape::line(value.as_str().unwrap_or_default())
 }
 
+fn list(value: &Value) -> Vec<String> {
+    value.as_array().into_iter().flatten().map(text).collect()
+}
+
 /// Returns the text of `katomic link status`.
 pub(super) fn describe(status: &Value) -> String {
     let schemas = if status["schemas"] == true { ", and _schemas" } else { "" };
@@ -28,11 +32,18 @@ pub(super) fn describe(status: &Value) -> String {
         ("groups", text(&status["groups"])),
         ("mirrors", format!("{} topics, {} partitions", status["mirrors"], status["partitions"])),
     ];
+    lines
+        .extend(status["linked_groups"].as_u64().map(|count| ("readers", format!("{count} groups with offsets here"))));
+    lines.extend(Some(("ignored", text(&status["ignored_groups"]))).filter(|(_, pattern)| !pattern.is_empty()));
     if status["state"] != "promoted" {
         let left = status["seconds_left"].as_u64().filter(|seconds| *seconds > 0);
         let left = left.map(|seconds| format!(", about {} left", duration(seconds))).unwrap_or_default();
         let megabytes = status["bytes_per_second"].as_f64().unwrap_or(0.0) / 1e6;
-        lines.push(("lag", format!("{} records{left}", status["lag_records"])));
+        let is_known = !(status["source_cluster_id"].is_null() && status["round_age_ms"].is_null());
+        lines.push((
+            "lag",
+            if is_known { format!("{} records{left}", status["lag_records"]) } else { "unknown".into() },
+        ));
         lines.push(("rate", format!("{} records/s, {megabytes:.1} MB/s", status["records_per_second"])));
         let offsets = age(&status["round_age_ms"]).map(|age| format!("{age} old"));
         lines.push(("offsets", offsets.unwrap_or_else(|| "not copied yet".to_owned())));
@@ -46,14 +57,55 @@ pub(super) fn describe(status: &Value) -> String {
     if status["stopped_partitions"] != 0 {
         lines.push(("stopped", format!("{} partitions", status["stopped_partitions"])));
     }
-    let list = |name: &str| status[name].as_array().into_iter().flatten().map(text).collect::<Vec<_>>();
-    lines.extend(list("notes").into_iter().map(|note| ("note", note)));
-    match list("blockers") {
+    lines.extend(list(&status["review"]["users_without_password"]).into_iter().map(|user| ("no password", user)));
+    lines.extend(list(&status["notes"]).into_iter().map(|note| ("note", note)));
+    match list(&status["blockers"]) {
         _ if status["state"] == "promoted" => {}
         blockers if blockers.is_empty() => lines.push(("promotion", "ready".to_owned())),
         blockers => lines.extend(blockers.into_iter().map(|why| ("blocked by", why))),
     }
     lines.iter().map(|(name, value)| format!("{name:<11} {value}\n")).collect::<Vec<_>>().concat()
+}
+
+fn section(title: &str, lines: &[String]) -> Option<String> {
+    (!lines.is_empty()).then(|| format!("{title}:\n  {}", lines.join("\n  ")))
+}
+
+/// Returns what a promotion does not bring here.
+fn omissions(status: &Value) -> Vec<String> {
+    let (mut notes, mut sections) = (list(&status["notes"]), Vec::new());
+    for (title, field) in [("Not compared", "not_compared"), ("Stays behind", "stays_behind")] {
+        // The notes have the first of them, also below feature level 3.
+        let (prefix, all) = (format!("{}: ", title.to_lowercase()), list(&status["review"][field]));
+        let first: Vec<String> = notes.iter().filter_map(|note| note.strip_prefix(&prefix)).map(Into::into).collect();
+        notes.retain(|note| !note.starts_with(&prefix));
+        sections.extend(section(title, if all.is_empty() { &first } else { &all }));
+    }
+    sections.extend(section("Users who need a password here", &list(&status["review"]["users_without_password"])));
+    sections.extend(section("Notes", &notes));
+    sections
+}
+
+/// Returns the text of `katomic link promote --dry-run`.
+pub(super) fn dry_run(status: &Value) -> String {
+    let mut equal = list(&status["review"]["equal"]);
+    let mut blockers = list(&status["blockers"]);
+    let verdict = match blockers.is_empty() {
+        _ if status["state"] == "promoted" => "The link is promoted already.",
+        true => "The link can be promoted. Nothing was changed.",
+        false => "The link cannot be promoted without --force. Nothing was changed.",
+    };
+    if let Some(age) = age(&status["round_age_ms"]).filter(|_| status["stopped_partitions"] == 0) {
+        let (partitions, topics, groups) = (&status["partitions"], &status["mirrors"], &status["linked_groups"]);
+        let ends = format!("the ends of {partitions} partitions in {topics} topics");
+        equal.insert(0, format!("{ends}, and the offsets of {groups} groups, as of {age} ago"));
+    }
+    let more: Vec<String> =
+        list(&status["review"]["blockers"]).into_iter().filter(|it| !blockers.contains(it)).collect();
+    blockers.extend(more);
+    let sections =
+        section("Equal", &equal).into_iter().chain(omissions(status)).chain(section("Blocked by", &blockers));
+    sections.chain([format!("{verdict}\n")]).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns what the operator must know and do after a promotion.
@@ -69,6 +121,8 @@ pub(super) fn after_promotion(status: &Value, is_forced: bool) -> String {
             None => "No round had ended, so records may be missing, and no group's offsets were copied.".to_owned(),
         });
     }
+    lines.extend(omissions(status));
+    lines.extend(section("Forced despite", &list(&status["review"]["blockers"])));
     if status["schemas"] == true {
         lines.push(
             "All services must now use this cluster's schema registry, or two would give out the same ids.".into(),

@@ -72,7 +72,8 @@ pub(super) fn run(admin_addr: &str, args: &VerifyArgs) -> Result<(Output, bool),
         }
     };
     let link = (&scope, &mirrors[..], status["state"] == "promoted");
-    let found = Comparison::run(clusters, link, status["source_cluster_id"].as_str(), &mut progress)?;
+    let source = (status["source_cluster_id"].as_str(), status["ignored_groups"].as_str().unwrap_or_default());
+    let found = Comparison::run(clusters, link, source, &mut progress)?;
     let verdict = match found.differences.len() {
         0 => "no difference".to_owned(),
         1 => "1 difference".to_owned(),

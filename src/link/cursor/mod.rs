@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::topics::CREATED_AGAIN;
 use crate::state::link::{GAP_OFFSETS_MAX, Mirrored};
 use crate::state::topics::Topic;
 use crate::types::records::aborted::AbortedFilter;
@@ -11,7 +12,6 @@ use crate::types::{ProducerIdAndEpoch, RecordBatch};
 
 /// How long the source may have fewer records than the mirror. A new leader's high watermark can lag for a moment.
 const SHORTER_MS_MAX: i64 = 30_000;
-const TOMBSTONE_MS_MIN: i64 = 60_000;
 const TOMBSTONE_MS_DEFAULT: i64 = 86_400_000;
 
 /// Why a partition is not being copied.
@@ -23,6 +23,8 @@ pub(super) enum Problem {
     Stop(String),
     /// The mirror cannot be trusted any more, so the partition is stopped until the mirror is deleted.
     Diverged(String),
+    /// The source lacks the mirror's last batch. The partition waits until their keys show that compaction did that.
+    Doubt,
 }
 
 /// One partition of a Fetch response.
@@ -32,6 +34,9 @@ pub(super) struct Fetched {
     pub aborted: AbortedFilter,
     pub high_watermark: i64,
     pub last_stable_offset: i64,
+    pub log_start_offset: Option<i64>,
+    /// How long after its request it arrived.
+    pub took_ms: i64,
 }
 
 /// What to append to the mirror.
@@ -58,13 +63,17 @@ pub(super) struct Cursor {
     start: Option<i64>,
     /// How long the source keeps a tombstone, if the topic is compacted.
     pub tombstone_ms: Option<i64>,
+    /// Whether it has passed a missing offset that may have been a tombstone. The fetcher stores and resets it.
+    pub has_doubt: bool,
+    /// A log start offset that the source had before the request, if no topic id tells its logs apart.
+    pub known_start: i64,
     shorter_since_ms: Option<i64>,
 }
 
 /// Returns how long a compacted mirror may stay behind.
 pub(super) fn tombstone_ms(mirror: &Topic) -> Option<i64> {
     let kept_ms = mirror.config("delete.retention.ms").and_then(|ms| ms.parse().ok());
-    mirror.settings.compact.then(|| kept_ms.unwrap_or(TOMBSTONE_MS_DEFAULT).max(TOMBSTONE_MS_MIN))
+    mirror.settings.compact.then(|| kept_ms.unwrap_or(TOMBSTONE_MS_DEFAULT))
 }
 
 impl Cursor {
@@ -74,17 +83,25 @@ impl Cursor {
         let mut cursor = Self { end, last, caught_up_ms, tombstone_ms, ..Self::default() };
         cursor.rewind();
         if last.is_some_and(|(base, _)| base < offsets.start) {
-            (cursor.position, cursor.must_see_last) = (end, false);
+            cursor.skip_last();
         }
         cursor
     }
 
-    /// Goes back to the last batch, because the source's log may have become another. Compaction rewrites batches, so
-    /// those of a compacted topic are not compared.
+    /// Goes back to the last batch, because the source's log may have become another.
     pub fn rewind(&mut self) {
-        let last = self.last.filter(|_| self.tombstone_ms.is_none());
-        (self.position, self.must_see_last) = (last.map_or(self.end, |(base, _)| base), last.is_some());
+        (self.position, self.must_see_last) = (self.last.map_or(self.end, |(base, _)| base), self.last.is_some());
         self.start = None;
+    }
+
+    /// Goes on at the mirror's end.
+    pub fn skip_last(&mut self) {
+        (self.position, self.must_see_last) = (self.end, false);
+    }
+
+    /// Returns whether it waits for a last batch that compaction may have changed or removed.
+    pub fn seeks_compacted_batch(&self) -> bool {
+        self.must_see_last && self.tombstone_ms.is_some()
     }
 
     /// Returns whether the source's log is known to continue the mirror's.
@@ -99,7 +116,8 @@ impl Cursor {
             return Err(Problem::Error(format!("the source refuses offset {} as out of range", self.position)));
         }
         self.check_gap(start)?;
-        (self.position, self.must_see_last) = (start, false);
+        let position = if self.tombstone_ms.is_some() { start.max(self.end) } else { start };
+        (self.position, self.must_see_last) = (position, false);
         self.start = Some(start).filter(|start| *start > self.end);
         Ok(())
     }
@@ -108,6 +126,11 @@ impl Cursor {
     /// response says nothing about gaps, because the source may be throttling.
     pub fn take(&mut self, mut fetched: Fetched, now_ms: i64) -> Result<Taken, Problem> {
         self.check_length(fetched.high_watermark, now_ms)?;
+        if let Some(start) = fetched.log_start_offset.filter(|start| *start < self.known_start) {
+            self.rewind();
+            let fallen = format!("its log start has fallen from {} to {start}", self.known_start);
+            return Err(Problem::Stop(format!("{fallen}, {CREATED_AGAIN}")));
+        }
         let (mut taken, began_at) = (Taken::default(), self.end);
         // Each 2³¹ offsets cost a segment, so a response gets one large gap at most.
         while self.end - began_at <= i64::from(i32::MAX) {
@@ -138,7 +161,7 @@ impl Cursor {
         Ok(taken)
     }
 
-    /// Moves past a batch, and returns it if the mirror needs it. After an error the cursor is unchanged.
+    /// Moves past a batch, and returns it if the mirror needs it. After an error the cursor has not moved.
     fn take_batch(
         &mut self,
         batch: RecordBatch,
@@ -153,12 +176,15 @@ impl Cursor {
             return Ok(None);
         }
         let is_last = self.last == Some((offsets.start, batch.crc()));
+        if self.seeks_compacted_batch() && !(has_records && offsets.start < self.end && offsets.end > self.end) {
+            return is_last.then(|| self.skip_last()).map(|()| None).ok_or(Problem::Doubt);
+        }
         if !is_last && (self.must_see_last || (has_records && offsets.start < self.end)) {
             let offset = offsets.start.min(self.position);
             return Err(Problem::Diverged(format!("the source now has other records at offset {offset}")));
         }
         if offsets.start >= self.end {
-            self.check_tombstones(&batch, now_ms)?;
+            self.has_doubt |= self.may_miss_tombstone(&batch, now_ms + fetched.took_ms);
         }
         let is_new = is_kept && offsets.start >= self.end;
         if is_new {
@@ -175,16 +201,12 @@ impl Cursor {
         Ok(is_new.then_some(batch))
     }
 
-    /// Fails if offsets are missing before or in a batch, and one of them may have been a tombstone for a key that the
-    /// mirror has.
-    fn check_tombstones(&self, batch: &RecordBatch, now_ms: i64) -> Result<(), Problem> {
+    /// Returns whether offsets are missing before or in a batch, and one of them may have been a tombstone for a key
+    /// that the mirror has.
+    fn may_miss_tombstone(&self, batch: &RecordBatch, now_ms: i64) -> bool {
         let has_gap = batch.base_offset() > self.position || batch.record_count() < batch.offset_count();
-        let is_overdue = self.tombstone_ms.is_some_and(|ms| now_ms.saturating_sub(self.caught_up_ms) > ms);
-        if has_gap && is_overdue && self.last.is_some() && self.start.is_none() {
-            let why = "it was behind for longer than delete.retention.ms, so it may have missed a tombstone";
-            return Err(Problem::Diverged(why.to_owned()));
-        }
-        Ok(())
+        let is_overdue = self.tombstone_ms.is_some_and(|ms| now_ms.saturating_sub(self.caught_up_ms) >= ms);
+        has_gap && is_overdue && self.last.is_some() && self.start.is_none()
     }
 
     fn check_gap(&self, until: i64) -> Result<(), Problem> {

@@ -81,7 +81,7 @@ fn a_log_start_beyond_the_mirror_comes_with_the_first_batch_or_alone_for_an_empt
 }
 
 #[test]
-fn a_resumed_cursor_compares_the_last_batch_unless_it_has_expired_or_may_be_compacted() {
+fn a_resumed_cursor_compares_the_last_batch_unless_it_has_expired() {
     let mut same = resumed(None);
     assert!(!same.is_confirmed());
     assert_eq!(bases(same.take(response(&[plain(0, 5), plain(5, 1)], 6), 0)), [5]);
@@ -92,7 +92,10 @@ fn a_resumed_cursor_compares_the_last_batch_unless_it_has_expired_or_may_be_comp
     let mut expired = resumed(None);
     expired.out_of_range(5, 6, 0).unwrap();
     assert_eq!(expired.take(response(&[plain(5, 1)], 6), 0), Ok(Taken { batches: vec![plain(5, 1)], start: None }));
-    assert_eq!(bases(resumed(Some(HOUR_MS)).take(response(&[plain(5, 1)], 6), 0)), [5]);
+    assert_eq!(bases(resumed(Some(HOUR_MS)).take(response(&[plain(0, 5), plain(5, 1)], 6), 0)), [5]);
+    for compacted in [plain(0, 2), plain(5, 1)] {
+        assert_eq!(resumed(Some(HOUR_MS)).take(response(&[compacted], 6), 0), Err(Problem::Doubt));
+    }
     let overlapping = resumed(Some(HOUR_MS)).take(response(&[plain(4, 2)], 6), 0);
     assert!(matches!(overlapping, Err(Problem::Diverged(_))));
 }
@@ -115,16 +118,20 @@ fn a_source_that_is_shorter_than_the_mirror_stops_the_partition_after_30_seconds
 }
 
 #[test]
-fn a_compacted_mirror_that_was_behind_for_too_long_stops_at_the_first_missing_offset() {
+fn a_compacted_mirror_that_was_behind_for_too_long_is_in_doubt_from_the_first_missing_offset() {
     let sparse = plain(5, 3).with_records(2, 0, b"x");
     for batch in [plain(6, 1), sparse, RecordBatch::filler(1).with_base_offset(5)] {
-        let take = |now_ms| resumed(Some(HOUR_MS)).take(response(std::slice::from_ref(&batch), 9), now_ms);
-        assert!(take(HOUR_MS).is_ok());
-        assert!(matches!(take(HOUR_MS + 1), Err(Problem::Diverged(why)) if why.contains("tombstone")));
+        for (now_ms, took_ms, has_doubt) in [(99, 0, false), (100, 0, true), (0, 100, true)] {
+            let (mut cursor, fetched) = (resumed(Some(100)), response(&[plain(0, 5), batch.clone()], 9));
+            cursor.take(Fetched { took_ms, ..fetched }, now_ms).unwrap();
+            assert_eq!(cursor.has_doubt, has_doubt);
+        }
     }
     let mut dense = resumed(Some(HOUR_MS));
-    assert_eq!(bases(dense.take(response(&[plain(5, 1)], 6), 9 * HOUR_MS)), [5], "no tombstone can be missing");
-    assert_eq!(bases(dense.take(response(&[plain(8, 1)], 9), 10 * HOUR_MS)), [8], "it has caught up since");
+    assert_eq!(bases(dense.take(response(&[plain(0, 5), plain(5, 1)], 6), 9 * HOUR_MS)), [5]);
+    assert!(!dense.has_doubt, "no tombstone can be missing");
+    assert_eq!(bases(dense.take(response(&[plain(8, 1)], 9), 10 * HOUR_MS - 1)), [8]);
+    assert!(!dense.has_doubt, "it has caught up since");
 }
 
 #[test]

@@ -36,6 +36,11 @@ pub(crate) const COPIED_SETTINGS: [&str; 8] = [
     "retention.ms",
 ];
 
+/// Stands in the place of a stopped topic if no topic can be copied. No topic can have this name.
+pub(crate) const SOURCE: &str = "the whole link";
+/// After this long without a round, an error is no passing one.
+const FAILING_AFTER_MS: i64 = 60_000;
+
 /// The state of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -105,6 +110,18 @@ impl Link {
             all.push("the link has not compared the clusters since the last change".to_owned());
         }
         all
+    }
+
+    /// Returns the reason and the message for the cluster's health, if the link needs an operator.
+    pub fn problem(&self, now_ms: i64) -> Option<(&'static str, String)> {
+        let report = Some(&self.report).filter(|_| self.phase == Phase::Copying)?;
+        let is_stuck = report.records_per_second == 0 && self.round_age_ms(now_ms) > FAILING_AFTER_MS;
+        match (report.stopped_partitions, &report.error) {
+            (0, error) => {
+                error.as_ref().filter(|_| is_stuck).map(|it| ("link_failing", format!("the link fails: {it}")))
+            }
+            (count, _) => Some(("link_stopped", format!("the link has {count} stopped partitions"))),
+        }
     }
 
     /// Returns how long ago the last round that has ended began, or else the link.

@@ -206,3 +206,38 @@ fn a_link_change_is_no_larger_than_a_write() {
     let link = size_of::<LinkChange>();
     assert!(writes.iter().any(|&write| link <= write), "{link} bytes, against {writes:?}");
 }
+
+#[test]
+fn a_doubt_ends_only_by_a_comparison_that_began_after_it_or_with_its_mirror() {
+    let mut machine = Machine::linked();
+    let (id, before) = (machine.link().unwrap().id, machine.applied().unwrap().0);
+    for (update, is_doubted) in [
+        (LinkUpdate::Doubt(vec![TO]), true),
+        (LinkUpdate::Compared(TO, before), true),
+        (LinkUpdate::Compared(TO, LogIndex(before.0 + 1)), false),
+        (LinkUpdate::Epochs(vec![(TO, 7)]), false),
+        (LinkUpdate::Doubt(vec![TO]), true),
+    ] {
+        machine.run(Command::LinkUpdate(id, update));
+        assert_eq!(machine.doubted() == [TO], is_doubted);
+    }
+    machine.run(Command::DeleteTopics(vec![TO.topic]));
+    machine.run(Command::LinkUpdate(id, LinkUpdate::Doubt(vec![TO])));
+    assert_eq!(machine.moves, Moves::default());
+}
+
+#[test]
+fn a_link_keeps_state_format_12_below_feature_level_3_and_its_compacted_mirrors_are_then_in_doubt() {
+    let mut machine = Machine::default();
+    machine.run(Command::RaiseFeatureLevel(FeatureLevel::LINK));
+    machine.link_again();
+    let configs = [("cleanup.policy", "compact,delete"), ("segment.ms", "5")].map(|it| (it.0.into(), it.1.into()));
+    let mirrors = vec![(NewTopic { configs: configs.into(), ..topic(2, "in") }, None)];
+    machine.act(LinkAction::Topics { source_id: "s".into(), mirrors }).unwrap();
+    machine.act(copy(0, &[plain(0, 1)], None)).unwrap();
+    let mut promoted = machine.clone();
+    promoted.act(LinkAction::Promote { force: true }).unwrap();
+    assert_eq!(promoted.to_bytes()[0], 12);
+    machine.run(Command::RaiseFeatureLevel(FeatureLevel::MOVES));
+    assert_eq!((machine.doubted(), machine.to_bytes()[0]), (vec![TO], 13));
+}

@@ -107,7 +107,7 @@ impl Machine {
             LinkUpdate::GoneGroups(groups) => details.gone_groups = Arc::new(groups.clone()),
             LinkUpdate::Doubt(partitions) => {
                 link.changed_at = at.index;
-                let known = partitions.iter().filter(|of| link.partitions.contains_key(of));
+                let known = partitions.iter().filter(|of| link.partitions.contains_key(*of));
                 details.doubts.extend(known.map(|of| (*of, at.index)));
             }
             LinkUpdate::Compared(of, began_after) => {

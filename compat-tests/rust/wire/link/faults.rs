@@ -7,7 +7,7 @@ use super::*;
 use crate::client::{NOBODY, batch};
 use crate::producing::produce;
 
-fn delete_topic(linked: &Linked, topic: &str) {
+pub fn delete_topic(linked: &Linked, topic: &str) {
     let request = m::DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(10_000);
     assert_eq!(linked.node.connect().ask(&request, 5).unwrap().responses[0].error_code, 0);
 }

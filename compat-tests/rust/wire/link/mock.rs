@@ -2,6 +2,7 @@
 //!
 //! It follows Redpanda's source of December 2024, and was not compared with a running one. It has the same API
 //! versions, so no topic ids. It hides an offset before each transaction, and reports `delete.retention.ms` as -1.
+//! It charges a Fetch the whole limit of each partition that is behind, before it reads any.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -18,13 +19,14 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::client::{NOBODY, Writer, batch, now_ms};
 
-const VERSIONS: [(ApiKey, i16); 8] = [
+const VERSIONS: [(ApiKey, i16); 9] = [
     (ApiKey::ApiVersions, 3),
     (ApiKey::Metadata, 8),
     (ApiKey::Fetch, 11),
     (ApiKey::ListOffsets, 4),
     (ApiKey::OffsetFetch, 7),
     (ApiKey::ListGroups, 4),
+    (ApiKey::DescribeGroups, 4),
     (ApiKey::FindCoordinator, 3),
     (ApiKey::DescribeConfigs, 4),
 ];
@@ -34,6 +36,7 @@ const VERSIONS: [(ApiKey, i16); 8] = [
 pub struct Log {
     pub start: i64,
     pub end: i64,
+    pub epoch: i32,
     /// Each with the offset after it.
     pub batches: Vec<(i64, Bytes)>,
     /// The first offset of each producer's open transaction.
@@ -120,6 +123,13 @@ pub struct Group {
     pub offsets: BTreeMap<&'static str, i64>,
     pub has_members: bool,
     pub is_unstable: bool,
+    pub is_share: bool,
+}
+
+impl Group {
+    fn state(&self) -> StrBytes {
+        text(if self.has_members { "Stable" } else { "Empty" })
+    }
 }
 
 /// Is called with each request's API, after the response is built. It may change the source, and the response.
@@ -134,6 +144,8 @@ pub struct Data {
     pub batches_max: Option<usize>,
     /// Closes every connection at its next request.
     pub is_down: bool,
+    /// The APIs that it serves only up to an older version.
+    pub versions: Vec<(ApiKey, i16)>,
     pub hook: Option<Hook>,
 }
 
@@ -176,6 +188,7 @@ impl Data {
         match key {
             ApiKey::ApiVersions => answer(body, version, |_: m::ApiVersionsRequest| {
                 let api = |(key, most): (ApiKey, i16)| {
+                    let most = self.versions.iter().find(|it| it.0 == key).map_or(most, |it| it.1);
                     m::api_versions_response::ApiVersion::default().with_api_key(key as i16).with_max_version(most)
                 };
                 m::ApiVersionsResponse::default().with_api_keys(VERSIONS.map(api).into())
@@ -188,9 +201,20 @@ impl Data {
             ApiKey::ListGroups => answer(body, version, |_: m::ListGroupsRequest| {
                 let group = |(name, group): (&String, &Group)| {
                     let listed = m::list_groups_response::ListedGroup::default().with_group_id(text(name).into());
-                    listed.with_group_state(text(if group.has_members { "Stable" } else { "Empty" }))
+                    listed.with_group_state(group.state()).with_protocol_type(text(if group.is_share {
+                        "share"
+                    } else {
+                        "consumer"
+                    }))
                 };
                 m::ListGroupsResponse::default().with_groups(self.groups.iter().map(group).collect())
+            }),
+            ApiKey::DescribeGroups => answer(body, version, |request: m::DescribeGroupsRequest| {
+                let groups = request.groups.into_iter().map(|name| {
+                    let state = self.groups.get(name.as_str()).map_or(text("Dead"), Group::state);
+                    m::describe_groups_response::DescribedGroup::default().with_group_id(name).with_group_state(state)
+                });
+                m::DescribeGroupsResponse::default().with_groups(groups.collect())
             }),
             ApiKey::FindCoordinator => answer(body, version, |_: m::FindCoordinatorRequest| {
                 m::FindCoordinatorResponse::default().with_host(text("127.0.0.1")).with_port(port)
@@ -208,7 +232,11 @@ impl Data {
         };
         let topic = |name: &String| {
             let count = self.topic(name).map_or(0, |topic| topic.partitions.len() as i32);
-            let partitions = (0..count).map(|at| MetadataResponsePartition::default().with_partition_index(at));
+            let partitions = (0..count).map(|at| {
+                MetadataResponsePartition::default()
+                    .with_partition_index(at)
+                    .with_leader_epoch(self.partition(name, at).unwrap().epoch)
+            });
             let topic = MetadataResponseTopic::default().with_name(Some(text(name).into()));
             topic.with_error_code(self.topic(name).err().unwrap_or(0)).with_partitions(partitions.collect())
         };
@@ -221,10 +249,15 @@ impl Data {
     fn fetch(&self, request: &m::FetchRequest) -> m::FetchResponse {
         use m::fetch_response::{FetchableTopicResponse, PartitionData};
         assert_eq!(request.isolation_level, 1);
+        let mut bytes_left = request.max_bytes;
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|it| {
                 let found = self.partition(&topic.topic, it.partition);
-                let data = found.map(|log| log.fetch(it.fetch_offset, self.batches_max.unwrap_or(usize::MAX)));
+                let batches_max = if bytes_left > 0 { self.batches_max.unwrap_or(usize::MAX) } else { 0 };
+                if found.is_ok_and(|log| it.fetch_offset < log.end) {
+                    bytes_left -= bytes_left.min(it.partition_max_bytes);
+                }
+                let data = found.map(|log| log.fetch(it.fetch_offset, batches_max));
                 data.unwrap_or_else(|code| PartitionData::default().with_error_code(code))
                     .with_partition_index(it.partition)
             });

@@ -2,11 +2,14 @@
 //!
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
+mod evidence;
 mod faults;
 mod groups;
 pub mod mock;
 mod moving;
+mod progress;
 mod records;
+mod settings;
 mod slow;
 
 use std::process::Command;
@@ -32,7 +35,7 @@ fn group(group: &str) -> m::GroupId {
 }
 
 /// Runs `katomic link`. Returns all its output, as an error if it fails.
-fn command(admin: &str, words: &str) -> Result<String, String> {
+pub fn command(admin: &str, words: &str) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
     let output = command.args(["link", "--admin-addr", admin]).args(words.split(' ')).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -53,7 +56,7 @@ pub fn await_round(admin: &str) {
 }
 
 /// Waits until a field of the status contains a text.
-fn await_status(admin: &str, field: &str, text: &str) {
+pub fn await_status(admin: &str, field: &str, text: &str) {
     until(&format!("{field} has {text}"), || status(admin)[field].to_string().contains(text));
 }
 

@@ -1,4 +1,4 @@
-//! What takes minutes to show, because the settings have a lower limit: the expiry of tombstones and of offsets.
+//! What takes minutes to show: long delays of compacted mirrors, and the expiry of offsets.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -65,4 +65,27 @@ fn offsets_older_than_their_retention_survive_the_promotion_and_a_transaction_re
     stage_offset(&mut sender.producer, (&group("g"), &name("in")), None, 2);
     sender.end(true);
     assert_eq!(linked.committed("g", "in"), 2);
+}
+
+#[test]
+#[ignore = "scripts/test.sh --full"]
+fn a_first_copy_that_takes_longer_than_the_source_keeps_tombstones_is_compared_and_promoted() {
+    let Some(linked) = Linked::start(&[], |source| {
+        for key in 0..70 {
+            source.log("in", 0).end += 1;
+            source.log("in", 0).push(&keyed(now_ms(), Compression::None, &[(Some(&key.to_string()), Some("v"))]));
+        }
+        source.set("in", "cleanup.policy", "compact");
+        source.set("in", "delete.retention.ms", "1000");
+        source.batches_max = Some(1);
+        source.hook = Some(Box::new(|source, key, _| {
+            source.batches_max = source.batches_max.map(|most| if key == m::ApiKey::Fetch { 0 } else { most })
+        }));
+    }) else {
+        return;
+    };
+    sleep(Duration::from_secs(65));
+    linked.source.data().batches_max = None;
+    linked.run("promote").unwrap();
+    assert_eq!(linked.read("in").len(), 70);
 }

@@ -1,9 +1,11 @@
-//! A link whose source has three nodes with TLS, SCRAM and ACLs.
+//! A link whose source has TLS, SCRAM and ACLs, and the copying of ACLs and quotas.
+
+use kafka_protocol::messages as m;
 
 use super::ports::with_tls;
-use super::{PASSWORD, Secured};
+use super::{PASSWORD, Secured, name, text};
 use crate::client::{Broker, until};
-use crate::link::{await_round, status};
+use crate::link::{await_round, await_status, command, status};
 
 #[test]
 fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_rights_and_shows_no_password() {
@@ -52,4 +54,80 @@ fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_right
     let pages =
         ["/v1/link", "/v1/node_config", "/v1/cluster_config", "/metrics"].map(|path| node.page(path).unwrap().1);
     assert!(!pages.concat().contains(PASSWORD) && !node.log().contains(PASSWORD));
+}
+
+/// Starts a source whose user `link` may read the topic `in`. Returns it with the settings that link a node to it.
+fn source_with_user() -> Option<(Secured, [String; 4])> {
+    let source = std::env::var("BOOTSTRAP").is_err().then(|| Secured::start(&[]))?;
+    source.run("user create link; topic create in; topic produce in");
+    source.run("acl create --allow-principal User:link --operation read,describe_configs --topic in,_schemas");
+    let (bootstrap, password) =
+        (format!("bootstrap.servers={}", source.addresses[0][0]), format!("sasl.password={PASSWORD}"));
+    let settings = [&*bootstrap, "security.protocol=SASL_PLAINTEXT", "sasl.username=link", &*password];
+    Some((source, settings.map(|it| format!("katomic.link.{it}"))))
+}
+
+#[test]
+fn groups_that_the_source_hides_from_the_link_block_a_promotion() {
+    let Some((source, settings)) = source_with_user() else { return };
+    assert_eq!(crate::members::commit(&mut source.log_in("admin"), &m::GroupId(text("g1")), &name("in"), 0), 0);
+    let node = Broker::start_with(&settings.each_ref().map(String::as_str));
+    let admin = node.admin().unwrap();
+    command(admin, "create --topics in --groups g.*").unwrap();
+    await_status(admin, "blockers", "may hide some");
+    command(admin, "update --groups g1").unwrap();
+    await_status(admin, "blockers", "the source denies the group");
+    source.run("acl create --allow-principal User:link --operation describe --group g1");
+    assert!(command(admin, "promote").unwrap().contains("the groups that the source may hide"));
+    assert_eq!(status(admin)["linked_groups"], 1);
+}
+
+#[test]
+fn the_link_follows_the_sources_acls_and_quotas_keeps_this_clusters_own_and_lists_users_without_a_password() {
+    let Some((source, settings)) = source_with_user() else { return };
+    let mut here = Secured::start(&settings.each_ref().map(String::as_str));
+    let link = |here: &Secured, words: &str| {
+        here.try_run(&format!("link {words} --admin-addr {}", here.addresses[0][1]), "").unwrap_or_else(|error| error)
+    };
+    let set_quota = |at: &Secured, user: &str, rate: f64| {
+        use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
+        let entity = EntityData::default().with_entity_type(text("user")).with_entity_name(Some(text(user)));
+        let change = OpData::default().with_key(text("producer_byte_rate")).with_value(rate).with_remove(rate == 0.0);
+        let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![change]);
+        let response = at.log_in("admin").ask(&m::AlterClientQuotasRequest::default().with_entries(vec![entry]), 1);
+        assert_eq!(response.unwrap().entries[0].error_code, 0);
+    };
+    let quotas = |at: &Secured| -> Vec<f64> {
+        let entries = at.log_in("admin").ask(&m::DescribeClientQuotasRequest::default(), 1).unwrap().entries;
+        entries.unwrap().iter().map(|entry| entry.values[0].value).collect()
+    };
+    let acl = |verb: &str, user: &str| format!("acl {verb} --allow-principal User:{user} --operation read --topic in");
+    source.run(&format!(
+        "user create idle; {}; {}; {}",
+        acl("create", "ann"),
+        acl("create", "bob"),
+        acl("create", "own")
+    ));
+    here.run(&format!("user create bob; {}", acl("create", "own")));
+    [(&source, "ann", 1e6), (&source, "bob", 2e6), (&source, "own", 3e6), (&here, "own", 4e6)]
+        .into_iter()
+        .for_each(|(at, user, rate)| set_quota(at, user, rate));
+    link(&here, "create --topics in --groups g --acls --quotas");
+    until("the missing right is named", || link(&here, "status").contains("needs Describe on the cluster"));
+    source.run("acl create --allow-principal User:link --operation describe,describe_configs --cluster");
+    source.run("acl create --allow-principal User:link --operation describe --group *");
+    let report = link(&here, "promote --dry-run --timeout 60");
+    assert!(
+        report.contains("password here:\n  ann\n  idle\n  link\n  own\n") && report.contains("has its own"),
+        "{report}"
+    );
+    assert_eq!(quotas(&here), [1e6, 2e6, 4e6]);
+    assert!(here.run("acl list").contains("User:ann"));
+    here.restart();
+    source.run(&format!("{}; {}", acl("delete", "ann"), acl("delete", "own")));
+    [("ann", 0.0), ("bob", 5e6), ("own", 0.0)].into_iter().for_each(|(user, rate)| set_quota(&source, user, rate));
+    assert!(link(&here, "promote").contains("is promoted"));
+    let acls = here.run("acl list");
+    assert!(!acls.contains("User:ann") && acls.contains("User:bob") && acls.contains("User:own"), "{acls}");
+    assert_eq!(quotas(&here), [5e6, 4e6]);
 }

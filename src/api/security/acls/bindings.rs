@@ -96,7 +96,8 @@ pub fn describe(call: &Call<'_>, request: m::DescribeAclsRequest) -> Reply {
     Reply::now(&response.with_resources(resources), call.version)
 }
 
-fn parse(creation: &AclCreation) -> Result<Acl, &'static str> {
+/// Checks one ACL of CreateAcls.
+pub(crate) fn parse(creation: &AclCreation) -> Result<Acl, &'static str> {
     let (name, principal, host) = (&*creation.resource_name, &*creation.principal, &*creation.host);
     let resource = ResourceType::from_code(creation.resource_type).ok_or("Invalid resource type.")?;
     let pattern = PatternType::from_code(creation.resource_pattern_type).ok_or("Invalid pattern type.")?;

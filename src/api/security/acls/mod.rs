@@ -6,6 +6,8 @@
 
 mod bindings;
 
+pub(crate) use bindings::parse;
+
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;

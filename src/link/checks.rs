@@ -1,0 +1,176 @@
+//! Runs the checks that read a whole partition, on threads of their own: of keys that are in doubt, and of the schemas.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::fetcher::{Progress, TIMEOUT};
+use super::keys;
+use super::progress::Findings;
+use super::reader::{Cluster, Local, audit_schemas};
+use super::session::Session;
+use super::source::{Layout, Place, Source};
+use super::topics::COPY_AGAIN;
+use crate::config::security::client::LinkSource;
+use crate::registry::STACK_BYTES;
+use crate::state::Machine;
+use crate::state::link::{LinkAction, LinkUpdate, Review, SCHEMAS};
+use crate::types::TopicPartition;
+
+const THREADS_MAX: usize = 2;
+/// A check is repeated after this many times as long as it took, unless something waits for it.
+const REST_FACTOR: u32 = 10;
+/// A partition that had all records this recently is not behind.
+const CAUGHT_UP_WITHIN_MS: i64 = 5_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Keys,
+    Schemas,
+}
+
+type Check = (Subject, TopicPartition);
+
+/// A check that has ended.
+struct Checked {
+    began: Instant,
+    took: Duration,
+    /// The end of the mirror up to which it has read.
+    result: Result<i64, String>,
+}
+
+#[derive(Default)]
+struct Shared {
+    /// The last one is next.
+    due: Vec<(Check, Place)>,
+    running: BTreeSet<Check>,
+    threads: usize,
+    ended: BTreeMap<Check, Checked>,
+    /// The number of versions, and what the registry cannot serve.
+    schemas: (usize, Vec<String>),
+}
+
+/// The checks of one session.
+#[derive(Default)]
+pub(super) struct Checks(Mutex<Shared>);
+
+impl Checks {
+    /// Returns whether a comparison that began after `since` has found a partition's keys equal up to `end`.
+    pub fn has_passed(&self, of: TopicPartition, end: i64, since: Instant) -> bool {
+        self.0.lock().ended.get(&(Subject::Keys, of)).is_some_and(|it| it.began >= since && it.result == Ok(end))
+    }
+
+    /// Adds what the last check of the schemas has found.
+    pub fn add_schemas(&self, machine: &Machine, review: &mut Review) {
+        let shared = self.0.lock();
+        let checked = schemas_of(machine).and_then(|of| shared.ended.get(&(Subject::Schemas, of)));
+        match &shared.schemas {
+            _ if checked.is_none_or(|it| it.result.is_err()) => {}
+            (count, lost) if lost.is_empty() => review.equal.push(format!("the registry's {count} schema versions")),
+            (_, lost) => review.blockers.extend_from_slice(lost),
+        }
+    }
+}
+
+fn schemas_of(machine: &Machine) -> Option<TopicPartition> {
+    let mirror = machine.topics().named(SCHEMAS).filter(|topic| machine.is_mirror(topic.id))?;
+    Some(TopicPartition { topic: mirror.id, partition: 0 })
+}
+
+/// Starts the checks that are due, and makes a promotion wait for all that have not passed.
+pub(super) fn start_due(
+    (session, settings): (&Arc<Session>, &LinkSource),
+    progress: &BTreeMap<TopicPartition, Progress>,
+    findings: &mut Findings,
+) -> Result<(), String> {
+    let (has_doubts, is_clear, now_ms) = (session.has_updates(), findings.is_clear(), session.now_ms());
+    let (mut shared, machine) = (session.checks.0.lock(), session.read()?.0);
+    let held = progress.iter().filter(|(_, it)| it.doubted_since().is_some()).map(|(of, _)| *of);
+    let keys: BTreeSet<Check> = held.chain(machine.doubted()).map(|of| (Subject::Keys, of)).collect();
+    let (mut due, mut lines) = (Vec::new(), Vec::new());
+    for check @ (subject, of) in keys.into_iter().chain(schemas_of(&machine).map(|of| (Subject::Schemas, of))) {
+        let Some((progress, stored)) = progress.get(&of).zip(machine.topics().partition(of)) else { continue };
+        let (last, since) = (shared.ended.get(&check), progress.doubted_since().filter(|_| subject == Subject::Keys));
+        let has_passed = last.is_some_and(|it| it.result == Ok(stored.next_offset.0) && Some(it.began) >= since);
+        let is_stored = subject == Subject::Keys && since.is_none();
+        if has_passed && !(is_stored && has_doubts) {
+            continue;
+        }
+        let what = match subject {
+            Subject::Keys => format!("the keys of partition {} of {}", of.partition, progress.place.0),
+            Subject::Schemas => "the schemas".to_owned(),
+        };
+        let error = last.and_then(|it| it.result.as_ref().err());
+        match error {
+            Some(error) => findings.add_error(Some(format!("{what} cannot be compared: {error}"))),
+            None => lines.push(format!("{what} have not been compared yet")),
+        }
+        let is_awaited = is_clear || since.is_some();
+        let is_rested = last.is_none_or(|it| it.began.elapsed() >= REST_FACTOR * it.took);
+        // Without stored doubts, the next batch would void the comparison.
+        let lasts = now_ms - progress.cursor.caught_up_ms < CAUGHT_UP_WITHIN_MS && (has_doubts || !is_stored);
+        let is_due = if error.is_some() { is_rested } else { is_awaited || (is_rested && lasts) };
+        if is_due && !shared.running.contains(&check) {
+            due.push((since.is_some(), check, progress.place.clone()));
+        }
+    }
+    findings.block_all(lines.into_iter(), "partitions are to be compared");
+    due.sort();
+    shared.due = due.into_iter().map(|(_, check, place)| (check, place)).collect();
+    shared.ended.retain(|(_, of), _| machine.topics().partition(*of).is_some());
+    if !shared.due.is_empty() && shared.threads < THREADS_MAX {
+        let (session, source) = (session.clone(), Source::of_node(settings, TIMEOUT));
+        let thread = std::thread::Builder::new().name(super::THREAD.to_owned()).stack_size(STACK_BYTES);
+        thread.spawn(move || work(&session, source)).map_err(|error| format!("cannot start a thread: {error}"))?;
+        shared.threads += 1;
+    }
+    Ok(())
+}
+
+/// Runs checks until none is due.
+fn work(session: &Session, source: Source) {
+    let mut source = (source, Layout::default());
+    loop {
+        let (check, place) = {
+            let mut shared = session.checks.0.lock();
+            let Some(next) = shared.due.pop().filter(|_| !session.is_over()) else {
+                shared.threads -= 1;
+                return;
+            };
+            shared.running.insert(next.0);
+            next
+        };
+        let began = Instant::now();
+        let result = catch_unwind(AssertUnwindSafe(|| run(session, &mut source, check, &place)));
+        let result = result.unwrap_or_else(|_| Err("a panic, which the leader has logged".to_owned()));
+        if result.is_err() {
+            source.1 = Layout::default();
+        }
+        let mut shared = session.checks.0.lock();
+        shared.running.remove(&check);
+        shared.ended.insert(check, Checked { began, took: began.elapsed(), result });
+    }
+}
+
+fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, place: &Place) -> Result<i64, String> {
+    let (began_after, mut mirror) = (session.applied(), Local(session, of));
+    let end = mirror.bounds(place)?.end;
+    if subject == Subject::Schemas {
+        let found = audit_schemas(&mut mirror, end)?;
+        session.checks.0.lock().schemas = found;
+        return Ok(end);
+    }
+    if source.1.leader(place).is_err() {
+        source.1 = source.0.layout(&[])?;
+    }
+    if session.read()?.1.source_id.as_deref() != Some(&source.1.cluster_id) {
+        return Err("the source's cluster id has changed".to_owned());
+    }
+    match keys::compare([source, &mut mirror], place, end)? {
+        None => session.update(LinkUpdate::Compared(of, began_after)).map(|()| end),
+        Some(why) => session.propose(LinkAction::Stop(vec![(of, format!("{why}; {COPY_AGAIN}"))])).and(Err(why)),
+    }
+}
