@@ -5,6 +5,7 @@
 //!   an aborted stage does not keep an id, or the ids of crashed producers would stay forever. Outbox workers without
 //!   members expire after the same time.
 //! - Offsets expire after `offsets.retention.minutes` if their group is empty or does not subscribe to their topic.
+//!   A worker that is no member, and commits by atomic writes or in transactions, keeps all offsets of its group.
 //! - Receipts of atomic writes expire at the time that each names.
 //!
 //! The entry carries the cutoff time, so anything used before the entry is applied stays. While
@@ -29,6 +30,8 @@ pub(in crate::leader) struct Expiry {
     offsets_from_ms: u64,
     /// When a group that has offsets last had members (wall clock). Bounded by the groups that have offsets.
     last_members_ms: BTreeMap<Arc<str>, i64>,
+    /// When a worker that is no member last sent offsets for a group (wall clock). Bounded in the same way.
+    last_worker_ms: BTreeMap<Arc<str>, i64>,
     /// Expiry entries in flight. The next check waits for them.
     in_flight: usize,
     /// The kinds that did not fit into one entry.
@@ -81,6 +84,14 @@ impl Expiry {
     /// Records that a group had members at this time. The next check forgets groups without offsets.
     pub fn saw_members(&mut self, group: &Arc<str>, now_ms: i64) {
         self.last_members_ms.insert(group.clone(), now_ms);
+    }
+
+    /// Records that a worker runs. It commits nothing for a quiet partition, and would process that again from the
+    /// start if the offset expired.
+    pub fn saw_worker(&mut self, cx: &EventContext<'_>, group: &Arc<str>) {
+        if cx.machine.group_offsets().group(group).is_some() {
+            self.last_worker_ms.insert(group.clone(), cx.now.wall_ms);
+        }
     }
 }
 
@@ -173,8 +184,13 @@ impl Leader {
     fn idle_offsets(&mut self, cx: &EventContext<'_>, since_ms: i64, list: &mut List) -> Vec<(String, TopicPartition)> {
         let mut last_members_ms = BTreeMap::new();
         let mut idle = Vec::new();
-        for (group, state) in cx.machine.group_offsets().iter().filter(|(it, _)| !cx.machine.is_linked_group(it)) {
+        let offsets = cx.machine.group_offsets();
+        self.expiry.last_worker_ms.retain(|group, last| *last >= since_ms && offsets.group(group).is_some());
+        for (group, state) in offsets.iter().filter(|(it, _)| !cx.machine.is_linked_group(it)) {
             let name: Arc<str> = group.into();
+            let may_expire = cx.now.mono_ms >= self.expiry.offsets_from_ms
+                && !self.transactions.has_offsets_of(group)
+                && !self.expiry.last_worker_ms.contains_key(group);
             if self.groups.has_members(group) {
                 last_members_ms.insert(name, cx.now.wall_ms);
                 let mut old =
@@ -182,8 +198,7 @@ impl Leader {
                 // Subscriptions are parsed only if there are old offsets. At feature level 0, some members may not have
                 // rejoined yet after a leader change.
                 if old.peek().is_some()
-                    && cx.now.mono_ms >= self.expiry.offsets_from_ms
-                    && !self.transactions.has_offsets_of(group)
+                    && may_expire
                     && self.groups.get(group).is_none_or(|group| group.is_stable() && group.is_of_consumers())
                     && let Some(reads) = self.groups.reads(group)
                 {
@@ -197,10 +212,7 @@ impl Leader {
             let last = self.expiry.last_members_ms.get(group).copied().filter(|last| *last >= since_ms);
             if let Some(last) = last {
                 last_members_ms.insert(name, last);
-            } else if cx.now.mono_ms >= self.expiry.offsets_from_ms
-                && !self.transactions.has_offsets_of(group)
-                && !list.full
-            {
+            } else if may_expire && !list.full {
                 let old = state.offsets.iter().filter(|(_, committed)| committed.committed_ms < since_ms);
                 let old = old.take_while(|_| list.takes(group.len()));
                 idle.extend(old.map(|(partition, _)| (group.to_owned(), *partition)));

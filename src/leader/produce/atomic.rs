@@ -129,7 +129,10 @@ impl Leader {
         let command = Command::Atomic(Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt });
         let ticket = self.proposals.propose(cx, command, Purpose::Atomic);
         self.keys_proposed(ticket, keys);
-        groups.iter().for_each(|group| self.offsets.commits.proposed(group, ticket));
+        for group in &groups {
+            self.offsets.commits.proposed(group, ticket);
+            self.expiry.saw_worker(cx, group);
+        }
         let (atomics, key) = (&mut self.produces.atomics, id.map(|id| id.key));
         atomics.by_key.extend(key.map(|key| (key, ticket)));
         atomics.by_ticket.insert(ticket, Proposed { token: Some(token), key, groups, waiting: Vec::new() });

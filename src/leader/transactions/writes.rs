@@ -109,6 +109,9 @@ impl Leader {
             let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
             return self.acknowledge(cx, id, token, Response::Parts(parts));
         }
+        if !self.groups.has_members(&group) {
+            self.expiry.saw_worker(cx, &group);
+        }
         let mut parts = Vec::with_capacity(request.offsets.len());
         for write in request.offsets {
             let part = check_offset(cx.machine, metadata_max, &group, &write);
