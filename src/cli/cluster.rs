@@ -166,7 +166,9 @@ fn store_lines(store: &StoreReport) -> String {
         .iter()
         .map(|it| format!("node {}: archiving is blocked ({}): {}\n", it.node_id, it.reason, it.why));
     let missing = store.missing.iter().map(|range| format!("missing from the store: {range}\n"));
-    backup.into_iter().chain(blocked).chain(missing).collect()
+    let lost = store.backup.filter(|backup| backup.lost_bases > 0);
+    let lost = lost.map(|it| format!("missing from the store: parts of {} of the backup's bases\n", it.lost_bases));
+    backup.into_iter().chain(lost).chain(blocked).chain(missing).collect()
 }
 
 /// Describes a full disk from its figures in the admin API.

@@ -102,6 +102,7 @@ const showState = ({ members, leader, store }, isPaused) => {
     full.map(one => `The disk of node ${one.node_id} is full: ${space(one.disk)} are free, `
       + `and ${size(one.disk.min_free_bytes)} must stay free. `),
     store.backup ? `The backup is ${store.backup.age_seconds.toFixed(1)} s ${store.backup.is_behind ? 'behind' : 'old'}. ` : '',
+    store.backup?.lost_bases ? `The store has lost ${store.backup.lost_bases} of its bases. ` : '',
     store.blocked.map(one => `Archiving is blocked on node ${one.node_id}: ${one.why}. `),
     store.missing.slice(0, 10).map(one =>
       `Missing from the store: offsets ${one.first_offset} to ${one.last_offset} of ${one.topic}-${one.partition}. `),

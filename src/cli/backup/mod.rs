@@ -90,6 +90,10 @@ fn list(source: &Source) -> Result<Output, String> {
             if let spans @ [_, ..] = outline.histories() {
                 warn(&format!("{}: {}", backup.cluster, restore::explain(&RestoreError::Histories(spans.to_vec()))));
             }
+            for base in outline.lost() {
+                let (time, folder) = (date(base.entry_ms), base.id.key());
+                warn(&format!("{}: the base of {time} is lost: {folder} lacks a block", backup.cluster));
+            }
             outline.ranges(&backup.store).await
         };
         let ranges = runtime.block_on(restore::with_notes(&note, listing)).map_err(|error| error.to_string())?;

@@ -25,6 +25,9 @@ pub struct BackupReport {
     pub age_seconds: f64,
     /// Whether this leader has found an intact base.
     pub has_base: bool,
+    /// The bases of which the last audit missed an object.
+    #[serde(default)]
+    pub lost_bases: usize,
     /// Whether the age is high, or the store has lost a part of the backup.
     pub is_behind: bool,
 }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::catalog;
-use super::format;
-use super::keys::{BASE_DATA, BaseId, BaseKey};
+use super::keys::BaseKey;
+use super::{catalog, format, prune};
 use crate::log::archive::{Archiver, KEYS_PER_REQUEST};
 use crate::state::archive::{Archive, BundleId};
-use crate::store::{Store, StoreError, Tally};
+use crate::store::{Store, StoreError};
 
 /// What an audit found of the backup.
 #[derive(Debug, Default)]
@@ -16,6 +15,8 @@ pub(in crate::log::archive) struct Audited {
     pub(super) newest: Option<BaseKey>,
     /// The bases that have all their blocks and bundles, oldest first.
     pub(super) intact: Vec<BaseKey>,
+    /// The others, and those that have vanished since the last audit.
+    pub(super) lost: Vec<BaseKey>,
     /// None if no base is intact.
     pub(super) reach: Option<Reach>,
     pub requests: usize,
@@ -36,6 +37,14 @@ pub(in crate::log::archive) async fn bases_to_audit(archiver: &Archiver) -> Resu
     if archiver.options.backup_retention.is_some() { catalog::bases(&archiver.store).await } else { Ok(Vec::new()) }
 }
 
+/// Returns the bases that the last audit found and `bases` lacks, although they cannot have expired.
+fn vanished(archiver: &Archiver, bases: &[BaseKey]) -> Vec<BaseKey> {
+    let Some((last, window_ms)) = archiver.audits.last().zip(prune::window_ms(archiver)) else { return Vec::new() };
+    let is_kept_or_replaced =
+        |old: &BaseKey| bases.iter().any(|it| it == old || (it > old && it.entry_ms <= window_ms));
+    last.backup.intact.iter().filter(|old| !is_kept_or_replaced(old)).copied().collect()
+}
+
 impl Audited {
     /// Checks `bases`. `missing` are the bundles of `archive` that the store lacks.
     pub async fn read(
@@ -45,16 +54,19 @@ impl Audited {
         missing: &BTreeSet<BundleId>,
     ) -> Result<Self, StoreError> {
         let Some(newest) = bases.last().copied() else { return Ok(Self::default()) };
-        let parse = |key: &str| BaseId::parse(key.strip_prefix(BASE_DATA)?.strip_prefix('/')?);
-        let tally = Tally::new(bases.iter().map(|base| (base.id, base.bytes)), parse);
-        let tally = archiver.store.fold(BASE_DATA, tally, Tally::add).await?;
-        let (incomplete, mut intact) = (tally.incomplete().collect::<BTreeSet<_>>(), bases);
-        intact.retain(|base| !incomplete.contains(&base.id));
+        let (mut intact, listed) = catalog::with_blocks(&archiver.store, &bases).await?;
         for in_use in missing.iter().map(|id| archive.in_use(*id)) {
             intact.retain(|base| !in_use.contains(&base.id.index));
         }
-        let requests = 3 + tally.listed / KEYS_PER_REQUEST;
-        let mut audited = Self { newest: Some(newest), intact, reach: None, requests };
+        let (mut requests, mut lost) = (3 + listed / KEYS_PER_REQUEST, Vec::new());
+        if intact.len() < bases.len() {
+            // A base that has expired since the first listing is not lost.
+            lost = catalog::bases(&archiver.store).await?;
+            lost.retain(|base| bases.contains(base) && !intact.contains(base));
+            requests += 1;
+        }
+        lost.extend(vanished(archiver, &bases));
+        let mut audited = Self { newest: Some(newest), intact, lost, reach: None, requests };
         if let Some(base) = audited.intact.last().copied() {
             let acknowledged = archiver.backup.lock().progress.or(archive.backup());
             let (index, time_ms) = audited.follow_log(&archiver.store, &base).await?;

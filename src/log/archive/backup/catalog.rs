@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::format::HEADER_BYTES;
-use super::keys::{BASES, BaseKey, LOG, LogFolder, LogKey};
+use super::keys::{BASE_DATA, BASES, BaseId, BaseKey, LOG, LogFolder, LogKey};
 use crate::state::archive::Tenure;
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, Tally};
 
 /// Folders that are listed at the same time.
 pub(super) const LISTINGS_IN_FLIGHT: usize = 8;
@@ -118,11 +118,20 @@ pub(crate) async fn has_backup(store: &Store) -> Result<bool, StoreError> {
     Ok(!bases(store).await?.is_empty())
 }
 
-/// Lists the complete bases in index order.
+/// Lists the bases that have a descriptor, in index order.
 pub(in crate::log::archive) async fn bases(store: &Store) -> Result<Vec<BaseKey>, StoreError> {
     let mut bases: Vec<_> = store.list(BASES).await?.iter().filter_map(|object| BaseKey::parse(&object.key)).collect();
     bases.sort_unstable();
     Ok(bases)
+}
+
+/// Returns those of `bases` that have all their blocks, and the number of objects that were listed.
+pub(super) async fn with_blocks(store: &Store, bases: &[BaseKey]) -> Result<(Vec<BaseKey>, usize), StoreError> {
+    let parse = |key: &str| BaseId::parse(key.strip_prefix(BASE_DATA)?.strip_prefix('/')?);
+    let tally = Tally::new(bases.iter().map(|base| (base.id, base.bytes)), parse);
+    let tally = store.fold(BASE_DATA, tally, Tally::add).await?;
+    let incomplete: BTreeSet<_> = tally.incomplete().collect();
+    Ok((bases.iter().filter(|base| !incomplete.contains(&base.id)).copied().collect(), tally.listed))
 }
 
 /// Lists the folders of the log in index order.

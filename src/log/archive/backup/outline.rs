@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::catalog::{self, Catalog, LISTINGS_IN_FLIGHT, LogObject, Restorable};
+use super::format;
 use super::keys::{BaseKey, LogFolder};
 use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
@@ -38,7 +39,10 @@ impl Span {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Outline {
+    /// The bases that have all their blocks.
     pub bases: Vec<BaseKey>,
+    /// All bases that have a descriptor. A restore tries the lost ones too, to name what is missing.
+    pub listed: Vec<BaseKey>,
     folders: Vec<LogFolder>,
     /// In the order of the tenures.
     spans: Vec<Span>,
@@ -69,7 +73,8 @@ impl Outline {
         let mut spans: Vec<Span> = ends.into_iter().flatten().chain(bases.iter().map(of_base)).collect();
         spans.sort_by_key(|span| (span.tenure, std::cmp::Reverse(span.last_index)));
         spans.dedup_by_key(|span| span.tenure);
-        Ok(Self { bases, folders, spans, chosen: None })
+        let (complete, _) = catalog::with_blocks(store, &bases).await?;
+        Ok(Self { bases: complete, listed: bases, folders, spans, chosen: None })
     }
 
     /// Returns the tenures from the first two on that contradict each other. There are none in a single history, or
@@ -88,7 +93,8 @@ impl Outline {
         let has_older = self.bases.iter().any(|base| base.id.index < first && is_undisputed(base.id.index));
         let end = if has_older { first.min(tenure.index.0) } else { tenure.index.0 };
         // Only the replay can tell whether a later tenure continues this one.
-        self.bases.retain(|BaseKey { id, .. }| id.tenure == tenure || (id.index < end && is_undisputed(id.index)));
+        self.listed.retain(|BaseKey { id, .. }| id.tenure == tenure || (id.index < end && is_undisputed(id.index)));
+        self.bases.retain(|base| self.listed.contains(base));
         self.chosen = Some((chosen, first));
         true
     }
@@ -97,6 +103,11 @@ impl Outline {
         let Some((chosen, first)) = self.chosen else { return true };
         let span = self.spans.binary_search_by_key(&object.key.tenure(), |span| span.tenure);
         object.key.last < first || !span.is_ok_and(|at| self.spans[at].contradicts(&chosen))
+    }
+
+    /// Returns the bases that lack a block.
+    pub fn lost(&self) -> impl Iterator<Item = &BaseKey> {
+        self.listed.iter().filter(|base| !self.bases.contains(base))
     }
 
     /// Returns the greatest term in the backup.
@@ -122,6 +133,9 @@ impl Outline {
         while let Some(objects) = listings.try_next().await? {
             for object in objects.into_iter().filter(|object| self.is_chosen(object)) {
                 let key = object.key;
+                if object.is_bundled && !format::has_bundle(store, &key).await? {
+                    continue;
+                }
                 let continues = |run: &&mut LogObject| {
                     (run.key.tenure(), run.key.last + 1, bases_before(run.key.last))
                         == (key.tenure(), key.first, bases_before(key.last))

@@ -32,10 +32,15 @@ async fn base_bundles(store: &Store) -> Result<Vec<BaseId>, StoreError> {
     Ok(store.folders(BASE_DATA).await?.iter().filter_map(|name| BaseId::parse(name)).collect())
 }
 
+/// Returns the oldest time that a restore must reach, unless the backup is off.
+pub(super) fn window_ms(archiver: &Archiver) -> Option<i64> {
+    let retention = archiver.options.backup_retention?;
+    Some(archiver.now_ms().saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX)))
+}
+
 /// Deletes what has expired, and the half-written bases of earlier tenures. Does nothing if backup is off.
 pub(crate) async fn prune(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
-    let Some(retention) = archiver.options.backup_retention else { return Ok(()) };
-    let window_ms = archiver.now_ms().saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX));
+    let Some(window_ms) = window_ms(archiver) else { return Ok(()) };
     let store = &archiver.store;
     let mut bases = catalog::bases(store).await?;
     let mut count = archiver.audits.of(tenure).map_or(0, |findings| expired(&bases, &findings.backup, window_ms));

@@ -26,6 +26,8 @@ pub(super) struct Shared {
     pub behind_since_ms: Option<i64>,
     /// What the last audit found.
     reach: Option<Reach>,
+    /// The bases that it found incomplete. Each was counted as a gap.
+    lost: Vec<BaseKey>,
     /// Whether a gap was counted that no base has closed yet.
     has_gap: bool,
     /// The applied index when the base that is being written was begun.
@@ -56,7 +58,8 @@ impl Drop for Leading<'_> {
     fn drop(&mut self) {
         let shared = &mut *self.0.lock();
         let Shared { behind_since_ms, reach, has_gap, .. } = *shared;
-        *shared = Shared { behind_since_ms, reach, has_gap, ..Shared::default() };
+        let lost = std::mem::take(&mut shared.lost);
+        *shared = Shared { behind_since_ms, reach, lost, has_gap, ..Shared::default() };
     }
 }
 
@@ -85,6 +88,12 @@ impl Status {
     pub(in crate::log::archive) fn note_audit(&self, audited: &Audited) {
         let mut shared = self.lock();
         let has_had_base = std::mem::replace(&mut shared.reach, audited.reach).is_some() || audited.newest.is_some();
+        let known = std::mem::replace(&mut shared.lost, audited.lost.clone());
+        // If none is left, that is one gap.
+        for base in audited.lost.iter().filter(|base| audited.reach.is_some() && !known.contains(base)) {
+            counter!("katomic_backup_gaps_total").increment(1);
+            tracing::warn!(index = base.id.index, "the backup has a gap: the store lacks a part of this base");
+        }
         match audited.reach {
             Some(reach) if reach.is_complete => shared.has_gap = false,
             _ if shared.has_gap || !has_had_base => {}
@@ -113,6 +122,7 @@ impl Status {
         is_responsible.then(|| BackupReport {
             age_seconds: age_ms as f64 / 1e3,
             has_base: shared.reach.is_some(),
+            lost_bases: shared.lost.len(),
             is_behind: age_ms > BEHIND_AFTER_MS || (is_broken && shared.has_gap),
         })
     }
@@ -131,5 +141,5 @@ pub(crate) fn describe_metrics() {
         Unit::Seconds,
         "On the leader, the age of the newest base checkpoint in the backup; 0 on other nodes"
     );
-    describe_counter!("katomic_backup_gaps_total", "Times that the backup skipped entries and needed a new base");
+    describe_counter!("katomic_backup_gaps_total", "Times that the backup skipped entries or lost a base");
 }

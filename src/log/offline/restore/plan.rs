@@ -22,8 +22,13 @@ pub(super) async fn outline(store: &Store, history: Option<Tenure>, until: Until
     if let Some(unknown) = history.filter(|tenure| !outline.choose(*tenure)) {
         return Err(RestoreError::UnknownTenure(unknown));
     }
+    if outline.bases.is_empty() {
+        return Err(outline.lost().last().map_or(RestoreError::NoBase(store.url()), |base| {
+            let source = format::damaged(store, &base.id.key(), "a block is missing or has the wrong size");
+            RestoreError::Base { index: base.id.index, source }
+        }));
+    }
     match outline.histories() {
-        _ if outline.bases.is_empty() => Err(RestoreError::NoBase(store.url())),
         spans @ [_, second, ..] if candidates(&outline, until).1 >= second.tenure.index.0 => {
             Err(RestoreError::Histories(spans.to_vec()))
         }
@@ -33,7 +38,7 @@ pub(super) async fn outline(store: &Store, history: Option<Tenure>, until: Until
 
 /// Returns the bases that are not later than `until`, and an entry that is not earlier.
 pub(super) fn candidates(outline: &Outline, until: Until) -> (&[BaseKey], u64) {
-    let bases = &outline.bases[..];
+    let bases = &outline.listed[..];
     match until {
         Until::Latest => (bases, u64::MAX),
         Until::Index(index) => (&bases[..bases.partition_point(|base| base.id.index <= index)], index),
