@@ -11,9 +11,10 @@
 # With two programs nothing is built. The feature level must stay as it is while a node is old, down, or holds it with
 # katomic.feature.level.max, whichever build leads. Until then a rollback must work; afterwards the old build must
 # refuse the data directory. No write of the two producers may fail, and no record may be lost or doubled.
-# Schemas are written to `_schemas` as by an external registry until the level rises, and then through the built-in one.
+# Schemas are written to `_schemas` as by an external registry below level 2, and then through the built-in one.
 # After each step, every upgraded node must serve every schema under its id.
-# Send order must be refused until the level rises, and then the group member's output gets it.
+# Send order must be refused below level 2. From then on the group member's output has it, and each step repeats all
+# atomic writes so far, which their receipts must answer.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

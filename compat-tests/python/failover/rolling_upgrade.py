@@ -21,12 +21,15 @@ from schema_ids import SchemaIds
 from upgrade import compared
 
 COPIES = "copies"
+STEPS = "steps"
 NODES = ("1", "2", "3")
 COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError._TRANSPORT)
 WITHIN_SECONDS = 120
 # Many checks by the leader, and longer than it counts a silent node as in sync.
 OBSERVE_SECONDS = 3
-SEND_ORDER_LEVEL = 2
+# From this level on, there are send order, atomic writes and the HTTP listeners.
+HTTP_LEVEL = 2
+LISTENERS = "katomic.registry.addr={registry}\nkatomic.http.proxy.addr={http}"
 
 
 def fail(reason: str) -> NoReturn:
@@ -138,7 +141,8 @@ class Upgrade:
         self.running = set(NODES)
         self.initial_level = self.level("1")
         self.schemas = SchemaIds(cluster("bootstrap"))
-        self.programs: dict[str, str] = {}
+        self.has_http: dict[str, bool] = {}
+        self.receipts = 0
 
     def address(self, node: str, port: str) -> str:
         ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
@@ -161,9 +165,8 @@ class Upgrade:
         self.running.discard(node)
 
     def launch(self, node: str, program: str, setting: str = "") -> None:
-        registry = "katomic.registry.addr={registry}" if program == self.new else ""
-        (self.dir / "settings").write_text(f"{setting}\n{registry}\n")
-        self.programs[node] = program
+        self.has_http[node] = program == self.new or self.initial_level >= HTTP_LEVEL
+        (self.dir / "settings").write_text(f"{setting}\n{LISTENERS if self.has_http[node] else ''}\n")
         cluster("use", program)
         cluster("start", node)
 
@@ -186,18 +189,32 @@ class Upgrade:
         levels = {node: self.level(node) for node in sorted(self.running)}
         if set(levels.values()) != {level}:
             fail(f"{step}: the feature levels are {levels}, not {level}")
-        registries = [self.address(node, "REGISTRY") for node in levels if self.programs.get(node) == self.new]
-        if wrong := self.schemas.step(registries, level):
+        with_http = [node for node in levels if self.has_http.get(node)]
+        if wrong := self.schemas.step([self.address(node, "REGISTRY") for node in with_http], level):
             fail(f"{step}: {wrong}")
         self.try_send_order(level, step)
+        if level >= HTTP_LEVEL:
+            self.repeat_atomic_writes(with_http, step)
         print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
+
+    def repeat_atomic_writes(self, nodes: list[str], step: str) -> None:
+        """Adds an atomic write, and sends all of them to each node. Each must keep its offset."""
+        self.receipts += 1
+        body = json.dumps({"records": [{"topic": STEPS, "value": "step"}]}).encode()
+        for node in nodes:
+            for number in range(self.receipts):
+                headers = {"Content-Type": "application/json", "Idempotency-Key": str(number)}
+                request = urllib.request.Request(f"http://{self.address(node, 'HTTP')}/v1/atomic", body, headers)
+                with urllib.request.urlopen(request, timeout=60) as response:
+                    if (offset := json.load(response)["records"][0]["offset"]) != number:
+                        fail(f"{step}: node {node} gives atomic write {number} the offset {offset}")
 
     def try_send_order(self, level: int, step: str) -> None:
         """The group member's output gets send order as soon as that is allowed, and not before."""
         change = [self.new, "topic", "alter-config", COPIES, "--set", "katomic.txn.order=send"]
         done = subprocess.run([*change, "--bootstrap", cluster("bootstrap")], capture_output=True, text=True)
         is_refused = "InvalidConfig" in done.stderr and "katomic.txn.order" in done.stderr
-        if not (is_refused if level < SEND_ORDER_LEVEL else done.returncode == 0):
+        if not (is_refused if level < HTTP_LEVEL else done.returncode == 0):
             fail(f"{step}: at level {level}, send order gives: {done.stdout}{done.stderr}")
 
     def run(self) -> int:
@@ -269,7 +286,8 @@ def main() -> None:
     bootstrap = cluster("bootstrap")
     writers = at_work(bootstrap)
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 2})
-    admin.create_topics([NewTopic(COPIES, 1, 3)])[COPIES].result(30)
+    for created in admin.create_topics([NewTopic(name, 1, 3) for name in (COPIES, STEPS)]).values():
+        created.result(30)
     copier = Copier(bootstrap)
     copier.start()
 

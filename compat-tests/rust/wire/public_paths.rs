@@ -453,3 +453,26 @@ use katomic::types::codec::CodecChoice as _;
 use katomic::types::credential::{Credential as _, ITERATIONS as _};
 use katomic::types::records::{Filtered as _, KeysFault as _};
 use katomic::types::settings::TopicDefaults as _;
+
+// Added by 940c7345
+use katomic::api::context::Handler as _;
+use katomic::leader::request::AtomicWrite as _;
+use katomic::log::bootstrap::Forming as _;
+use katomic::log::cluster::bootstrap::Forming as _;
+use katomic::log::peers::catch_up::{
+    ASK_EVERY as _, CatchUp as _, CatchUpProgress as _, Offered as _, offer as _, piece as _,
+};
+use katomic::log::peers::payloads::MembershipError as _;
+use katomic::log::peers::throttle::{
+    Felt as _, Giver as _, Pace as _, RateController as _, Throttle as _, Window as _, WriteLatency as _,
+};
+use katomic::log::raft::types::{Id as _, id_of as _, of_id as _};
+use katomic::log::raft_types::{Id as _, id_of as _, of_id as _};
+use katomic::log::sequencer::state_machine::{Item as _, Replica as _, StateMachine as _, Wake as _};
+use katomic::state::command::AppendStep as _;
+use katomic::state::command::atomic::{
+    Atomic as _, AtomicResult as _, OffsetChange as _, RequestId as _, Unmet as _, Writes as _, Written as _,
+};
+use katomic::state::command::link::{
+    CopiedRecords as _, LinkAction as _, LinkChange as _, Patterns as _, Report as _, Round as _, Stopped as _,
+};

@@ -1,5 +1,7 @@
-//! Starts nodes on the data directories that release 97f757c wrote, and restores its backup.
+//! Starts nodes on the data directories that releases 97f757c and 940c7345 wrote, and restores their backups.
 //! `src/log/tests/samples/README.md` lists the samples.
+
+mod level_2;
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +30,7 @@ const SETTINGS: [&str; 8] = [
 ];
 
 fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/log/tests/samples/97f757c").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/log/tests/samples").join(name)
 }
 
 fn named<Name: From<StrBytes>>(name: &'static str) -> Name {
@@ -36,11 +38,11 @@ fn named<Name: From<StrBytes>>(name: &'static str) -> Name {
 }
 
 /// Starts a node on the data directory that `fill` writes.
-fn start_on(fill: impl FnOnce(&Path)) -> Option<Rig> {
+fn start_on(settings: &[&str], fill: impl FnOnce(&Path)) -> Option<Rig> {
     if is_foreign() {
         return None;
     }
-    let mut broker = Broker::start_with(&SETTINGS);
+    let mut broker = Broker::start_with(settings);
     let dir = broker.data_dir().unwrap();
     broker.kill();
     std::fs::remove_dir_all(&dir).unwrap();
@@ -52,7 +54,7 @@ fn start_on(fill: impl FnOnce(&Path)) -> Option<Rig> {
 }
 
 /// Checks a sample as it is, and again after this build has written its own checkpoint of it.
-fn open(name: &str, checks: &[fn(&Rig)]) {
+fn open_with(settings: &[&str], name: &str, check: impl Fn(&Rig)) -> Option<Rig> {
     let copy = |dir: &Path| {
         for (path, content) in files(&sample(name)) {
             let to = dir.join(path.strip_prefix(sample(name)).unwrap());
@@ -60,13 +62,30 @@ fn open(name: &str, checks: &[fn(&Rig)]) {
             std::fs::write(to, content).unwrap();
         }
     };
-    let Some(mut rig) = start_on(copy) else { return };
-    let check_all = |rig: &Rig| [has_history, has_members].iter().chain(checks).for_each(|check| check(rig));
+    let mut rig = start_on(settings, copy)?;
+    let check_all = |rig: &Rig| {
+        has_history(rig);
+        has_members(rig);
+        check(rig);
+    };
     check_all(&rig);
     rig.broker.terminate();
     rig.broker.restart();
     check_all(&rig);
     commits_the_open_transaction(&rig);
+    Some(rig)
+}
+
+fn open(name: &str, checks: &[fn(&Rig)]) {
+    open_with(&SETTINGS, &format!("97f757c/{name}"), |rig| checks.iter().for_each(|check| check(rig)));
+}
+
+/// Starts a node on a restore of a sample's backup.
+fn restore(settings: &[&str], name: &str) -> Option<Rig> {
+    let from = sample(name).join("store");
+    start_on(settings, |dir| {
+        json_of(&["restore", "--from", from.to_str().unwrap(), "--data-dir", dir.to_str().unwrap(), "--download-all"]);
+    })
 }
 
 fn keys(rig: &Rig, topic: &str) -> String {
@@ -156,10 +175,6 @@ fn released_log_entries_of_version_2_are_replayed_without_a_checkpoint() {
 
 #[test]
 fn the_released_backup_is_restored_without_its_open_transaction() {
-    let from = sample("backed-up/store");
-    let restore = |dir: &Path| {
-        json_of(&["restore", "--from", from.to_str().unwrap(), "--data-dir", dir.to_str().unwrap(), "--download-all"]);
-    };
-    let Some(rig) = start_on(restore) else { return };
+    let Some(rig) = restore(&SETTINGS, "97f757c/backed-up") else { return };
     [has_history, has_security, has_tiered_records, has_large_batch].iter().for_each(|check| check(&rig));
 }
