@@ -38,11 +38,12 @@ COPY --from=files /image/ /
 # The user of Redpanda's image, so that a set-up's mounts keep their owner. Katomic cannot read Redpanda's data.
 USER 101:101
 # Topics are created on first use, and fsync is on. By default the node advertises 127.0.0.1, where the ports are published.
-ENV KATOMIC_MODE=dev-container \
-    KATOMIC_DATA_DIR=/var/lib/katomic \
-    KATOMIC_KAFKA_ADDR=0.0.0.0:9092 \
-    KATOMIC_RPC_ADDR=0.0.0.0:33145 \
-    KATOMIC_ADMIN_ADDR=0.0.0.0:9644
+# Every other source overrides these, also a mounted file.
+ENV KATOMIC_DEFAULT_MODE=dev-container \
+    KATOMIC_DEFAULT_DATA_DIR=/var/lib/katomic \
+    KATOMIC_DEFAULT_KAFKA_ADDR=0.0.0.0:9092 \
+    KATOMIC_DEFAULT_RPC_ADDR=0.0.0.0:33145 \
+    KATOMIC_DEFAULT_ADMIN_ADDR=0.0.0.0:9644
 VOLUME /var/lib/katomic
 # The schema registry and the HTTP proxy if they are turned on, Kafka clients, health and metrics, other nodes.
 EXPOSE 8081 8082 9092 9644 33145

@@ -126,9 +126,6 @@ pub fn run() -> std::process::ExitCode {
     if let Err(error) = login::install(&matches) {
         return output::end(Err(error), false);
     }
-    if is_start && matches.subcommand_name() == Some("serve") {
-        rpk::note_listeners(&line.words);
-    }
     let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         CommandLine::Security(command) => return security::run(&command),
         CommandLine::Public(command) => command,

@@ -83,9 +83,49 @@ fn host_name() -> String {
     Some(name.trim()).filter(|name| !name.is_empty()).unwrap_or("localhost").to_owned()
 }
 
+/// Kafka's settings whose meaning depends on each other.
+#[derive(Default)]
+struct Network {
+    listeners: String,
+    advertised: String,
+    controllers: String,
+    voters: String,
+}
+
+/// Returns the sources, from the weakest to the strongest, with Kafka's names for flags moved from `set` to their
+/// fields. A field that is given stays. Settings that depend on each other are merged first, so they may come from
+/// different sources.
+pub(crate) fn translated(sources: &[Choices], problems: &mut Vec<ConfigError>) -> Vec<Choices> {
+    let split: Vec<_> = sources.iter().map(|source| source.without_network(problems)).collect();
+    let last = |field: fn(&Network) -> &String, flag: fn(&Choices) -> bool| {
+        let in_effect = split.iter().rev().take_while(|(source, _)| !flag(source));
+        in_effect.map(|(_, network)| field(network)).find(|value| !value.is_empty()).cloned().unwrap_or_default()
+    };
+    let merged = Network {
+        listeners: last(|it| &it.listeners, |source| source.kafka_addr.is_some()),
+        advertised: last(|it| &it.advertised, |_| false),
+        controllers: last(|it| &it.controllers, |_| false),
+        voters: last(|it| &it.voters, |_| false),
+    };
+    let node_id = split.iter().rev().find_map(|(source, _)| source.node_id);
+    let has_seeds = split.iter().rev().find_map(|(source, _)| source.seeds.as_ref()).is_some_and(|it| !it.is_empty());
+    let translate = |(mut source, own): (Choices, Network)| {
+        source.add_listeners(&own, &merged, node_id);
+        source.drop_zookeeper(has_seeds);
+        source
+    };
+    split.into_iter().map(translate).collect()
+}
+
 impl Choices {
-    /// Returns this source with Kafka's names for flags moved from `set` to their fields. A field that is given stays.
-    pub(crate) fn with_kafka_names(&self, problems: &mut Vec<ConfigError>) -> Self {
+    /// Returns the lists in which this source names Kafka listeners.
+    pub(crate) fn listener_lists(&self) -> [String; 3] {
+        let (own, network) = self.without_network(&mut Vec::new());
+        [own.kafka_addr.unwrap_or_default(), network.listeners, network.advertised]
+    }
+
+    /// Translates the names that stand alone, and takes the others out.
+    fn without_network(&self, problems: &mut Vec<ConfigError>) -> (Self, Network) {
         let mut set = BTreeMap::new();
         for (key, value) in self.set.iter().flat_map(|(key, value)| value.pairs(key)) {
             if set.insert(key.trim().to_ascii_lowercase(), value.clone()).is_some_and(|other| other != value) {
@@ -120,35 +160,41 @@ impl Choices {
         let voters = take(&["controller.quorum.voters", "controller.quorum.bootstrap.servers"]).unwrap_or_default();
         let seeds: Vec<&str> = items(&voters).filter_map(|voter| voter.rsplit('@').next()).collect();
         own.seeds = own.seeds.or((!seeds.is_empty()).then(|| seeds.join(",")));
-        let [listening, advertised, controllers] =
-            ["listeners", "advertised.listeners", "controller.listener.names"].map(|name| take(&[name]));
-        own.add_listeners([listening, advertised, controllers].map(Option::unwrap_or_default), &voters);
+        let [listeners, advertised, controllers] = ["listeners", "advertised.listeners", "controller.listener.names"]
+            .map(|it| take(&[it]).unwrap_or_default());
+        own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
+        (own, Network { listeners, advertised, controllers, voters })
+    }
+
+    fn drop_zookeeper(&mut self, has_seeds: bool) {
         // Kafka 3's sample file names a ZooKeeper on the same machine, and means a single broker.
         let is_local = |host: &str| {
             Address::parse_or(host.split('/').next().unwrap_or(host), Some(2181)).is_ok_and(|at| at.is_loopback())
         };
-        if set.get("zookeeper.connect").is_some_and(|hosts| own.seeds.is_some() || items(hosts).all(is_local)) {
-            let hosts = set.remove("zookeeper.connect").unwrap_or_default();
-            set.insert("zookeeper.connect.unused".to_owned(), hosts);
+        if let Some(SettingValue::Text(hosts)) = self.set.get("zookeeper.connect").cloned()
+            && (has_seeds || self.seeds.is_some() || items(&hosts).all(is_local))
+        {
+            self.set.remove("zookeeper.connect");
+            self.set.insert("zookeeper.connect.unused".to_owned(), SettingValue::Text(hosts));
         }
-        own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
-        own
     }
 
     /// Takes the clients' listeners as Kafka listeners, and the controller's as the port between nodes.
-    fn add_listeners(&mut self, [listening, advertised, controllers]: [String; 3], voters: &str) {
-        if listening.is_empty() && advertised.is_empty() {
+    fn add_listeners(&mut self, own: &Network, merged: &Network, node_id: Option<u64>) {
+        if own.listeners.is_empty() && own.advertised.is_empty() {
             return;
         }
-        let is_controller = |(name, _): &(String, String)| items(&controllers).any(|of| of.eq_ignore_ascii_case(name));
+        let Network { advertised, controllers, voters, .. } = merged;
+        let listening = if merged.listeners.is_empty() { &own.listeners } else { &merged.listeners };
+        let is_controller = |(name, _): &(String, String)| items(controllers).any(|of| of.eq_ignore_ascii_case(name));
         let split = |list: &str, host: &str| listeners(list, host).into_iter().partition::<Vec<_>, _>(is_controller);
-        let ((rpc, kafka), host) = (split(&listening, "0.0.0.0"), host_name());
-        let ((own_rpc, mut own_kafka), (usual_rpc, usual_kafka)) =
-            (split(&advertised, &host), split(&listening, &host));
+        let ((rpc, kafka), host) = (split(&own.listeners, "0.0.0.0"), host_name());
+        let ((own_rpc, mut own_kafka), (usual_rpc, usual_kafka)) = (split(advertised, &host), split(listening, &host));
         let lacking = usual_kafka.into_iter().filter(|(name, _)| own_kafka.iter().all(|(own, _)| own != name));
         own_kafka.extend(lacking.collect::<Vec<_>>());
-        let prefix = self.node_id.map(|id| format!("{id}@"));
+        let prefix = node_id.map(|id| format!("{id}@"));
         let as_voter = items(voters).find_map(|voter| voter.strip_prefix(prefix.as_deref()?)).map(str::to_owned);
+        let usual_rpc = [usual_rpc, split(&own.listeners, &host).0].concat();
         let first = |listeners: Vec<(String, String)>| listeners.into_iter().next().map(|(_, address)| address);
         self.kafka_addr = self.kafka_addr.take().or(joined(&kafka));
         self.advertise_kafka_addr = self.advertise_kafka_addr.take().or(joined(&own_kafka));
@@ -186,6 +232,24 @@ mod tests {
         let addresses = [&kafka.address, &kafka.advertised, &config.rpc_addr, &config.advertise_rpc_addr];
         assert_eq!(addresses.map(ToString::to_string), ["0.0.0.0:9092", "b:9092", "0.0.0.0:9093", "b:9093"]);
         assert_eq!(config.seeds.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:9093", "b:9093"]);
+    }
+
+    #[test]
+    fn kafkas_settings_mean_the_same_however_they_are_spread_over_two_sources() {
+        let lines = [
+            "node.id=2",
+            "controller.quorum.voters=1@a:9093,2@b:9093",
+            "controller.listener.names=CONTROLLER",
+            "listeners=SASL_PLAINTEXT://:9092,PLAINTEXT://c:9094,CONTROLLER://:9093",
+            "advertised.listeners=SASL_PLAINTEXT://b:19092",
+            "zookeeper.connect=zk1:2181",
+        ];
+        let expected = config(&lines.join("\n")).expect("valid");
+        for spread in 0..1 << lines.len() {
+            let mut sources = [Choices::default(), Choices::default()];
+            lines.iter().enumerate().for_each(|(at, line)| sources[(spread >> at) & 1].set.extend(parse(line)));
+            assert_eq!(Config::resolve(&sources).as_ref(), Ok(&expected), "{spread:b}");
+        }
     }
 
     #[test]

@@ -32,6 +32,9 @@ use address::Address;
 use listeners::Listener;
 use settings::Settings;
 
+/// An empty file in the data directory. A node without it keeps what its sources meant to Katomic 0.2.
+pub(crate) const ORDER_FILE: &str = "source-order";
+
 /// Selects a set of defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -7,7 +7,7 @@ use super::address::Address;
 use super::listeners::Listener;
 use super::security::Security;
 use super::settings::Settings;
-use super::{Choices, Config, ConfigError, Mode, logging};
+use super::{Choices, Config, ConfigError, Mode, kafka_file, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::whole_number;
 
@@ -24,7 +24,7 @@ impl Config {
     /// Merges the sources, with a default in place of each invalid value. Also returns the problems.
     pub(crate) fn examine(sources: &[Choices]) -> (Self, Vec<ConfigError>) {
         let mut problems = Vec::new();
-        let sources = &sources.iter().map(|source| source.with_kafka_names(&mut problems)).collect::<Vec<_>>();
+        let sources = &kafka_file::translated(sources, &mut problems);
         let mode = last(sources, |s| &s.mode).unwrap_or_default();
         let settings = settings(mode, sources, &mut problems);
         let mut address = |key: &str, given: Option<String>, default: Address| {

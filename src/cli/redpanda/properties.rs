@@ -14,7 +14,7 @@ use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 
 /// What reading the sources of a configuration has shown.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Findings {
     /// They stop the start.
     pub problems: Vec<ConfigError>,

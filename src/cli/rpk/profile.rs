@@ -5,7 +5,6 @@
 //! listener is used.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Args};
@@ -160,11 +159,10 @@ const REGISTRY: Port = Port {
 };
 
 /// Records the listeners of `start`, so that later rpk commands in the same container find the node.
-pub(in crate::cli) fn note_listeners(words: &[OsString]) {
-    for flag in [KAFKA, REGISTRY].iter().filter_map(|port| port.noted) {
-        let listeners = words.iter().find_map(|word| word.to_str()?.strip_prefix(&format!("--{flag}=")));
+pub(in crate::cli) fn note_listeners(kafka: &[String], registry: &[String]) {
+    for (flag, listeners) in [KAFKA.noted.zip(Some(kafka)), REGISTRY.noted.zip(Some(registry))].into_iter().flatten() {
         // This fails outside the image. The commands then use `redpanda.yaml` or the default port.
-        let _ = std::fs::write(Path::new(NOTES).join(flag), listeners.unwrap_or_default());
+        let _ = std::fs::write(Path::new(NOTES).join(flag), listeners.join(","));
     }
 }
 

@@ -13,7 +13,7 @@ use crate::cli::output::{Output, end, warn};
 use crate::cli::redpanda::{self, Line};
 use crate::config::security::http::{HttpListener, REGISTRY};
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
-use crate::config::{Choices, Config, Mode};
+use crate::config::{Choices, Config, Mode, kafka_file};
 use crate::types::settings::names::{self, BROKER_NAMES};
 
 const CAVEAT: &str = "A running cluster may have further settings, logins and superusers: see `rpk cluster config`.";
@@ -66,7 +66,7 @@ pub(in crate::cli) fn run(
     problems.iter().for_each(|problem| warn(problem));
     // With a problem, defaults stand in for values, and would describe a node that never runs.
     let (settings, ports) =
-        if problems.is_empty() { (values(&args, &resolved), ports(&resolved.config)) } else { Default::default() };
+        if problems.is_empty() { (values(&resolved), ports(&resolved.config)) } else { Default::default() };
     let data = json!({ "settings": settings, "ports": ports, "problems": problems });
     let tables =
         [(&["name", "source", "value"][..], settings), (&["port", "address", "tls", "login", "rights"], ports)];
@@ -106,14 +106,10 @@ fn fields(config: &Config, source: &Choices) -> [(&'static str, String, bool); 1
 }
 
 /// Returns a row for each value. The defaults come first.
-fn values(args: &ServeArgs, Resolved { config, layers, .. }: &Resolved) -> Vec<Value> {
+pub(super) fn values(Resolved { args, config, layers, .. }: &Resolved) -> Vec<Value> {
     let mut origins = BTreeMap::new();
-    let flag = |name: &str| match args.is_by_variable(name) {
-        true => format!("KATOMIC_{}", name.to_ascii_uppercase()),
-        false => format!("--{}", name.replace('_', "-")),
-    };
-    for (layer, source) in layers {
-        let source = source.with_kafka_names(&mut Vec::new());
+    let flag = |name: &str| args.by_variable.get(name).cloned().unwrap_or(format!("--{}", name.replace('_', "-")));
+    for ((layer, _), source) in layers.iter().zip(kafka_file::translated(&sources::choices(layers), &mut Vec::new())) {
         for (name, ..) in fields(config, &source).into_iter().filter(|(.., is_given)| *is_given) {
             origins.insert(name.to_owned(), if layer == FLAGS { flag(name) } else { layer.clone() });
         }

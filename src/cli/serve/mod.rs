@@ -2,6 +2,7 @@
 //! defaults. `katomic start` also accepts Redpanda's command lines ([`redpanda`](super::redpanda)).
 
 pub(super) mod check;
+mod fallbacks;
 mod kafka_images;
 mod sources;
 mod variables;
@@ -20,6 +21,7 @@ use crate::config::settings::Settings;
 use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
+pub(super) use fallbacks::mark_order;
 use sources::Resolved;
 
 /// The flags of `katomic serve`.
@@ -86,9 +88,9 @@ pub struct ServeArgs {
     /// The command is `start`, so Redpanda's files are read.
     #[arg(skip)]
     is_start: bool,
-    /// The flags whose values come from their variables.
+    /// The flags whose values come from variables, with the names of those.
     #[arg(skip)]
-    by_variable: Vec<String>,
+    by_variable: BTreeMap<String, String>,
 }
 
 /// Rejoins the values of `KATOMIC_SET` that contain commas. A piece starts a new setting only if it begins with a
@@ -205,12 +207,13 @@ impl ServeArgs {
     pub(super) fn as_typed(&self, line: &ArgMatches, is_start: bool) -> Self {
         let own = std::iter::successors(Some(line), |level| Some(level.subcommand()?.1)).last().unwrap_or(line);
         let ids = own.ids().map(ToString::to_string);
-        let by_variable = ids.filter(|id| own.value_source(id) == Some(ValueSource::EnvVariable)).collect();
+        let ids = ids.filter(|id| own.value_source(id) == Some(ValueSource::EnvVariable));
+        let by_variable = ids.map(|id| (id.clone(), fallbacks::variable_of(&id))).collect();
         Self { is_start, by_variable, ..self.clone() }
     }
 
     fn is_by_variable(&self, flag: &str) -> bool {
-        self.by_variable.iter().any(|id| id == flag)
+        self.by_variable.contains_key(flag)
     }
 
     /// Resolves the configuration again for a reload.
@@ -230,6 +233,9 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
         return ExitCode::from(2);
     }
     warn_of_unused(ignored, &resolved);
+    if args.is_start {
+        super::rpk::note_listeners(&resolved.args.kafka_addr, &resolved.args.schema_registry_addr);
+    }
     let (args, sources, config) = (args.clone(), std::mem::take(&mut resolved.sources), resolved.config.clone());
     match crate::server::run_from(config, Box::new(move || args.read_again()), sources, &|dir: &Path| {
         resolved.save(dir)
@@ -273,6 +279,7 @@ fn warn_of_unused(flags: &[String], resolved: &Resolved) {
         tracing::warn!(properties, "these values of an earlier .bootstrap.yaml stay; --set overrides them");
     }
     let names = variables::all().into_keys().filter(|name| !(resolved.follows_variables && name.starts_with("KAFKA_")));
+    let names = names.filter(|name| !resolved.args.is_start || fallbacks::OF_RPK.iter().all(|(_, it)| it != name));
     for (variable, instead) in variables::unread(names) {
         tracing::warn!(variable, instead, "this environment variable is not read");
     }

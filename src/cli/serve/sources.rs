@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::fallbacks::{self, Order};
 use super::variables::{self, CHOICE, Variables};
-use super::{ServeArgs, kafka_images, path, rejoined, settings};
+use super::{ServeArgs, check, kafka_images, path, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::properties::{Findings, Properties, text};
 use crate::cli::redpanda::translation::translate;
 use crate::config::address::Address;
-use crate::config::security::Security;
 use crate::config::security::http::SERVICES;
+use crate::config::security::{Security, dropped_listeners};
 use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, file, kafka_file};
 use crate::server::protections::Sources;
 use crate::server::upkeep;
@@ -23,12 +24,16 @@ const DEFAULTS_FILE: &str = "defaults.json";
 pub(super) const REPEATED: &str = "it is given several times, and only the last value counts";
 /// The name of the source that has the flags and their variables.
 pub(super) const FLAGS: &str = "--set";
+const IMAGE: &str = "default of the image";
 
-/// Sources with their names, from the weakest to the strongest.
+/// Sources with their names, from the weakest to the strongest. The first has the defaults of the image.
 type Layers = Vec<(String, Choices)>;
 
 /// A configuration, and what else its sources have shown. It is valid if there are no problems.
 pub(super) struct Resolved {
+    /// The flags, with the variables that stand for them.
+    pub args: ServeArgs,
+    order: Order,
     pub config: Config,
     pub findings: Findings,
     pub layers: Layers,
@@ -39,18 +44,62 @@ pub(super) struct Resolved {
     has_new_defaults: bool,
 }
 
+/// Resolves the configuration. An upgrade must not move a node's addresses, so a node of an earlier release keeps the
+/// earlier order while that is valid and makes a difference.
 pub(super) fn resolve(args: &ServeArgs) -> Resolved {
-    let (mut findings, variables) = (Findings::default(), variables::all());
+    let mut findings = Findings::default();
     let files = Files::read(args, &mut findings);
-    let (at_first, _) = files.layers(args, &files.of_cluster, &mut Findings::default());
-    let bootstrap = Bootstrap::read(files.of_cluster.clone(), &examine(&at_first).0.data_dir);
+    let current = resolve_in(Order::Current, args, &files, findings.clone());
+    let dir = &current.config.data_dir;
+    let earlier = [Order::Earlier, Order::EarlierButListeners]
+        .into_iter()
+        .filter(|_| fallbacks::is_of_earlier_release(dir))
+        .map(|order| resolve_in(order, args, &files, findings.clone()))
+        .find(|it| it.findings.problems.is_empty() && fallbacks::is_same_dir(&it.config.data_dir, dir));
+    let Some(mut earlier) = earlier else { return current };
+    let (kept, mut lost) = (check::values(&earlier), check::values(&current));
+    lost.retain(|row| {
+        row["name"] != "data_dir" && !kept.iter().any(|it| it["name"] == row["name"] && it["value"] == row["value"])
+    });
+    if lost.is_empty() && current.findings.problems.is_empty() {
+        return current;
+    }
+    for [name, value, source] in lost.iter().map(|row| ["name", "value", "source"].map(|key| text(&row[key]))) {
+        let reason = format!(
+            "a new node would take {value} ({source}), but this one keeps its value from before Katomic 0.3; a flag \
+             or a KATOMIC_ variable changes it"
+        );
+        earlier.findings.warn(&name, &reason);
+    }
+    for problem in &current.findings.problems {
+        earlier.findings.warn("sources", &format!("a new node would not start: {problem}"));
+    }
+    earlier.findings.warnings.extend(current.findings.warnings.into_iter().filter(|(name, _)| name == "data_dir"));
+    earlier
+}
+
+fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Findings) -> Resolved {
+    let variables = variables::all();
+    let (args, of_image) = &typed.with_fallbacks(order, &variables, &mut findings);
+    let (at_first, _) = files.layers(order, args, of_image, &files.of_cluster, &mut Findings::default());
+    let bootstrap = Bootstrap::read(files.of_cluster.clone(), &config_of(&at_first, order).data_dir);
     let bootstrap = findings.note(bootstrap).unwrap_or_default();
-    let (layers, properties) = files.layers(args, &bootstrap.properties, &mut findings);
+    let (layers, properties) = files.layers(order, args, of_image, &bootstrap.properties, &mut findings);
     let has_yaml = !files.of_node.0.is_empty() || !bootstrap.properties.0.is_empty();
     let sources =
         Sources { has_files: has_yaml || files.own.is_some(), properties: properties.0.keys().cloned().collect() };
-    let (config, follows_variables, has_new_defaults) = (examine(&layers).0, false, false);
-    let mut resolved = Resolved { config, findings, layers, bootstrap, sources, follows_variables, has_new_defaults };
+    let (config, follows_variables, has_new_defaults) = (config_of(&layers, order), false, false);
+    let mut resolved = Resolved {
+        args: args.clone(),
+        order,
+        config,
+        findings,
+        layers,
+        bootstrap,
+        sources,
+        follows_variables,
+        has_new_defaults,
+    };
     resolved.add_variables(args, &variables);
     let typed_mode = args.mode.as_ref().filter(|_| !args.is_by_variable("mode")).map(|_| resolved.config.mode);
     let developer_mode = properties.0.get("developer_mode").and_then(|it| boolean::parse(&text(it)));
@@ -63,13 +112,33 @@ pub(super) fn resolve(args: &ServeArgs) -> Resolved {
     if resolved.is_new() {
         resolved.add_new_defaults(has_yaml && typed_mode == Some(Mode::DevContainer));
     }
-    let (config, problems) = examine(&resolved.layers);
+    let (config, problems) = examine(&resolved.layers, order);
     resolved.findings.problems.extend(problems);
-    Resolved { config: Config { is_redpanda_start: args.is_start, ..config }, ..resolved }
+    resolved.config.is_redpanda_start = args.is_start;
+    resolved.config.overridden = examine(&resolved.layers[1..], order).0.overridden;
+    resolved.check_listeners(&variables);
+    resolved.explain_data_dir(&config.data_dir);
+    resolved
 }
 
-fn examine(layers: &Layers) -> (Config, Vec<ConfigError>) {
-    Config::examine(&layers.iter().map(|(_, choices)| choices.clone()).collect::<Vec<_>>())
+pub(super) fn choices(layers: &[(String, Choices)]) -> Vec<Choices> {
+    layers.iter().map(|(_, choices)| choices.clone()).collect()
+}
+
+fn examine(layers: &[(String, Choices)], order: Order) -> (Config, Vec<ConfigError>) {
+    let (mut sources, mut problems) = (choices(layers), Vec::new());
+    if order != Order::Current {
+        sources = sources.chunks(1).flat_map(|alone| kafka_file::translated(alone, &mut problems)).collect();
+    }
+    let (config, more) = Config::examine(&sources);
+    (config, [problems, more].concat())
+}
+
+/// Merges the sources. A node that has its data in the image's directory stays there.
+fn config_of(layers: &Layers, order: Order) -> Config {
+    let (config, _) = examine(layers, order);
+    let kept = layers[0].1.data_dir.clone().filter(|dir| fallbacks::stays_in(dir, &config.data_dir));
+    Config { data_dir: kept.unwrap_or(config.data_dir), ..config }
 }
 
 fn setting(name: &str, value: &str) -> Choices {
@@ -114,8 +183,15 @@ impl Files {
         files
     }
 
-    /// Returns the files and the flags as sources, and all of Redpanda's properties.
-    fn layers(&self, args: &ServeArgs, of_cluster: &Properties, findings: &mut Findings) -> (Layers, Properties) {
+    /// Returns the image's defaults, the files and the flags as sources, and all of Redpanda's properties.
+    fn layers(
+        &self,
+        order: Order,
+        args: &ServeArgs,
+        of_image: &Choices,
+        of_cluster: &Properties,
+        findings: &mut Findings,
+    ) -> (Layers, Properties) {
         let (mut flags, mut properties) = (args.choices(findings), self.of_node.clone());
         let mut steps = vec![(self.yaml.display().to_string(), properties.clone())];
         properties.overlay(of_cluster, findings);
@@ -125,7 +201,8 @@ impl Files {
         }
         let is_property = |key: &str| {
             let is_structured = matches!(names::meaning(BROKER_NAMES, key), Some(Meaning::Security | Meaning::Flag(_)));
-            key.starts_with("redpanda.") || (is_structured && !key.contains('.'))
+            let is_kafkas = key.contains('.') || (key == "listeners" && order == Order::Current);
+            key.starts_with("redpanda.") || (is_structured && !is_kafkas)
         };
         for (key, value) in flags.set.extract_if(.., |key, _| is_property(key)).flat_map(|(key, it)| it.pairs(&key)) {
             findings.note(properties.set(key.trim_start_matches("redpanda."), &value));
@@ -137,7 +214,8 @@ impl Files {
         // The properties are translated together. A value is then credited to the first file that leads to it.
         let mut rest = translate(&properties, &flags, findings);
         let credit = |(name, step)| (name, take_equal(&mut rest, &translate(&step, &flags, &mut Findings::default())));
-        let mut layers: Layers = steps.into_iter().map(credit).collect();
+        let mut layers = vec![(IMAGE.to_owned(), of_image.clone())];
+        layers.extend(steps.into_iter().map(credit));
         layers.push(("--set redpanda.…".to_owned(), rest));
         layers.extend(self.own.clone().map(|own| (self.path.display().to_string(), own)));
         layers.push((FLAGS.to_owned(), flags));
@@ -166,10 +244,45 @@ fn take_equal(from: &mut Choices, other: &Choices) -> Choices {
 }
 
 impl Resolved {
-    /// Adds a source that all others override.
+    /// Adds a source that overrides only the image's defaults.
     fn add(&mut self, name: &str, choices: Choices) {
-        self.layers.insert(0, (name.to_owned(), choices));
-        self.config = examine(&self.layers).0;
+        self.layers.insert(1, (name.to_owned(), choices));
+        self.config = config_of(&self.layers, self.order);
+    }
+
+    /// Refuses to start without a listener that any source secures.
+    fn check_listeners(&mut self, variables: &Variables) {
+        // A flag hides these from the layers.
+        let hidden = Choices {
+            kafka_addr: variables.get("KATOMIC_KAFKA_ADDR").cloned(),
+            set: settings(&rejoined(&self.args.env_set), false, &mut Findings::default()),
+            ..Choices::default()
+        };
+        let hidden = [("KATOMIC_…".to_owned(), hidden)];
+        let flag = self.args.by_variable.get("kafka_addr").map_or("--kafka-addr", String::as_str);
+        // Without listeners, there is a problem already.
+        for (source, choices) in self.layers.iter().chain(&hidden).filter(|_| !self.config.listeners.is_empty()) {
+            for name in choices.listener_lists().iter().flat_map(|list| dropped_listeners(list, &self.config)) {
+                let expected = format!(
+                    "a list with the listener {name}, which {source} secures; check {flag} and the setting `listeners`"
+                );
+                self.findings.problems.push(ConfigError::bad("kafka_addr", "…", &expected));
+            }
+        }
+    }
+
+    /// Warns if the sources name another directory than the image.
+    fn explain_data_dir(&mut self, named: &Path) {
+        let other = self.layers[0].1.data_dir.clone().filter(|dir| !fallbacks::is_same_dir(dir, named));
+        let Some(of_image) = other else { return };
+        let (usual, named) = (of_image.display(), named.display());
+        let reason = if self.config.data_dir == of_image {
+            self.layers.push((IMAGE.to_owned(), Choices { data_dir: Some(of_image.clone()), ..Choices::default() }));
+            format!("this node has its data in {usual}, and stays there; for {named}, move it or set KATOMIC_DATA_DIR")
+        } else {
+            format!("the data is in {named}, not in the image's volume {usual}; that directory needs a volume too")
+        };
+        self.findings.warn("data_dir", &reason);
     }
 
     fn is_new(&self) -> bool {
@@ -186,10 +299,13 @@ impl Resolved {
             None => false,
             Some(other) => return self.findings.problems.push(ConfigError::bad(CHOICE, other, "follow or ignore")),
         };
-        let is_needed = variables::unmet(variables, &self.config).iter().any(|name| name.starts_with("KAFKA_"));
+        // A file may have the protocols of the listeners that a variable names.
+        let mut lists = ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS"].into_iter().filter_map(|name| variables.get(name));
+        let is_needed = variables::unmet(variables, &self.config).iter().any(|name| name.starts_with("KAFKA_"))
+            || lists.any(|list| !dropped_listeners(list, &self.config).is_empty());
         if is_chosen || (is_needed && self.is_new()) {
             let choices = kafka_images::settings(variables, &mut self.findings);
-            // These are the defaults of Katomic's image.
+            // The image of Katomic 0.2 gave its defaults in this way.
             if let Some((_, flags)) = self.layers.last_mut().filter(|_| choices.set.contains_key("listeners")) {
                 flags.kafka_addr.take_if(|it| it == "0.0.0.0:9092" && args.is_by_variable("kafka_addr"));
                 flags.rpc_addr.take_if(|it| it == "0.0.0.0:33145" && args.is_by_variable("rpc_addr"));
@@ -266,6 +382,9 @@ impl Resolved {
     pub fn save(&self, data_dir: &Path) -> std::io::Result<()> {
         if self.has_new_defaults && !data_dir.join(DEFAULTS_FILE).exists() {
             upkeep::save(&data_dir.join(DEFAULTS_FILE), &BTreeMap::from([("defaults", 2)]))?;
+        }
+        if self.order == Order::Current {
+            fallbacks::mark_order(data_dir);
         }
         self.bootstrap.save(data_dir)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::CommandFactory;
 
+use super::fallbacks::{OF_IMAGE, OF_RPK, variable_of};
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::settings::Settings;
 use crate::config::{Config, boolean};
@@ -80,7 +81,9 @@ pub(super) fn unmet(variables: &Variables, config: &Config) -> Vec<String> {
 pub(super) fn unread(variables: impl Iterator<Item = String>) -> Vec<(String, String)> {
     let cli = crate::cli::Cli::command();
     let flags = cli.find_subcommand("serve").into_iter().flat_map(clap::Command::get_arguments);
-    let read: Vec<&str> = flags.filter_map(|flag| flag.get_env()?.to_str()).chain(WITHOUT_FLAG).collect();
+    let others = WITHOUT_FLAG.into_iter().chain(OF_IMAGE.map(|(_, variable, _)| variable));
+    let mut read: Vec<&str> = others.collect();
+    read.extend(flags.filter_map(|flag| flag.get_env()?.to_str()));
     let one = |variable: String| {
         let instead = instead_of(&variable, &read).filter(|_| !read.contains(&variable.as_str()))?;
         Some((variable, instead))
@@ -89,6 +92,9 @@ pub(super) fn unread(variables: impl Iterator<Item = String>) -> Vec<(String, St
 }
 
 fn instead_of(variable: &str, read: &[&str]) -> Option<String> {
+    if let Some((flag, _)) = OF_RPK.iter().find(|(_, name)| *name == variable) {
+        return Some(variable_of(flag));
+    }
     let rest = PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix))?.to_ascii_lowercase();
     let dotted = rest.replace('_', ".");
     let as_setting = |name: &String| match names::meaning(BROKER_NAMES, name) {

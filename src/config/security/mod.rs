@@ -2,6 +2,7 @@
 //! cannot be given stops the start.
 
 pub(crate) mod client;
+mod dropped;
 mod given;
 pub(crate) mod http;
 pub(crate) mod jaas;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use super::{Config, ConfigError, Mode};
 use crate::types::acl::{Policy, USER_PREFIX};
+pub(crate) use dropped::dropped_listeners;
 use given::Reader;
 pub(crate) use given::{Given, Secret, of_listener};
 pub(crate) use mapping::{Dialect, Mapping};

@@ -3,6 +3,7 @@
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
 mod cluster_wide;
+mod images;
 mod start;
 mod topics;
 

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::{RestoreError, RestoreOptions, io_error};
+use crate::config::ORDER_FILE;
 use crate::disk::Disk;
 use crate::log::offline::rebuild::write_node_file;
 use crate::log::offline::{NEXT_NODE_FILE, NODE_FILE};
@@ -14,7 +15,7 @@ use crate::log::offline::{NEXT_NODE_FILE, NODE_FILE};
 pub(super) const LOG_DIR: &str = "log";
 const PLACEHOLDER: &[u8] = b"\"a restore into this directory has not finished: run katomic restore again\"\n";
 /// Names that an empty directory may have.
-const HARMLESS: [&str; 3] = ["LOCK", "lost+found", NEXT_NODE_FILE];
+const HARMLESS: [&str; 4] = ["LOCK", "lost+found", NEXT_NODE_FILE, ORDER_FILE];
 
 /// Checks that the directories are empty or missing, or hold an unfinished restore. Writes nothing.
 pub(crate) fn check_empty(disk: &dyn Disk, data_dir: &Path, segments_dir: &Path) -> Result<(), RestoreError> {
