@@ -261,7 +261,9 @@ class Upgrade:
         self.launch(node, self.old)
         wait_for("the old build has ended", lambda: " down " in cluster("status").splitlines()[int(node) - 1])
         output = self.output(node)
-        if "serving" in output or not any(word in output for word in ("format", "version", "feature level")):
+        # The HTTP listeners open before the log is read.
+        has_served = "serving" in output.replace("serving HTTP", "")
+        if has_served or not any(word in output for word in ("format", "version", "feature level")):
             fail(f"the old build did not refuse the directory clearly: {output}")
         print(f"the old build says: {output.splitlines()[-1]}", flush=True)
 

@@ -1,6 +1,8 @@
 """Mistakes in files and variables, as `katomic config check` and a node's start report them."""
 
 import json
+import re
+from pathlib import Path
 
 from nodes import ACLS, KEYS, SECRET, Node, Site, is_served, sets
 
@@ -62,6 +64,19 @@ class Sources(Site):
         (self.dir / "a.properties").write_bytes(text)
         assert "SCRAM" in self.check("--config a.properties")[1][0]["login"]
         assert "num.partitions" in self.command("config check --config a.properties").stderr
+
+    def test_a_mounted_file_overrides_the_variables_of_the_small_image(self):
+        dockerfile = (Path(__file__).parents[3] / "docker/Dockerfile").read_text()
+        self.variables.update(re.findall(r"(KATOMIC_\w+)=(\S+)", dockerfile))
+        assert self.check("")[0]["data_dir"] == ("/var/lib/katomic", "default of the image")
+        for lines, expected in (
+            (["listeners=SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms=SCRAM-SHA-512"], (False, "SCRAM-SHA-512")),
+            (["listeners=SSL://:9092", "security.inter.broker.protocol=SSL", *KEYS], (True, "none")),
+        ):
+            (self.dir / "a.properties").write_text("\n".join([*lines, "log.dirs=mounted"]))
+            values, ports = self.check("--config a.properties")
+            assert (ports[0]["tls"], ports[0]["login"]) == expected
+            assert values["data_dir"] == ("mounted", "a.properties")
 
     def test_redpandas_store_and_versions_of_tls_are_followed(self):
         entry = f"enabled: true, p12_file: node.p12, p12_password: {SECRET}"
