@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import nested
 import orders
 from harness import LOCAL, Cluster, Failure, Node, admin_page, say, until
 
@@ -167,6 +168,8 @@ class Run:
         with ThreadPoolExecutor(len(self.clients)) as pool:
             list(pool.map(self.read, self.clients))
         self.check_ids()
+        login = {"basic.auth.user.info": f"{USER}:{PASSWORD}"} if self.login else {}
+        nested.check({"url": f"http://{self.registries[leader]}"} | login, self.folder)
 
 
 def main() -> None:

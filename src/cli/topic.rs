@@ -60,6 +60,9 @@ enum TopicCommand {
         /// Skips a topic that does not exist, without an error.
         #[arg(long)]
         if_exists: bool,
+        /// Deletes _schemas although it holds the schema registry. Records that use its schemas become unreadable.
+        #[arg(long)]
+        erase_registry: bool,
     },
     /// Adds partitions to topics. New records of a key may then go to another partition than its old ones.
     AddPartitions {
@@ -112,7 +115,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
             create_all(at, names, &NewTopic { partitions: *partitions, replicas: *replicas, config }, *if_not_exists)
         }
         TopicCommand::Describe { names } => describe(at, names),
-        TopicCommand::Delete { names, if_exists } => delete_all(at, names, *if_exists),
+        TopicCommand::Delete { names, if_exists, erase_registry } => delete_all(at, names, *if_exists, *erase_registry),
         TopicCommand::AddPartitions { names, num, total } => add_partitions(at, names, num.unwrap_or(0), *total),
         TopicCommand::Configs(args) => configs(at, args),
         TopicCommand::Restore(args) => args.run(at).map_err(|error| error.to_string()),
@@ -189,13 +192,14 @@ pub(super) fn partition_rows(client: &mut Client, name: &str) -> Result<Vec<Valu
 
 /// Deletes topics.
 pub fn delete(at: &str, names: &[String]) -> Result<Output, String> {
-    delete_all(at, names, false)
+    delete_all(at, names, false, false)
 }
 
-fn delete_all(at: &str, names: &[String], if_exists: bool) -> Result<Output, String> {
+fn delete_all(at: &str, names: &[String], if_exists: bool, erase_registry: bool) -> Result<Output, String> {
+    let delete_one = if erase_registry { topics::erase_one } else { topics::delete_one };
     let (mut client, mut deleted, mut others) = (Client::leader(at)?, Vec::new(), Vec::new());
     for name in distinct(names) {
-        match topics::delete_one(&mut client, name) {
+        match delete_one(&mut client, name) {
             Ok(outcome) if outcome.code == 0 => deleted.push(name.as_str()),
             Ok(outcome) if if_exists && outcome.code == ResponseError::UnknownTopicOrPartition.code() => {
                 others.push(Ok(format!("there is no topic {name}")));

@@ -14,7 +14,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 20] = [
+const LATER: [&str; 21] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -34,6 +34,7 @@ const LATER: [&str; 20] = [
     "katomic.retention.paused",
     "katomic.atomic.receipt.ms",
     "katomic.registry.authorization",
+    "katomic.registry.topic.protected",
     DEFAULT_TXN_ORDER,
 ];
 

@@ -1,5 +1,6 @@
 //! Soft and hard deletes. A soft-deleted version leaves its subject, and is still served by id.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
@@ -7,6 +8,7 @@ use serde_json::json;
 use super::answer::Answer;
 use super::context::{Context, Plan};
 use super::error::{Code, Error};
+use super::parser::reads_alike;
 use super::records::{Key, Record};
 use super::request::Selector;
 use super::values::{Name, Version};
@@ -43,7 +45,7 @@ impl Context<'_> {
         self.need_unreferenced(subject, None)?;
         if self.options.permanent {
             let all: Vec<_> = self.view.versions(subject).collect();
-            return Ok(self.erase(subject, &all, Answer::Numbers(all.iter().map(|it| it.number).collect())));
+            return self.erase(subject, &all, Answer::Numbers(all.iter().map(|it| it.number).collect()));
         }
         // It replaces any earlier record with this key, so it must cover that one's versions too.
         let record = Key::DeleteSubject(subject.clone()).with(&json!({ "subject": subject, "version": last }));
@@ -58,9 +60,36 @@ impl Context<'_> {
         self.need_unreferenced(subject, Some(version.number))?;
         let answer = Answer::Json(version.number.into());
         if self.options.permanent {
-            return Ok(self.erase(subject, &[version], answer));
+            return self.erase(subject, &[version], answer);
         }
-        Ok(Plan::new(answer, vec![Version { is_deleted: true, ..Version::clone(version) }.record()]))
+        let mut records = vec![Version { is_deleted: true, ..Version::clone(version) }.record()];
+        // Compaction removes the version's earlier record, and no rival may then come first.
+        records.extend(self.view.rivals(version.id).filter(|it| it.key() != version.key()).map(|it| it.record()));
+        Ok(Plan::new(answer, records))
+    }
+
+    /// Returns the records that keep the ids of erased versions from passing to other schemas that have claimed them.
+    fn keep_ids(&self, erased: &[&Arc<Version>]) -> Result<Vec<Record>, Error> {
+        let (view, mut records) = (self.view, Vec::new());
+        let (ids, keys): (BTreeSet<i32>, BTreeSet<Key>) = erased.iter().map(|it| (it.id, it.key())).unzip();
+        for holder in ids.iter().filter_map(|id| view.with_id(*id).next()) {
+            let staying = view.with_id(holder.id).filter(|it| !keys.contains(&it.key()));
+            let (heirs, rivals): (Vec<_>, Vec<_>) =
+                staying.partition(|it| reads_alike(view, &it.content, &holder.content));
+            if let ([], [rival, ..]) = (&heirs[..], &rivals[..]) {
+                let name =
+                    if self.sees(&rival.subject) { format!("'{}'", rival.subject) } else { "a subject".to_owned() };
+                let claim = format!("Version {} of {name} claims the id {} for another schema", rival.number, rival.id);
+                return Err(Code::NotPermitted.with(format!("{claim}. Delete that permanently first.")));
+            }
+            records.extend(rivals.iter().map(|it| it.record()));
+        }
+        for (key, _) in view.lost.iter().filter(|(_, id)| ids.contains(*id)) {
+            if matches!(key, Key::Schema(subject, number) if view.version(subject, *number).is_none()) {
+                records.extend(view.tombstones(key));
+            }
+        }
+        Ok(records)
     }
 
     /// Fails unless this is the first soft delete, or a hard delete after that.
@@ -73,14 +102,15 @@ impl Context<'_> {
     }
 
     /// Deletes versions for good, and with a subject's last ones its level and its mode.
-    fn erase(&self, subject: &Name, versions: &[&Arc<Version>], answer: Answer) -> Plan {
+    fn erase(&self, subject: &Name, versions: &[&Arc<Version>], answer: Answer) -> Result<Plan, Error> {
         // Compaction may remove the record with the highest id.
         let mut records = vec![Key::Noop.with(&json!({ "nextId": i64::from(self.view.last_id) + 1 }))];
+        records.extend(self.keep_ids(versions)?);
         let mut bytes = 0;
         // The newest go first, because they may reference older ones.
         for version in versions.iter().rev() {
             if bytes > TOMBSTONE_BYTES_MAX {
-                return Plan { answer, records, is_partial: true };
+                return Ok(Plan { answer, records, is_partial: true });
             }
             let own = self.view.tombstones(&version.key());
             bytes += own.iter().map(Record::bytes).sum::<usize>();
@@ -91,6 +121,6 @@ impl Context<'_> {
             let keys = [Key::DeleteSubject(subject.clone()), Key::Config(scope.clone()), Key::Mode(scope)];
             records.extend(keys.iter().flat_map(|key| self.view.tombstones(key)));
         }
-        Plan::new(answer, records)
+        Ok(Plan::new(answer, records))
     }
 }

@@ -8,7 +8,7 @@ use hashlink::LruCache;
 
 use super::error::{Code, Error};
 use super::seen::Seen;
-use super::values::{Content, Reference};
+use super::values::{Content, Identities, Reference};
 use super::view::View;
 use crate::schemas::{self, Checks, Format, Identity, MAX_REFERENCES, MAX_TOTAL_BYTES, Referenced, Schema};
 
@@ -62,14 +62,28 @@ fn parse(content: &Content, references: &[Referenced<'_>], checks: Checks) -> Re
     Ok(parsed.unwrap_or_else(|_| Err(schemas::Error::Invalid("the parser has failed on it".to_owned())))?)
 }
 
-/// Returns the identity of a stored schema, if it can be parsed. That is done once for each.
+/// Returns the identity of a stored schema, if it can be parsed.
 pub(super) fn identity(view: &View, content: &Content, normalize: bool) -> Option<Identity> {
+    identities(view, content).map(|all| all.exact[usize::from(normalize)])
+}
+
+/// Returns whether two stored schemas read records alike. Other registries have stored one id in several spellings.
+pub(super) fn reads_alike(view: &View, one: &Content, other: &Content) -> bool {
+    (one.format, &one.text, &one.references) == (other.format, &other.text, &other.references)
+        || BTreeSet::from_iter(&one.references) == BTreeSet::from_iter(&other.references)
+            && identity(view, one, true).is_some_and(|own| identity(view, other, true) == Some(own))
+}
+
+/// Returns all identities of a stored schema. It is parsed once.
+pub(super) fn identities<'a>(view: &View, content: &'a Content) -> Option<&'a Identities> {
     if content.identities.get().is_none() {
         // A missing reference may still arrive.
         let schema = parse(content, &reached(view, content).ok()?, Checks::Lenient).ok();
-        content.identities.get_or_init(|| schema.map(|it| [it.identity(false), it.identity(true)]));
+        content.identities.get_or_init(|| {
+            schema.map(|it| Identities { exact: [it.identity(false), it.identity(true)], likeness: it.likeness() })
+        });
     }
-    content.identities.get()?.map(|both| both[usize::from(normalize)])
+    content.identities.get()?.as_ref()
 }
 
 impl Parser {

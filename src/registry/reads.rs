@@ -73,11 +73,11 @@ impl<'a> Context<'a> {
 
     /// Returns the version that has an id's schema, if the client may read one subject with that id.
     fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
-        let last = self.view.with_id(id).next();
-        let last = last.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {id} not found")))?;
+        let first = self.view.with_id(id).next();
+        let first = first.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {id} not found")))?;
         // Deserializers send their subject. It only decides between schemas that claim one id.
         let own = self.options.subject.as_ref().and_then(|name| self.view.with_id(id).find(|it| it.subject == *name));
-        let found = own.unwrap_or(last);
+        let found = own.unwrap_or(first);
         if !self.view.with_id(id).any(|it| self.sees(&it.subject) && it.content == found.content) {
             let message = format!("This needs the right `describe` on the topic of a subject with schema {id}.");
             self.need(Describe, Some(&found.subject)).map_err(|_| Code::Forbidden.with(message))?;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::request::{Submitted, subject_of};
-use super::values::{Config, Content, Mode, Name, Scope, Version, by_name};
+use super::values::{Config, Content, Mode, Name, Origin, Scope, Version, by_name};
 
 /// No key of a valid subject is longer, even if every character is escaped.
 const KEY_BYTES_MAX: usize = 2_048;
@@ -90,6 +90,11 @@ impl Version {
         Key::Schema(self.subject.clone(), self.number)
     }
 
+    /// Returns whether this registry would write exactly these bytes for it.
+    pub(super) fn is_written_as(&self, key: &[u8], value: &[u8]) -> bool {
+        self.key().bytes() == key && self.record().value.as_deref() == Some(value)
+    }
+
     pub(super) fn record(&self) -> Record {
         #[derive(Serialize)]
         struct Fields<'a> {
@@ -100,6 +105,8 @@ impl Version {
             content: &'a Content,
             schema: &'a str,
             deleted: bool,
+            #[serde(rename = "katomicOrigin", skip_serializing_if = "Option::is_none")]
+            origin: Option<Origin>,
         }
         let Self { subject, number, id, is_deleted, content, .. } = self;
         self.key().with(&Fields {
@@ -109,6 +116,7 @@ impl Version {
             content,
             schema: &content.text,
             deleted: *is_deleted,
+            origin: self.origin,
         })
     }
 }
@@ -121,6 +129,7 @@ pub(super) struct Fields {
     pub version: Option<i32>,
     pub deleted: Option<bool>,
     pub next_id: Option<i64>,
+    pub katomic_origin: Option<Origin>,
     mode: Option<String>,
 }
 

@@ -8,10 +8,13 @@ use super::context::{Context, Plan};
 use super::error::{Code, Error};
 use super::parser::{self, Parser};
 use super::request::{RECORD_BYTES_MAX, Submitted, too_large};
-use super::values::{Content, Mode, Name, Version};
+use super::values::{Content, Mode, Name, Origin, Version};
 use super::view::View;
-use crate::schemas::{Checks, Identity};
+use crate::schemas::{Checks, Identity, Likeness, Schema};
 use crate::types::acl::Operation::{Describe, Write};
+
+const OTHER_POSITIONS: &str = "Schema not found. A version differs only in how or where it declares a map, which \
+                               changes the indexes of nested messages. Register this schema too.";
 
 /// A schema that is searched among the stored ones.
 struct Wanted {
@@ -19,22 +22,59 @@ struct Wanted {
     normalize: bool,
     /// `None` if it cannot be parsed. Then only the same text matches, which another registry may have stored.
     identity: Option<Identity>,
+    likeness: Option<Box<Likeness>>,
 }
 
 impl Wanted {
-    /// Returns whether a stored schema is this one, in all that the request has given.
-    fn matches(&self, view: &View, stored: &Content) -> bool {
+    fn set_parsed(&mut self, schema: Option<Arc<Schema>>) {
+        self.identity = schema.as_ref().map(|schema| schema.identity(self.normalize));
+        self.likeness = schema.and_then(|schema| schema.likeness());
+    }
+
+    /// Returns whether a stored schema has all that the request has given beside the text.
+    fn has_same_fields(&self, stored: &Content) -> bool {
         let own = &self.content;
         let has_references = own.references == stored.references
             || self.normalize
                 && own.references.len() == stored.references.len()
                 && BTreeSet::from_iter(&own.references) == BTreeSet::from_iter(&stored.references);
-        let is_equal = |identity| parser::identity(view, stored, self.normalize) == Some(identity);
         own.format == stored.format
             && has_references
             && (own.metadata.is_none() || own.metadata == stored.metadata)
             && (own.rule_set.is_none() || own.rule_set == stored.rule_set)
-            && (own.text == stored.text || self.identity.is_some_and(is_equal))
+    }
+
+    /// Returns whether a stored schema is this one, in all that the request has given.
+    fn matches(&self, view: &View, stored: &Content) -> bool {
+        let is_equal = |identity| parser::identity(view, stored, self.normalize) == Some(identity);
+        self.has_same_fields(stored) && (self.content.text == stored.text || self.identity.is_some_and(is_equal))
+    }
+
+    /// Returns the likenesses of this schema and a stored one, if only their maps and the order of fields differ.
+    fn resembles<'a>(&'a self, view: &View, stored: &'a Content) -> Option<[&'a Likeness; 2]> {
+        let own = self.likeness.as_deref().filter(|_| self.has_same_fields(stored))?;
+        let other = parser::identities(view, stored)?.likeness.as_deref()?;
+        (own.any_position == other.any_position).then_some([own, other])
+    }
+
+    /// Returns the newest version that is this schema, or else one whose id its clients have had before.
+    ///
+    /// Redpanda ignores where a map stands. Katomic 0.2 ignored how it is spelled, which is followed only for a client
+    /// that cannot get a new version.
+    fn find<'a>(&self, view: &View, among: &[&'a Arc<Version>], may_add: bool) -> Option<&'a Arc<Version>> {
+        let form = usize::from(self.normalize);
+        let had_id = |version: &Version| {
+            self.resembles(view, &version.content).is_some_and(|[own, stored]| match version.origin {
+                Some(Origin::Here) => false,
+                Some(Origin::Elsewhere) if stored.has_maps_last => true,
+                Some(Origin::Elsewhere) | None => !may_add && own.any_spelling[form] == stored.any_spelling[form],
+            })
+        };
+        let holds_id = |version: &Version| {
+            view.with_id(version.id).next().is_some_and(|it| parser::reads_alike(view, &it.content, &version.content))
+        };
+        let newest = |fits: &dyn Fn(&Version) -> bool| among.iter().copied().rfind(|it| fits(it) && holds_id(it));
+        newest(&|version| self.matches(view, &version.content)).or_else(|| newest(&had_id))
     }
 
     /// Returns whether it can have the id of a stored schema.
@@ -58,20 +98,39 @@ impl Context<'_> {
         Ok(content)
     }
 
-    fn wanted(&self, subject: &Name, submitted: &Submitted) -> Result<Wanted, Error> {
+    fn wanted(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Wanted, Error> {
         let normalize = self.options.normalize || self.view.config(&Some(subject.clone())).normalize == Some(true);
-        Ok(Wanted { content: self.resolved(&submitted.content)?, normalize, identity: None })
+        let mut content = self.resolved(&submitted.content)?;
+        // With `normalize.schemas`, Java's serializer spells out map entries, but leaves them out of its indexes
+        // (`ProtobufSchema.toMessageIndexes`). A descriptor in base64 cannot contain the option's name.
+        if self.options.normalize
+            && submitted.id.is_none_or(|id| id <= 0)
+            && content.text.contains("map_entry")
+            && let Ok(schema) = parser.parse(self.view, &content, Checks::Strict)
+            && let Some(text) = schema.with_short_maps()
+        {
+            content.text = text.into();
+        }
+        Ok(Wanted { content, normalize, identity: None, likeness: None })
     }
 
     pub(super) fn look_up(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Answer, Error> {
         self.need(Describe, Some(subject))?;
         self.latest(subject, self.options.deleted)?;
-        let mut wanted = self.wanted(subject, submitted)?;
+        let mut wanted = self.wanted(subject, submitted, parser)?;
         let parsed = parser.parse(self.view, &wanted.content, Checks::Lenient);
-        wanted.identity = parsed.as_ref().ok().map(|schema| schema.identity(wanted.normalize));
-        let mut versions = self.view.versions(subject).filter(|it| self.options.deleted || !it.is_deleted);
-        let found = versions.rfind(|version| wanted.matches(self.view, &version.content));
-        found.map(Answer::version).ok_or_else(|| parsed.err().unwrap_or(Code::SchemaNotFound.with("Schema not found")))
+        wanted.set_parsed(parsed.clone().ok());
+        let versions: Vec<_> =
+            self.view.versions(subject).filter(|it| self.options.deleted || !it.is_deleted).collect();
+        if let Some(found) = wanted.find(self.view, &versions, false) {
+            return Ok(Answer::version(found));
+        }
+        let normal = Some(parsed?.identity(true));
+        let has_other_positions = versions.iter().any(|it| {
+            wanted.resembles(self.view, &it.content).is_some()
+                && parser::identity(self.view, &it.content, true) != normal
+        });
+        Err(Code::SchemaNotFound.with(if has_other_positions { OTHER_POSITIONS } else { "Schema not found" }))
     }
 
     pub(super) fn register(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Plan, Error> {
@@ -79,15 +138,17 @@ impl Context<'_> {
         let (view, scope) = (self.view, Some(subject.clone()));
         let (is_import, latest) = (view.mode(&scope) == Mode::Import, view.live(subject).next_back());
         let id = submitted.id.filter(|id| is_import || *id > 0);
-        let mut wanted = self.wanted(subject, submitted)?;
+        let mut wanted = self.wanted(subject, submitted, parser)?;
         let parsed = parser.parse(view, &wanted.content, if is_import { Checks::Lenient } else { Checks::Strict });
         // An imported schema may fail the strict checks, and its producers still register it at every start.
         let leniently = || latest.and_then(|_| parser.parse(view, &wanted.content, Checks::Lenient).ok());
-        wanted.identity = parsed.clone().ok().or_else(leniently).map(|schema| schema.identity(wanted.normalize));
+        let searched = parsed.clone().ok().or_else(leniently);
+        wanted.set_parsed(searched);
         let is_meant = |it: &&Arc<Version>| {
             id.is_none_or(|id| id == it.id) && submitted.version.is_none_or(|number| number == it.number)
         };
-        if let Some(known) = view.live(subject).filter(is_meant).rfind(|it| wanted.matches(view, &it.content)) {
+        let meant: Vec<_> = view.live(subject).filter(is_meant).collect();
+        if let Some(known) = wanted.find(view, &meant, view.mode(&scope) == Mode::ReadWrite) {
             return Ok(Answer::version(known).into());
         }
         self.need_writable(&scope)?;
@@ -122,7 +183,9 @@ impl Context<'_> {
         }
         let (id, content) = self.identify(wanted, id, parser)?;
         self.need_room(content.bytes())?;
-        let version = Version { subject: subject.clone(), number, id, is_deleted: false, content, offset: view.end };
+        let origin = content.may_have_maps().then_some(if is_import { Origin::Elsewhere } else { Origin::Here });
+        let version =
+            Version { subject: subject.clone(), number, id, is_deleted: false, content, origin, offset: view.end };
         let record = Some(version.record()).filter(|it| it.bytes() <= RECORD_BYTES_MAX).ok_or_else(too_large)?;
         Ok(Plan::new(Answer::version(&Arc::new(version)), vec![record]))
     }

@@ -33,11 +33,14 @@ struct Topic {
     view: View,
     records: Vec<Record>,
     parser: Parser,
+    /// Several schemas claim one id.
+    has_rivals: bool,
 }
 
 impl Topic {
     fn append(&mut self, record: Record) {
-        self.view.apply(self.view.end, &record.key, record.value.as_deref()).unwrap();
+        let applied = self.view.apply(self.view.end, &record.key, record.value.as_deref());
+        assert!(self.has_rivals || applied.is_ok(), "{applied:?}");
         self.records.push(record);
     }
 
@@ -57,10 +60,12 @@ impl Topic {
         let mut view = View::default();
         for (offset, Record { key, value }) in self.records.iter().enumerate() {
             if offset >= until || (last[key] == offset && (keeps_tombstones || value.is_some())) {
-                view.apply(offset as i64, key, value.as_deref()).unwrap();
+                let applied = view.apply(offset as i64, key, value.as_deref());
+                assert!(self.has_rivals || applied.is_ok(), "{applied:?}");
             }
         }
-        view.end = self.view.end;
+        // These describe the newest records, which compaction may have removed.
+        (view.end, view.last_seq, view.looks_own) = (self.view.end, self.view.last_seq, self.view.looks_own);
         view
     }
 }
@@ -106,6 +111,27 @@ proptest! {
         let end = topic.records.len();
         for (until, keeps_tombstones) in [(end, true), (end, false), (until.index(end + 1), false)] {
             prop_assert_eq!(&topic.compacted(until, keeps_tombstones), &topic.view);
+        }
+    }
+
+    #[test]
+    fn no_delete_and_no_compaction_passes_an_id_to_a_schema_that_claimed_it_later(
+        steps in vec((0..11u8, "[abc]", 1..3, any::<bool>()), 0..40),
+        as_redpanda in any::<bool>(),
+    ) {
+        let mut topic = Topic { has_rivals: true, ..Topic::default() };
+        for (subject, seq, schema) in [("a", 7, "\"int\""), ("b", 7, "\"long\""), ("c", 9, "\"int\"")] {
+            let mut record = Key::Schema(subject.into(), 1).with(&json!({ "id": 1, "schema": schema }));
+            if as_redpanda {
+                record.key.splice(1..1, format!(r#""seq":{seq},"#).into_bytes());
+            }
+            topic.append(record);
+        }
+        for (kind, subject, number, permanent) in steps {
+            drop(topic.run(&request(kind, &subject, number), permanent));
+            for view in [&topic.view, &topic.compacted(topic.records.len(), false)] {
+                prop_assert!(view.with_id(1).next().is_none_or(|it| &*it.content.text == "\"int\""));
+            }
         }
     }
 }

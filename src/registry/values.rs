@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, IntoDeserializer, value};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::schemas::{Format, Identity};
+use crate::schemas::{Format, Identity, Likeness};
 
 /// JSON up to this size is compared by its meaning, and larger JSON by its text. A parsed tree can take 100 times more.
 const SORTED_BYTES_MAX: usize = 64 << 10;
@@ -55,9 +55,24 @@ pub(crate) struct Content {
     pub rule_set: Option<Opaque>,
     #[serde(skip)]
     pub text: Box<str>,
-    /// As written and in normal form, once a request has needed them. `None` if the text cannot be parsed.
+    /// Set once a request has needed them. `None` if the text cannot be parsed.
     #[serde(skip)]
-    pub identities: OnceLock<Option<[Identity; 2]>>,
+    pub identities: OnceLock<Option<Identities>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Identities {
+    /// As written and in normal form.
+    pub exact: [Identity; 2],
+    pub likeness: Option<Box<Likeness>>,
+}
+
+/// Which registry gave a version its id. That decides which spellings of a Protobuf map had this id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Origin {
+    Here,
+    Elsewhere,
 }
 
 fn format_name<S: Serializer>(format: &Format, to: S) -> Result<S::Ok, S::Error> {
@@ -72,6 +87,11 @@ impl PartialEq for Content {
 }
 
 impl Content {
+    /// Returns false if it has no Protobuf map, without parsing it.
+    pub fn may_have_maps(&self) -> bool {
+        self.format == Format::Protobuf && self.text.contains("map")
+    }
+
     /// Returns about how much memory it takes.
     pub fn bytes(&self) -> usize {
         let references = self.references.iter().map(|it| 2 * size_of::<Reference>() + it.name.len() + it.subject.len());
@@ -88,7 +108,9 @@ pub(crate) struct Version {
     pub id: i32,
     pub is_deleted: bool,
     pub content: Arc<Content>,
-    /// Of its record.
+    /// `None` if Katomic 0.2 has stored it, or if it has no maps.
+    pub origin: Option<Origin>,
+    /// Of the record that decides its rank among the versions with its id.
     pub offset: i64,
 }
 

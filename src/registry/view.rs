@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::records::{Fields, Key, Record, config_of, content_of};
-use super::values::{Config, Level, Mode, Name, Scope, Version};
+use super::values::{Config, Level, Mode, Name, Origin, Scope, Version};
 use crate::types::TopicId;
 
 /// The most versions, levels and modes that requests may store.
@@ -23,7 +23,7 @@ pub(super) type ById = OrdMap<(i32, i64), Arc<Version>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remark {
     Skipped(&'static str),
-    /// It has taken this id from another schema.
+    /// It claims this id, which another schema has and keeps.
     TookId(i32),
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct View {
     /// The offset of the next record.
     pub end: i64,
     versions: OrdMap<(Name, i32), Arc<Version>>,
-    /// The same by id and offset. If schemas claim one id, the last wins.
+    /// The same by id and offset. If schemas claim one id, the first wins.
     pub(super) by_id: ById,
     /// The subjects that have versions, with the number of live ones.
     subjects: OrdMap<Name, usize>,
@@ -43,8 +43,14 @@ pub(crate) struct View {
     pub(super) modes: OrdMap<Scope, Mode>,
     /// The keys that other writers spell differently. Each needs a tombstone of its own.
     spellings: OrdSet<(Key, Arc<[u8]>)>,
-    /// The highest id that was ever seen.
-    pub(super) last_id: i32,
+    /// The `seq` of the last record that Redpanda has accepted.
+    pub(super) last_seq: Option<i64>,
+    /// The ids of the versions that only an earlier record shows to have lost a race.
+    pub(super) lost: OrdMap<Key, i32>,
+    /// The highest id that was ever seen, or that is taken for another reason.
+    pub last_id: i32,
+    /// The newest record of a version has exactly the bytes that this registry writes.
+    pub looks_own: bool,
     bytes: usize,
     /// Records were skipped for lack of room.
     pub(super) is_incomplete: bool,
@@ -81,13 +87,27 @@ impl View {
 
     /// Returns the versions that have an id. The first has its schema.
     pub(super) fn with_id(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
-        self.by_id.range((id, i64::MIN)..=(id, i64::MAX)).rev().map(|(_, version)| version)
+        self.by_id.range((id, i64::MIN)..=(id, i64::MAX)).map(|(_, version)| version)
     }
 
-    /// Returns one version for each id, from the highest id down.
+    /// Returns the versions that claim an id for another schema than it has.
+    pub(super) fn rivals(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
+        let holder = self.with_id(id).next();
+        self.with_id(id).filter(move |it| {
+            holder.is_some_and(|holder| !Arc::ptr_eq(&holder.content, &it.content) && holder.content != it.content)
+        })
+    }
+
+    /// Returns the highest id if no version has it, so that compaction may remove its last trace.
+    pub fn erased_id(&self) -> Option<i32> {
+        self.with_id(self.last_id).next().is_none().then_some(self.last_id)
+    }
+
+    /// Returns the first version of each id, from the highest id down.
     pub(super) fn schemas(&self) -> impl Iterator<Item = &Arc<Version>> {
-        let mut last = None;
-        self.by_id.values().rev().filter(move |version| last.replace(version.id) != Some(version.id))
+        let all = || self.by_id.values().rev();
+        let ids_before = all().skip(1).map(|version| Some(version.id)).chain([None]);
+        all().zip(ids_before).filter(|(version, before)| *before != Some(version.id)).map(|(version, _)| version)
     }
 
     /// Returns the configuration in effect. It has a level.
@@ -124,6 +144,7 @@ impl View {
         let Some(value) = value.filter(|value| !value.is_empty()) else {
             self.bytes -= self.spellings.remove(&(key.clone(), spelling.into())).map_or(0, |_| spelling_bytes);
             self.remove(&key);
+            self.lost.remove(&key);
             return Ok(());
         };
         let fields = Fields::parse(value).ok_or(UNREADABLE)?;
@@ -144,15 +165,20 @@ impl View {
         {
             self.bytes += spelling_bytes;
         }
-        // A copy of the topic may have lower offsets, but only a writer that lost a race has a higher one.
-        if meant_offset.is_some_and(|meant| meant < offset) {
-            return Err(Remark::Skipped("its `seq` is below its offset, so Redpanda has ignored it too"));
+        if let Some(seq) = meant_offset {
+            self.check_seq(seq, offset, &key, fields.id)?;
         }
         match key {
             Key::Schema(subject, number) => {
                 let (id, content) = fields.id.filter(|id| *id >= 0).zip(content_of(value)).ok_or(UNREADABLE)?;
                 let (is_deleted, content) = (fields.deleted == Some(true), Arc::new(content));
-                return self.claim(Version { subject, number, id, is_deleted, content, offset });
+                let origin = fields.katomic_origin;
+                let mut version = Version { subject, number, id, is_deleted, content, origin, offset };
+                self.looks_own = version.is_written_as(spelling, value);
+                if !self.looks_own && version.content.may_have_maps() {
+                    version.origin = origin.or(Some(Origin::Elsewhere));
+                }
+                return self.claim(version);
             }
             Key::Config(scope) => _ = self.configs.insert(scope, config_of(value).ok_or(UNREADABLE)?),
             Key::Mode(scope) => _ = self.modes.insert(scope, fields.mode().ok_or(UNREADABLE)?),
@@ -172,16 +198,36 @@ impl View {
         Ok(())
     }
 
-    /// Adds a version, which shares the schema that its id already has, or else takes the id.
+    /// Fails if Redpanda has ignored a record, because it did not get the offset `seq` there.
+    fn check_seq(&mut self, seq: i64, offset: i64, key: &Key, id: Option<i32>) -> Result<(), Remark> {
+        // A copy of the topic may have lower offsets, but only a writer that lost a race has a higher one.
+        if seq < offset {
+            return Err(Remark::Skipped("its `seq` is below its offset, so Redpanda has ignored it too"));
+        }
+        // A Redpanda that continues such a copy begins again at its offsets.
+        if self.last_seq.is_some_and(|last| seq == last || (seq < last && seq != offset)) {
+            self.lost.extend(id.filter(|_| matches!(key, Key::Schema(..))).map(|id| (key.clone(), id)));
+            return Err(Remark::Skipped("an earlier record has reached its `seq`, so Redpanda has ignored it too"));
+        }
+        self.last_seq = Some(seq);
+        Ok(())
+    }
+
+    /// Adds a version. An id keeps the first schema that has claimed it, as in Confluent's registry.
     fn claim(&mut self, mut version: Version) -> Result<(), Remark> {
-        let mut result = Ok(());
-        match self.with_id(version.id).next() {
-            Some(holder) if holder.content == version.content => version.content = holder.content.clone(),
-            Some(_) => result = Err(Remark::TookId(version.id)),
-            None => {}
+        let (id, holder) = (version.id, self.with_id(version.id).next().cloned());
+        let is_rival = holder.as_ref().is_some_and(|holder| holder.content != version.content);
+        if let Some(holder) = holder {
+            let is_rewritten = holder.key() == version.key();
+            if is_rewritten || !is_rival {
+                version.content = holder.content.clone();
+            }
+            if is_rewritten && self.rivals(id).next().is_some() {
+                version.offset = holder.offset;
+            }
         }
         self.insert(version);
-        result
+        if is_rival { Err(Remark::TookId(id)) } else { Ok(()) }
     }
 
     fn insert(&mut self, version: Version) {

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use comparison::Incompatibility;
 pub(crate) use limits::{Budget, MAX_REFERENCES, MAX_TOTAL_BYTES, STACK_BYTES};
+pub(crate) use protobuf::Likeness;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -171,8 +172,22 @@ impl Schema {
 
     /// Returns the `FileDescriptorProto` of a Protobuf schema in base64.
     pub(crate) fn serialized(&self) -> Option<String> {
+        self.protobuf().map(protobuf::Model::serialized)
+    }
+
+    /// Returns the looser identities of a Protobuf schema that has a map beside a nested message.
+    pub(crate) fn likeness(&self) -> Option<Box<Likeness>> {
+        self.protobuf()?.likeness.clone()
+    }
+
+    /// Returns a Protobuf schema with every map as `map<,>`, if that is another schema.
+    pub(crate) fn with_short_maps(&self) -> Option<&str> {
+        self.protobuf()?.with_short_maps.as_deref()
+    }
+
+    fn protobuf(&self) -> Option<&protobuf::Model> {
         match &self.model {
-            Model::Protobuf(model) => Some(model.serialized()),
+            Model::Protobuf(model) => Some(model),
             Model::Avro(_) | Model::Json(_) => None,
         }
     }

@@ -32,6 +32,7 @@ impl Machine {
         self.outbox = Default::default();
         self.pause_link();
         self.apply_alter_configs(&[Configs::maintenance_change(None)], effects);
+        self.apply_alter_configs(&self.configs.skip_schema_ids(effects.now_ms), effects);
     }
 }
 

@@ -21,6 +21,8 @@ pub const CLUSTER: &str = "kafka-cluster";
 pub(crate) const REGISTRY_PRINCIPAL: &str = "Katomic:schema-registry";
 /// The registry's topic. Its principal has all rights there, and none elsewhere.
 pub(crate) const REGISTRY_TOPIC: &str = "_schemas";
+/// The tagged field by which a DeleteTopics request says that it may delete that topic.
+pub(crate) const ERASE_REGISTRY_TAG: i32 = 0x4b53;
 
 /// Stands between the two names of a certificate: as Kafka or Redpanda spells it, and as Katomic 0.1 did. No name
 /// contains it.

@@ -16,6 +16,8 @@ use super::PartitionId;
 
 /// The tag of the field. No KIP uses a tag this high.
 pub(crate) const TAG: i32 = 0x4b42;
+/// What the schema registry sends as the hash of a body. No request over HTTP has it.
+pub(crate) const REGISTRY_BODY_HASH: [u8; 16] = [0; 16];
 /// The most bytes of a request's body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
 /// The most records of a request.

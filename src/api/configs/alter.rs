@@ -19,7 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
 use crate::api::resources::level::check_level;
-use crate::api::resources::tiering;
+use crate::api::resources::{registry, tiering};
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
@@ -206,6 +206,7 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
     }
     if requested.kind == TOPIC {
         let checked = crate::api::resources::mirrors::check_settings(name, &wanted, machine);
+        let checked = checked.and_then(|()| registry::check_settings(name, &wanted, machine, of_node));
         checked.map_err(|message| (E::PolicyViolation, message))?;
     }
     match requested.kind {

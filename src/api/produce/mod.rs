@@ -47,6 +47,7 @@ use crate::types::acl::ResourceType;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 use partition::{TopicInfo, locate};
 use records::Budget;
+use registry::Admitted;
 use validate::{ProduceParams, Rejected};
 
 mod atomic;
@@ -56,6 +57,7 @@ mod offload;
 mod partition;
 mod recompress;
 mod records;
+mod registry;
 mod validate;
 
 /// First version with leader hints (KIP-951).
@@ -204,7 +206,8 @@ fn validate(call: &Call<'_>, request: &ProduceRequest, transactional_id: Option<
                 return Err(E::TransactionalIdAuthorizationFailed);
             }
             let topic = topic_ref(topic, call.version).resolve_for(machine, access.as_ref(), Write)?;
-            Ok(topic.map(|topic| TopicInfo::of(call.api, machine, topic)))
+            let admitted = |topic| Admitted::of(call, access.as_ref(), machine, topic);
+            Ok(topic.map(|topic| TopicInfo::of(call.api, machine, topic, admitted(topic.as_ref()))))
         };
         request.topic_data.iter().map(find).collect()
     });

@@ -6,6 +6,7 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 
 use super::records::{self, Budget};
+use super::registry::Admitted;
 use super::validate::Rejected;
 use super::{compacted, recompress};
 use crate::api::Api;
@@ -33,11 +34,12 @@ pub(super) struct TopicInfo {
     /// The codec that `compression.type` requires, if any.
     compression: Option<CodecChoice>,
     validates_compressed: bool,
+    admitted: Admitted,
     pub is_being_restored: bool,
 }
 
 impl TopicInfo {
-    pub fn of(api: &Api, machine: &Machine, topic: &Topic) -> Self {
+    pub fn of(api: &Api, machine: &Machine, topic: &Topic, admitted: Admitted) -> Self {
         let max_message_bytes = topic.message_bytes_max(machine.configs(), api.settings.message_max_bytes);
         let max_message_bytes = max_message_bytes.min(machine.batch_bytes_max() as u32);
         Self {
@@ -48,6 +50,7 @@ impl TopicInfo {
             metrics: metrics::of_topic(topic),
             compacted: topic.settings.compact.then(|| topic.name.clone()),
             compression: topic.packing(),
+            admitted,
             validates_compressed: api.validates_compressed,
             is_being_restored: topic.is_being_restored(),
         }
@@ -113,6 +116,7 @@ impl TopicInfo {
             true => records::check(&batch, &self.settings, now_ms, budget)?,
             false => records::check_header(&batch, &self.settings, now_ms)?,
         };
+        self.admitted.check(&batch)?;
         if let Some(how) = self.compression {
             batch = recompress::recompress(batch, how, self.settings.max_message_bytes)?;
         }

@@ -17,8 +17,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{TOO_MANY_PARTITIONS, check_replicas, per_topic};
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, fault};
-use crate::api::resources::folders::Folders;
-use crate::api::{Call, Malformed, Reply, encode, errors};
+use crate::api::resources::registry;
+use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::Request;
 use crate::state::Machine;
@@ -42,7 +42,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&answered(request.topics.into_iter().map(not_here).collect()), version));
     }
     let members: Vec<u64> = call.api.cluster.status().members.iter().map(|member| member.node_id).collect();
-    let plan = call.api.log.read(|machine| plan(&request, machine, &members, &call.api.folders));
+    let plan = call.api.log.read(|machine| plan(&request, machine, &members, call.api));
     let more: Vec<NewPartitions> = plan.iter().filter_map(|(_, planned)| planned.as_ref().ok().copied()).collect();
     if request.validate_only || more.is_empty() {
         return Ok(Reply::now(&answered(plan), version));
@@ -64,7 +64,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], folders: &Folders) -> Plan {
+fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], api: &Api) -> Plan {
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &request.topics {
         *times.entry(topic.name.as_str()).or_default() += 1;
@@ -74,12 +74,14 @@ fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], f
     let one = |topic: &CreatePartitionsTopic| {
         let planned = if times[topic.name.as_str()] > 1 {
             Err(fault(ApiKey::CreatePartitions, E::InvalidRequest, "Duplicate topic name."))
+        } else if topic.count > 1 && registry::is_protected(&topic.name, machine, &api.settings.running.read()) {
+            Err(fault(ApiKey::CreatePartitions, E::PolicyViolation, registry::NOT_GROWN))
         } else {
             plan_one(topic, machine, members).and_then(|(more, added)| {
                 if wanted + added > PARTITIONS_PER_REQUEST_MAX || existing + wanted + added > PARTITIONS_MAX {
                     return Err(fault(ApiKey::CreatePartitions, E::PolicyViolation, TOO_MANY_PARTITIONS));
                 }
-                let fits = folders.check_length(&topic.name, more.count);
+                let fits = api.folders.check_length(&topic.name, more.count);
                 fits.map_err(|(error, message)| fault(ApiKey::CreatePartitions, error, message))?;
                 wanted += added;
                 Ok(more)

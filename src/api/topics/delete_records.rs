@@ -3,6 +3,7 @@
 //! - Offset −1 means the high watermark, and an offset above that gets OFFSET_OUT_OF_RANGE. An offset below the log
 //!   start changes nothing, and the response carries the current log start.
 //! - A topic whose only cleanup policy is compaction gets POLICY_VIOLATION (Kafka's `Partition.deleteRecordsOnLeader`).
+//!   So does the schema registry's topic, under any policy.
 //! - v2 is flexible; the versions do not differ otherwise.
 //! - Every replica applies the deletion from the Raft log, so the low watermark is the leader's log start offset.
 //! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
@@ -13,11 +14,13 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
 
-use crate::api::{Call, Malformed, Reply, encode, errors};
+use crate::api::resources::registry;
+use crate::api::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
 use crate::state::command::Trim;
+use crate::types::acl::REGISTRY_TOPIC;
 use crate::types::{Offset, Refusal, TopicPartition};
 
 /// Kafka's `DeleteRecordsResponse.INVALID_LOW_WATERMARK`.
@@ -34,11 +37,10 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let code = errors::code(refusal, ApiKey::DeleteRecords, version, call.caller);
         return Ok(Reply::now(&answered(request, |_| Err(code)), version));
     }
-    let trims = call.api.log.read(|machine| trims(&request, machine));
+    let trims = call.api.log.read(|machine| trims(&request, machine, &call.api.settings));
     let known: Vec<Trim> = trims.iter().flatten().copied().collect();
     if known.is_empty() {
-        let unknown = errors::told(E::UnknownTopicOrPartition, ApiKey::DeleteRecords);
-        return Ok(Reply::now(&answered(request, |_| Err(unknown)), version));
+        return Ok(Reply::now(&answered(request, |part| trims[part].map(|trim| trim.to)), version));
     }
     if known.len() > TRIMS_PER_ENTRY_MAX {
         let too_many = errors::told(E::InvalidRequest, ApiKey::DeleteRecords);
@@ -48,24 +50,27 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(call.answer(Request::DeleteRecords(known), move |response| {
         let mut results = per_partition(response, requested)?.into_iter();
         let code = |refusal| errors::code(refusal, ApiKey::DeleteRecords, version, &caller);
-        let response = answered(request, |part| match trims.get(part) {
-            Some(Some(_)) => results.next().unwrap_or(Err(Refusal::FateUnknown)).map_err(code),
-            _ => Err(errors::told(E::UnknownTopicOrPartition, ApiKey::DeleteRecords)),
+        let response = answered(request, |part| {
+            trims[part].and_then(|_| results.next().unwrap_or(Err(Refusal::FateUnknown)).map_err(code))
         });
         Some(encode(&response, version))
     }))
 }
 
-/// Returns the deletion for each partition in request order, or None if the partition does not exist.
-fn trims(request: &DeleteRecordsRequest, machine: &Machine) -> Vec<Option<Trim>> {
+/// Returns the deletion for each partition in request order, or its error code.
+fn trims(request: &DeleteRecordsRequest, machine: &Machine, settings: &ApiSettings) -> Vec<Result<Trim, i16>> {
+    let refuse = |error| Err(errors::told(error, ApiKey::DeleteRecords));
+    let is_registry_protected = registry::is_protected(REGISTRY_TOPIC, machine, &settings.running.read());
     let mut trims = Vec::new();
     for topic in &request.topics {
         let known = machine.topics().named(&topic.name);
         trims.extend(topic.partitions.iter().map(|part| {
-            let known = known?;
-            usize::try_from(part.partition_index).ok().and_then(|number| known.partitions.get(number))?;
-            let of = TopicPartition { topic: known.id, partition: part.partition_index };
-            Some(Trim { of, to: Offset(part.offset) })
+            let of = known.map(|known| TopicPartition { topic: known.id, partition: part.partition_index });
+            match of.filter(|of| machine.topics().partition(*of).is_some()) {
+                None => refuse(E::UnknownTopicOrPartition),
+                Some(_) if is_registry_protected && topic.name.as_str() == REGISTRY_TOPIC => refuse(E::PolicyViolation),
+                Some(of) => Ok(Trim { of, to: Offset(part.offset) }),
+            }
         }));
     }
     trims

@@ -6,7 +6,8 @@
 //!   all members. A manual assignment is validated, and only sets the partition count.
 //! - CreateTopics v4 accepts −1 for the default counts (KIP-464). The response adds the topic's settings in v5
 //!   (KIP-525) and its id in v7.
-//! - DeleteTopics v5 adds error messages, and v6 deletion by id (KIP-516).
+//! - DeleteTopics v5 adds error messages, and v6 deletion by id (KIP-516). The schema registry's topic is deleted only
+//!   if the request has a tagged field for that.
 //! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
 
 pub mod create_partitions;
@@ -32,14 +33,15 @@ use uuid::Uuid;
 
 use super::resources::faults::{Fault, NOT_CONTROLLER, fault};
 use super::resources::level::check_level;
-use super::resources::tiering;
 use super::resources::values::{Value, of_brokers, topic_values};
+use super::resources::{registry, tiering};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::PARTITIONS_MAX;
+use crate::types::acl::ERASE_REGISTRY_TAG;
 use crate::types::settings::{check_together, read_topic_config, topic_config_name};
 use crate::types::{Refusal, TopicId};
 use folders::NewFolders;
@@ -353,7 +355,10 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
         call.api.log.read(|machine| (deletions(&request, machine, version), machine.configs().clone()));
     for one in deletions.iter_mut().filter(|one| one.result.is_ok()) {
         let name = one.name.as_ref().map_or("", |name| name.as_str());
-        if let Some(reason) = call.api.settings.forbids_deleting(&configs, name) {
+        let is_kept = !request.unknown_tagged_fields.contains_key(&ERASE_REGISTRY_TAG)
+            && call.api.log.read(|machine| registry::is_protected(name, machine, &call.api.settings.running.read()));
+        let reason = call.api.settings.forbids_deleting(&configs, name);
+        if let Some(reason) = reason.or(is_kept.then_some(registry::NOT_DELETED)) {
             // Versions before 3 do not know TOPIC_DELETION_DISABLED.
             let error = if version < 3 { E::InvalidRequest } else { E::TopicDeletionDisabled };
             one.result = Err(fault(ApiKey::DeleteTopics, error, reason));

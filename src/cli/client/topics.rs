@@ -76,7 +76,17 @@ fn request_creation(
 
 /// Deletes a topic.
 pub(in crate::cli) fn delete_one(client: &mut Client, name: &str) -> Result<Outcome, String> {
-    let request = DeleteTopicsRequest::default()
+    delete_by(client, name, DeleteTopicsRequest::default())
+}
+
+/// Deletes a topic even if it holds the schema registry.
+pub(in crate::cli) fn erase_one(client: &mut Client, name: &str) -> Result<Outcome, String> {
+    let tag = crate::types::acl::ERASE_REGISTRY_TAG;
+    delete_by(client, name, DeleteTopicsRequest::default().with_unknown_tagged_field(tag, bytes::Bytes::new()))
+}
+
+fn delete_by(client: &mut Client, name: &str, request: DeleteTopicsRequest) -> Result<Outcome, String> {
+    let request = request
         .with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))])
         .with_topic_names(vec![topic_name(name)])
         .with_timeout_ms(CHANGE_WITHIN_MS);

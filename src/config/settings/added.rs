@@ -15,6 +15,8 @@ pub(crate) const HTTP_PROXY_ADVERTISED: &str = "katomic.http.proxy.advertised.ad
 pub(crate) const REGISTRY_ADDR: &str = "katomic.registry.addr";
 /// Whether topic ACLs decide the rights in the schema registry.
 pub(crate) const REGISTRY_AUTHORIZATION: &str = "katomic.registry.authorization";
+/// Whether clients are kept from changing the schema registry's topic.
+pub(crate) const REGISTRY_PROTECTED: &str = "katomic.registry.topic.protected";
 
 /// The settings of this file, as in the table of all others.
 pub(super) const TABLE: &[Row] = &[
@@ -25,6 +27,7 @@ pub(super) const TABLE: &[Row] = &[
     (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
     (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
     (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
+    (REGISTRY_PROTECTED, |s| Flag(&mut s.others.added.registry_protected)),
     ("katomic.txn.restartable.id.prefixes", |s| Text(&mut s.others.added.restartable_id_prefixes, 0..=32_768)),
 ];
 
@@ -36,6 +39,7 @@ pub(crate) struct Added {
     pub http_proxy_advertised: String,
     pub registry_addr: String,
     pub registry_authorization: bool,
+    pub registry_protected: bool,
     pub restartable_id_prefixes: String,
     pub txn_order: &'static str,
 }
@@ -48,6 +52,7 @@ impl Default for Added {
             http_proxy_advertised: String::new(),
             registry_addr: String::new(),
             registry_authorization: false,
+            registry_protected: true,
             restartable_id_prefixes: String::new(),
             txn_order: TXN_ORDERS[0],
         }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Registry;
+use super::marks::Marker;
 use crate::api::Api;
 use crate::config::log_throttle::LogThrottle;
 use crate::http::body;
@@ -48,7 +49,7 @@ pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<A
     static THROTTLE: LogThrottle = LogThrottle::new();
     counter!("katomic_registry_skipped_records_total").increment(0);
     counter!("katomic_registry_id_conflicts_total").increment(0);
-    let (store, mut follower) = (&registry.store, Follower::default());
+    let (store, mut follower, mut marker) = (&registry.store, Follower::default(), Marker::default());
     while !*stop.borrow() {
         let Some(api) = api.get().filter(|api| registry.is_loaded() || api.log.is_caught_up()) else {
             sleep(PAUSE).await;
@@ -56,6 +57,7 @@ pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<A
         };
         let Some(topic) = topic_id(api) else {
             follower = Follower::default();
+            marker.mark(api, &follower.view).await;
             publish(&store.views, &follower.view);
             _ = timeout(POLL, store.wanted.notified()).await;
             continue;
@@ -71,6 +73,7 @@ pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<A
             }
             sleep(POLL).await;
         } else if follower.begun.as_ref().is_some_and(|begun| follower.view.end >= begun.end) {
+            marker.mark(api, &follower.view).await;
             publish(&store.views, &follower.view);
         }
         // A fetch from memory does not wait.
@@ -103,7 +106,7 @@ fn report(offset: i64, remark: Remark) {
         Remark::TookId(id) => {
             counter!("katomic_registry_id_conflicts_total").increment(1);
             if let Some(left_out) = CONFLICTS.allow() {
-                tracing::warn!(offset, id, left_out, "two schemas claim one id, and the later one is served");
+                tracing::warn!(offset, id, left_out, "two schemas claim one id, and the first one is served");
             }
         }
     }
@@ -189,6 +192,6 @@ pub(super) fn describe_metrics() {
     );
     describe_counter!(
         "katomic_registry_id_conflicts_total",
-        "Records of _schemas that gave the id of one schema to another"
+        "Records of _schemas that claim the id of one schema for another"
     );
 }

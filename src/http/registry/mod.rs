@@ -5,6 +5,7 @@
 //! unique at every node, without an election of the registry's own.
 
 mod follow;
+mod marks;
 mod paths;
 mod render;
 mod store;

@@ -12,15 +12,15 @@ use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, Notify};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::follow::{Views, topic_id};
+use super::marks;
 use crate::api::topics::list_offsets::TOPIC_ID_TAG;
 use crate::api::{Api, Caller, Session};
 use crate::http::atomic;
 use crate::registry::{Code, Error, Record, TOPIC, View};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
-use crate::state::groups::{GroupHeader, StoredGroup};
 use crate::types::acl::REGISTRY_PRINCIPAL;
-use crate::types::atomic::{AtMost, Blob, WireCondition, WireRecord, WireRequest, WireResponse};
+use crate::types::atomic::{AtMost, Blob, REGISTRY_BODY_HASH, WireCondition, WireRecord, WireRequest, WireResponse};
 use crate::types::{TopicId, TopicPartition};
 
 /// The first versions with tagged fields.
@@ -102,7 +102,7 @@ impl Store {
             match timeout_at(deadline, self.target(api)).await.ok().flatten() {
                 Some(Target::Absent) => return Ok(Arc::default()),
                 Some(Target::Ends(topic, end)) => match timeout(ROUND, self.reach(topic, end)).await {
-                    Ok(view) => return Ok(view),
+                    Ok(view) => return Ok(marks::with_floor(api, view)),
                     Err(_) => reason = "this node is still reading the schemas",
                 },
                 None => reason = "no leader has answered for 10 s, or the leader is not upgraded yet",
@@ -177,12 +177,25 @@ impl Store {
         if first.is_some_and(|of| api.log.read(|machine| machine.open().first_offset(of).is_some())) {
             return Err(unavailable(&format!("a producer has an open transaction in the topic {TOPIC}")));
         }
+        let mut after = view.clone();
+        for record in records {
+            // The follower reports what is unusual.
+            _ = after.apply(after.end, &record.key, record.value.as_deref());
+        }
+        loop {
+            match timeout(ROUND, marks::mark_write(api, &after)).await {
+                Ok(Ok(())) => break,
+                _ if Instant::now() < deadline => sleep(PAUSE).await,
+                Ok(Err(reason)) => return Err(unavailable(&reason)),
+                Err(_) => return Err(unavailable("no leader has answered for 10 s")),
+            }
+        }
         let frame = atomic::frame(session, &request(view.end, records), records.iter().map(Record::bytes).sum());
         let sent = Instant::now();
         match atomic::decide(session, &frame, true).await {
             WireResponse::Written { .. } => {
                 *rested = Instant::now() + (BREAK_WRITES * sent.elapsed()).clamp(BREAK_MIN, TURN);
-                self.advance(view, records);
+                self.advance(after);
                 Ok(Appended::Written)
             }
             WireResponse::Unmet { .. } | WireResponse::KeyReused => Ok(Appended::Overtaken),
@@ -195,13 +208,8 @@ impl Store {
         }
     }
 
-    /// Adds written records to the view at once. A follower's replica gets them some milliseconds later.
-    fn advance(&self, before: &View, records: &[Record]) {
-        let mut view = before.clone();
-        for record in records {
-            // The follower reports what is unusual.
-            _ = view.apply(view.end, &record.key, record.value.as_deref());
-        }
+    /// Shows the view after a write at once. A follower's replica gets the records some milliseconds later.
+    fn advance(&self, view: View) {
         self.views.send_if_modified(|shown| {
             let is_newer = shown.as_ref().is_some_and(|shown| shown.topic == view.topic && shown.end < view.end);
             is_newer && shown.replace(Arc::new(view)).is_some()
@@ -232,9 +240,7 @@ fn check_writable(machine: &Machine) -> Result<(), Error> {
         let message = "The link copies this registry from another cluster. Write there, or promote the link.";
         return Err(Code::NotPermitted.with(message.to_owned()));
     }
-    let is_registry = |group: &StoredGroup| matches!(&group.header, GroupHeader::Classic(header) if header.protocol_type.as_deref() == Some("sr"));
-    if let Some((name, _)) = machine.groups().iter().find(|(_, group)| is_registry(group) && !group.members.is_empty())
-    {
+    if let Some(name) = machine.external_registry() {
         let message = format!("An external schema registry runs in the group {name:?}. Write there, or stop it.");
         return Err(Code::NotPermitted.with(message));
     }
@@ -280,7 +286,7 @@ fn request(end_offset: i64, records: &[Record]) -> WireRequest<'_> {
     });
     WireRequest {
         // A key lets the write be repeated across a change of the leader.
-        key: Some((uuid::Uuid::new_v4().to_string(), [0; 16])),
+        key: Some((uuid::Uuid::new_v4().to_string(), REGISTRY_BODY_HASH)),
         records: AtMost(records.collect()),
         offsets: AtMost::default(),
         conditions: AtMost(vec![WireCondition { topic: TOPIC.into(), partition: 0, end_offset }]),

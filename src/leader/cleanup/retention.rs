@@ -33,7 +33,7 @@ impl RetentionLimits {
     pub const ALL: Self = Self { ms: -1, bytes: -1 };
 
     /// Returns a topic's limits: its own config, else the cluster-wide broker config, else this node's defaults `node`.
-    /// A mirror has none, because it follows its source.
+    /// A mirror has none, because it follows its source. Nor has the schema registry's topic.
     pub fn by(node: Self, machine: &Machine, topic: &Topic) -> Self {
         if machine.is_mirror(topic.id) { Self::ALL } else { Self::once_promoted(node, machine, topic) }
     }
@@ -45,7 +45,7 @@ impl RetentionLimits {
 
     /// Returns the limits that a topic has unless it is a mirror.
     pub(crate) fn once_promoted(node: Self, machine: &Machine, topic: &Topic) -> Self {
-        if !topic.settings.delete {
+        if !topic.settings.delete || machine.holds_registry(topic, false) {
             return Self::ALL;
         }
         let of_brokers = |name, unit: i64| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{DecodeContext, decode_key, skip_field};
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor, ReflectMessage};
 
 use super::{as_descriptor, builtin, checks, measure, not_a_descriptor};
@@ -20,6 +20,8 @@ pub(super) struct Linked {
     pub(super) file: FileDescriptor,
     /// Only the imports, as they were written.
     pub(super) header: FileDescriptorProto,
+    /// The full names of the entry messages that a text declares by `map<,>`.
+    pub(super) implied: BTreeSet<String>,
 }
 
 impl Linked {
@@ -37,8 +39,23 @@ pub(super) fn link(text: &str, references: &[Referenced<'_>], checks: Checks) ->
     let references = references.iter().map(|reference| (reference.name, reference.text)).collect();
     let mut linker = Linker { references, ..Linker::default() };
     let source = linker.read(OWN_NAME, text, checks)?;
+    let mut implied = BTreeSet::new();
+    if source.encoded.is_none() {
+        find_implied(source.file.package(), &source.file.message_type, &mut implied);
+    }
     let header = linker.add(OWN_NAME, source)?;
-    Ok(Linked { file: linker.pool.get_file_by_name(OWN_NAME).expect("it was just added"), header })
+    Ok(Linked { file: linker.pool.get_file_by_name(OWN_NAME).expect("it was just added"), header, implied })
+}
+
+/// Until a text is linked, the option of an entry that it spells out is uninterpreted.
+fn find_implied(scope: &str, messages: &[DescriptorProto], found: &mut BTreeSet<String>) {
+    for message in messages {
+        let name = if scope.is_empty() { message.name().to_owned() } else { format!("{scope}.{}", message.name()) };
+        find_implied(&name, &message.nested_type, found);
+        if message.options.as_ref().is_some_and(|options| options.map_entry()) {
+            found.insert(name);
+        }
+    }
 }
 
 /// Replaces the name and the imports of an encoded file, and drops its source positions.

@@ -3,7 +3,7 @@
 //! Records name a message by its position among its siblings. Maps and groups declare messages too, so their fields
 //! are printed between the other messages, each of which keeps its position.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
@@ -15,15 +15,29 @@ use prost_reflect::{
 use super::camel_case;
 use super::link::Linked;
 use super::options::{Options, quoted};
+use super::positions::leading_entries;
 use crate::schemas::limits::MAX_TEXT_BYTES;
 use crate::schemas::{Checks, Error};
 
 type Printed = Result<(), Error>;
 
+/// How maps are printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Maps {
+    /// An entry that precedes a nested message is spelled out, unless the source has `map<,>`.
+    AsGiven,
+    /// All as `map<,>`.
+    Short,
+    /// All as `map<,>`, after the nested messages. This moves those messages.
+    Last,
+}
+
 /// Returns the text of a file. The normal form sorts its imports and fields.
-pub(super) fn file(Linked { file, header }: &Linked, normal: bool, checks: Checks) -> Result<String, Error> {
+pub(super) fn file(linked: &Linked, normal: bool, maps: Maps, checks: Checks) -> Result<String, Error> {
+    let Linked { file, header, implied } = linked;
+    let spelled_out = &leading_entries(file).filter(|_| maps == Maps::AsGiven).unwrap_or_default() - implied;
     let (proto3, options) = (file.syntax() == Syntax::Proto3, Options::new(file, checks));
-    let mut printer = Printer { text: String::new(), depth: 0, proto3, normal, options };
+    let mut printer = Printer { text: String::new(), depth: 0, proto3, normal, maps, spelled_out, options };
     printer.line(if proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" })?;
     if !file.package_name().is_empty() {
         printer.line(&format!("package {};", file.package_name()))?;
@@ -54,8 +68,8 @@ enum Member {
 
 impl Member {
     /// Returns the messages that its maps and groups declare.
-    fn declared(&self) -> Vec<Kind> {
-        let of_field = |field: &FieldDescriptor| (field.is_group() || is_map(field)).then(|| field.kind());
+    fn declared(&self, spelled_out: &BTreeSet<String>) -> Vec<Kind> {
+        let of_field = |field: &FieldDescriptor| (field.is_group() || is_map(field, spelled_out)).then(|| field.kind());
         match self {
             Self::Field(field) => of_field(field).into_iter().collect(),
             Self::Oneof(_, fields) => fields.iter().filter_map(of_field).collect(),
@@ -64,10 +78,12 @@ impl Member {
     }
 }
 
-/// Whether `map<,>` declares exactly the field's message.
-fn is_map(field: &FieldDescriptor) -> bool {
+/// Whether the field is printed as `map<,>`, which must declare exactly its message.
+fn is_map(field: &FieldDescriptor, spelled_out: &BTreeSet<String>) -> bool {
     let entry = || format!("{}.{}Entry", field.parent_message().full_name(), camel_case(&format!("_{}", field.name())));
-    field.is_map() && field.kind().as_message().is_some_and(|message| message.full_name() == entry())
+    field.is_map()
+        && field.kind().as_message().is_some_and(|message| message.full_name() == entry())
+        && !spelled_out.contains(&entry())
 }
 
 fn type_name(kind: &Kind) -> String {
@@ -97,6 +113,9 @@ struct Printer {
     depth: usize,
     proto3: bool,
     normal: bool,
+    maps: Maps,
+    /// The map entries that are printed as messages.
+    spelled_out: BTreeSet<String>,
     options: Options,
 }
 
@@ -136,7 +155,9 @@ impl Printer {
     fn members(&mut self, messages: Vec<MessageDescriptor>, mut queues: [VecDeque<Member>; 2]) -> Printed {
         let mut owners: BTreeMap<_, _> = messages.iter().map(|one| (format!(".{}", one.full_name()), None)).collect();
         for (queue, members) in queues.iter().enumerate() {
-            for name in members.iter().flat_map(Member::declared).map(|kind| type_name(&kind)) {
+            for name in
+                members.iter().flat_map(|member| member.declared(&self.spelled_out)).map(|kind| type_name(&kind))
+            {
                 if owners.insert(name.clone(), Some(queue)) != Some(None) {
                     return Err(Error::invalid(format!("the group or map {name} must belong to one field beside it")));
                 }
@@ -151,7 +172,7 @@ impl Printer {
                 continue;
             };
             while let Some(member) = queues[queue].pop_front_if(|_| ahead == 0) {
-                ahead = member.declared().len();
+                ahead = member.declared(&self.spelled_out).len();
                 self.member(&member)?;
                 if queue == 0 {
                     self.plain_fields(&mut queues[0])?;
@@ -164,7 +185,7 @@ impl Printer {
 
     /// Prints the fields up to the next that declares a message.
     fn plain_fields(&mut self, fields: &mut VecDeque<Member>) -> Printed {
-        while let Some(member) = fields.pop_front_if(|member| member.declared().is_empty()) {
+        while let Some(member) = fields.pop_front_if(|member| member.declared(&self.spelled_out).is_empty()) {
             self.member(&member)?;
         }
         Ok(())
@@ -201,10 +222,11 @@ impl Printer {
                 _ => members.push_back(Member::Oneof(oneof, vec![field])),
             }
         }
-        self.members(
-            message.child_messages().collect(),
-            [members, message.child_extensions().map(Member::Extension).collect()],
-        )?;
+        let mut children: Vec<_> = message.child_messages().collect();
+        if self.maps == Maps::Last {
+            children.sort_by_key(MessageDescriptor::is_map_entry);
+        }
+        self.members(children, [members, message.child_extensions().map(Member::Extension).collect()])?;
         message.child_enums().try_for_each(|one| self.enumeration(&one))
     }
 
@@ -225,8 +247,8 @@ impl Printer {
     }
 
     fn field(&mut self, field: &FieldDescriptor) -> Printed {
-        let default = Value::default_value_for_field(field);
-        self.declaration(field.field_descriptor_proto(), &field.kind(), is_map(field), &default, &field.options())
+        let (default, is_map) = (Value::default_value_for_field(field), is_map(field, &self.spelled_out));
+        self.declaration(field.field_descriptor_proto(), &field.kind(), is_map, &default, &field.options())
     }
 
     fn declaration(

@@ -17,7 +17,8 @@ fn verdict(pair: &Pair) -> Value {
     let mut verdict = json!({"errors": ([&old, &new].map(|side| side.as_ref().err().map(Error::to_string)))});
     if let Ok(new) = &new {
         assert!(new.weight() > new.text(false).len());
-        verdict["text"] = json!(new.text(false));
+        // protoc refuses a map entry that is spelled out.
+        verdict["text"] = json!(new.with_short_maps().unwrap_or(new.text(false)));
         verdict["serialized"] = json!(new.serialized());
         let again = Schema::parse(format, new.text(true), &[], Checks::Strict);
         assert_eq!(again.map(|again| again.identity(false)), Ok(new.identity(true)), "{}", pair.new);
@@ -26,7 +27,7 @@ fn verdict(pair: &Pair) -> Value {
         let found = new.incompatibilities(old, &mut Budget::default());
         let found = found.unwrap_or_else(|error| panic!("{error}: {} and {}", pair.old, pair.new));
         verdict["findings"] = found.iter().map(|one| json!([one.rule, one.path])).collect();
-        verdict["same"] = json!(old.identity(false) == new.identity(false));
+        verdict["same"] = json!(in_any_spelling(old) == in_any_spelling(new));
     }
     verdict
 }

@@ -43,14 +43,24 @@ fn assert_changes(format: Format, expand: impl Fn(&str) -> String, table: &str) 
     }
 }
 
-/// Checks that every form in which a schema is stored or served is the same schema.
+/// Returns both identities, apart from the spelling of maps.
+fn in_any_spelling(schema: &Schema) -> [super::Identity; 2] {
+    schema.likeness().map_or([false, true].map(|normalize| schema.identity(normalize)), |it| it.any_spelling)
+}
+
+/// Checks that every form in which a schema is stored or served is the same schema. A descriptor has no `map<,>`.
 fn check_forms(schema: &Schema, references: &[Referenced<'_>]) -> Result<(), String> {
     let serialized = schema.serialized();
     let texts = [false, true].map(|normalize| (schema.text(normalize), normalize));
     for (text, normalize) in texts.into_iter().chain(serialized.as_deref().map(|text| (text, false))) {
         let again = Schema::parse(schema.format(), text, references, Checks::Lenient)
             .map_err(|error| format!("{error} in {text}"))?;
-        if (again.identity(false), again.identity(true)) != (schema.identity(normalize), schema.identity(true)) {
+        let is_same = if Some(text) == serialized.as_deref() {
+            in_any_spelling(&again) == in_any_spelling(schema)
+        } else {
+            (again.identity(false), again.identity(true)) == (schema.identity(normalize), schema.identity(true))
+        };
+        if !is_same {
             return Err(format!("another identity for {text}"));
         }
         match again.incompatibilities(schema, &mut Budget::default()) {

@@ -22,8 +22,10 @@ fn nested_names(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_text_its_descriptor_and_the_printed_text_share_an_identity() {
+fn a_text_its_descriptor_and_the_printed_text_differ_only_in_the_spelling_of_maps() {
     let (text, descriptor) = (valid(Protobuf, ORDER), valid(Protobuf, ORDER_FROM_PROTOC));
+    assert_eq!(check_forms(&descriptor, &[]), Ok(()));
+    let descriptor = valid(Protobuf, descriptor.with_short_maps().unwrap());
     assert_eq!(text.text(false), ORDER);
     assert_eq!((text.text(true), text.identity(false)), (descriptor.text(true), descriptor.identity(false)));
     assert_eq!(check_forms(&text, &[]), Ok(()));
@@ -55,6 +57,22 @@ fn a_spelled_out_map_and_a_default_json_name_change_no_identity() {
         message ABEntry { option map_entry = true; string key = 1; N value = 2; }";
     let short = "map<string, N> a_b = 1;";
     assert_eq!(valid(Protobuf, &message(long)).identity(false), valid(Protobuf, &message(short)).identity(false));
+}
+
+#[test]
+fn a_descriptor_spells_out_exactly_the_maps_that_precede_a_nested_message() {
+    let inner = "map<bool, E> a = 1; message X {} map<bool, N> b = 2; message Y {} map<bool, X> c = 3;";
+    for fields in [inner.to_owned(), format!("message Deep {{ {inner} }}")] {
+        let text = valid(Protobuf, &(message(&fields) + "package p.q;"));
+        let descriptor = valid(Protobuf, &text.serialized().unwrap());
+        for normalize in [false, true] {
+            let counts = |of: &Schema| ["map_entry", "map<"].map(|word| of.text(normalize).matches(word).count());
+            assert_eq!([counts(&text), counts(&descriptor)], [[0, 3], [2, 1]]);
+            assert_ne!(text.identity(normalize), descriptor.identity(normalize));
+        }
+        assert_eq!([findings(&text, &descriptor), findings(&descriptor, &text)], ["", ""]);
+        assert_eq!(check_forms(&descriptor, &[]), Ok(()));
+    }
 }
 
 #[test]

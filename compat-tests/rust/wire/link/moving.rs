@@ -134,5 +134,7 @@ fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_p
     let refused = registry::decided(&http, "POST /subjects/c/versions", &[], &registry::body("c"));
     assert_eq!(refused.code(), registry::NOT_PERMITTED);
     linked.run("promote --force").unwrap();
+    let client = &mut linked.node.connect();
+    assert!(registry::write_tombstone(client) != 0 && registry::delete_topic(client) != 0, "the topic stays protected");
     assert_eq!([registry::register(&http, "a", "a"), registry::register(&http, "c", "c")], [1, 8]);
 }

@@ -275,6 +275,7 @@ impl Cluster for Site {
         let (store, cluster) = (self.store.display(), prefix.file_name().unwrap().display());
         self.run(&format!("restore --from {store} --cluster={cluster} --data-dir data-0 --node-id 0")).unwrap();
         std::fs::remove_dir_all(prefix).unwrap();
+        self.schemas.iter_mut().for_each(|schemas| schemas.is_restored = true);
         true
     }
 

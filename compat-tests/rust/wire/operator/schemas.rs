@@ -17,14 +17,20 @@ pub struct Schemas {
     /// The subject of each id. Its schema is marked with the id.
     kept: BTreeMap<u64, String>,
     last_id: u64,
+    /// The cluster was restored after the last write, so it skips ids.
+    pub is_restored: bool,
 }
 
 impl Site {
     /// Returns a site whose nodes serve the registry.
     pub fn with_registry() -> Self {
         let mut site = Self::new();
-        site.schemas =
-            Some(Schemas { addresses: (0..=SPARE).map(|_| port()).collect(), kept: BTreeMap::new(), last_id: 0 });
+        site.schemas = Some(Schemas {
+            addresses: (0..=SPARE).map(|_| port()).collect(),
+            kept: BTreeMap::new(),
+            last_id: 0,
+            is_restored: false,
+        });
         site
     }
 }
@@ -37,6 +43,11 @@ impl Schemas {
     /// Registers two schemas at a node, and deletes the newer one for good, so that the next id depends on that too.
     pub fn write(&mut self, node: usize) {
         let (address, kept) = (&self.addresses[node], format!("of-node-{node}"));
+        if std::mem::take(&mut self.is_restored) {
+            let id = register(address, "erased", "restored");
+            assert!(id > self.last_id + 100_000, "the old cluster may have given the id {id}");
+            self.last_id = id;
+        }
         for subject in [&*kept, "erased"] {
             self.last_id += 1;
             assert_eq!(register(address, subject, self.last_id), self.last_id, "the next id at node {node}");
@@ -56,7 +67,7 @@ impl Schemas {
 }
 
 #[test]
-fn a_restore_keeps_every_schema_id_and_continues_after_a_hard_deleted_one() {
+fn a_restore_keeps_every_schema_id_and_skips_those_that_the_old_cluster_may_have_given() {
     let mut site = Site::with_registry();
     site.start(0, NodeSettings { backup_seconds: None, ..BOTH }, &[0]);
     site.create_topic(ORDERS.0, "");

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `METHOD PATH [BODY]` | sends a request. A `schema` that is written as an object is sent as text. |
 //! | `produce KEY VALUE` | writes to `_schemas` as another registry would |
+//! | `unprotect` | allows that after the built-in registry has written |
 //! | `records OFFSET` | shows that topic from an offset on |
 //! | `page PATH`, `metric NAME` | asks the admin port |
 //! | `katomic WORDS`, `restart` | runs a command; kills the node and starts it again |
@@ -26,6 +27,7 @@ fn play(node: &mut Node, command: &str) -> String {
     match verb {
         "produce" => node.produce(first, Some(second).filter(|value| *value != "null")),
         "katomic" => katomic(node.broker.addr(), rest),
+        "unprotect" => protection::set_for_cluster(&mut node.broker.connect(), UNPROTECTED),
         "restart" => assert!(node.broker.restart()),
         "page" => return node.broker.page(rest).unwrap().1,
         "metric" => return node.broker.metric(rest).unwrap().to_string(),

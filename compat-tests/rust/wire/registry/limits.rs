@@ -70,7 +70,7 @@ impl Node {
 
 #[test]
 fn deep_schemas_are_invalid_and_as_records_of_the_topic_are_still_served() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Node::start(&[UNPROTECTED]) else { return };
     register(&node.http, "first", 1);
     for (id, deep) in (100..).step_by(10).zip(too_deep()) {
         let subject = format!("s{id}");

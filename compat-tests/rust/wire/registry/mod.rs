@@ -9,6 +9,8 @@ mod failover;
 mod golden;
 mod limits;
 mod listeners;
+mod maps;
+mod protection;
 mod topic;
 
 use std::io::{Read, Write};
@@ -22,10 +24,13 @@ use serde_json::{Value, json};
 
 use super::client::{Broker, Client, now_ms, port, until};
 use super::fetching::fetch_bytes;
+pub use protection::{delete_topic, join_as_registry, write_tombstone};
 pub use topic::erase;
 
 /// The setting that opens the listener at the address that the test's cluster has chosen for each node.
 pub const LISTENER: &str = "katomic.registry.addr={http}";
+/// Lets a test write the topic after the built-in registry has.
+const UNPROTECTED: &str = "katomic.registry.topic.protected=false";
 const CONTENT_TYPE: &str = "Content-Type: application/vnd.schemaregistry.v1+json";
 
 pub const UNAUTHORIZED: u64 = 40101;

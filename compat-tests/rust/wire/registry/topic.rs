@@ -30,7 +30,9 @@ pub fn await_compaction(http: &str, data_dir: &Path, subject: &str) {
 
 #[test]
 fn the_id_of_a_hard_deleted_schema_is_not_given_again_after_compaction_and_a_restart() {
-    let Some(mut node) = Node::start(&["log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1000"]) else {
+    let Some(mut node) =
+        Node::start(&[UNPROTECTED, "log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1000"])
+    else {
         return;
     };
     katomic(node.broker.addr(), COMPACTS_AT_ONCE);
@@ -73,7 +75,7 @@ fn an_external_registry_stays_the_only_writer_until_it_leaves_its_group() {
 
 #[test]
 fn the_registry_reads_only_committed_records_of_a_send_order_topic() {
-    let Some(node) = Node::start(&["katomic.default.txn.order=send"]) else { return };
+    let Some(node) = Node::start(&[UNPROTECTED, "katomic.default.txn.order=send"]) else { return };
     assert_eq!(register(&node.http, "first", "first"), 1);
     let mut sender = crate::send_order::Sender::new(&node.broker, true);
     for (subject, id, is_commit) in [("aborted", 7, false), ("committed", 8, true)] {
@@ -94,4 +96,29 @@ fn the_registry_reads_only_committed_records_of_a_send_order_topic() {
     }
     assert_eq!(register(&node.http, "last", "last"), 9);
     assert_eq!(node.send("GET /subjects", "").ok(), json!(["committed", "first", "last"]));
+}
+
+#[test]
+fn a_write_that_the_old_registry_has_ignored_does_not_win() {
+    let Some(node) = Node::start(&[]) else { return };
+    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    // Redpanda's nodes have raced, and a copy without gaps has lowered the offsets.
+    let races = [("a", 40, 1, "won"), ("a", 40, 1, "lost"), ("b", 42, 2, "won"), ("late", 40, 1, "lost")];
+    for (writer, (subject, seq, id, mark)) in races.into_iter().enumerate() {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "seq": seq, "node": writer });
+        node.produce(&key.to_string(), Some(&json!({ "id": id, "schema": schema(mark) }).to_string()));
+    }
+    for (subject, mark, is_deleted) in
+        [("c", "won", false), ("c", "lost", false), ("d", "lost", false), ("c", "won", true)]
+    {
+        node.produce_version((subject, 1), 3, json!({ "schema": schema(mark), "deleted": is_deleted }));
+        node.send("GET /subjects", "").ok();
+        (1..=3)
+            .for_each(|id| assert_eq!(node.send(&format!("GET /schemas/ids/{id}"), "").ok()["schema"], schema("won")));
+    }
+    assert_eq!(node.send("GET /subjects", "").ok(), json!(["a", "b", "d"]));
+    assert_eq!(register(&node.http, "d", "lost"), 4, "no producer gets the id of another schema");
+    assert_eq!(node.send("DELETE /subjects/c?permanent=true", "").code(), NOT_PERMITTED);
+    ["d", "c"].into_iter().for_each(|subject| erase(&node.http, subject));
+    assert_eq!(node.send("GET /schemas/ids/3", "").code(), SCHEMA_NOT_FOUND);
 }

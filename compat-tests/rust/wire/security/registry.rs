@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::atomic::{https_status, login};
 use super::*;
-use crate::registry::{FORBIDDEN, LISTENER, Reply, UNAUTHORIZED, body, decided};
+use crate::registry::{FORBIDDEN, LISTENER, Reply, UNAUTHORIZED, body, decided, join_as_registry, write_tombstone};
 
 const LEVEL: &str = r#"{"compatibility":"FULL"}"#;
 const MODE: &str = r#"{"mode":"READWRITE"}"#;
@@ -74,6 +74,26 @@ fn with_authorization_the_acls_of_a_subjects_topic_decide_and_lists_are_filtered
         assert_eq!(ports::http(&node, 0, "PUT /v1/cluster_config", Some("admin"), &change).0, 200);
         assert_eq!(ann("GET /schemas/ids/2", "").code(), code);
     }
+}
+
+#[test]
+fn write_on_all_topics_changes_no_schema_even_in_the_group_of_a_registry() {
+    let node = Secured::start(&[LISTENER, "katomic.registry.authorization=true"]);
+    node.run("user create ann; acl create --allow-principal ann --operation read,write --topic * --group *");
+    node.run("user create external; acl create --allow-principal external --operation write --topic _schemas");
+    let codes = || ["ann", "external"].map(|user| write_tombstone(&mut node.log_in(user)));
+    let (refused, mut member) = (kafka_protocol::ResponseError::PolicyViolation.code(), node.log_in("ann"));
+    node.run("topic create _schemas -p 1 -c cleanup.policy=compact");
+    let copied = (Some(r#"{"keytype":"SCHEMA","subject":"c","version":1}"#), Some(r#"{"id":1,"schema":"[]"}"#));
+    let batch =
+        crate::compacting::keyed(crate::client::now_ms(), kafka_protocol::records::Compression::None, &[copied]);
+    crate::producing::produce(&mut node.log_in("external"), &name("_schemas"), vec![(0, batch)], 9);
+    ask(&node.http[0], "ann", "GET /schemas/ids/1", "").ok();
+    assert_eq!(codes(), [refused, 0], "the built-in registry has only served the topic");
+    ask(&node.http[0], "ann", "POST /subjects/s/versions", &body(1)).ok();
+    assert_eq!(codes(), [refused; 2]);
+    join_as_registry(&mut member);
+    assert_eq!(codes(), [refused, 0]);
 }
 
 #[test]

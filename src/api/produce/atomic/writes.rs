@@ -9,6 +9,7 @@ use super::layout::{Grouped, Layout, topics};
 use crate::api::metrics::TopicMetrics;
 use crate::api::produce::partition::{TopicInfo, locate};
 use crate::api::produce::records::Budget;
+use crate::api::produce::registry::Admitted;
 use crate::api::produce::validate::Rejected;
 use crate::api::produce::{dedupe, offload};
 use crate::api::rules::access::Access;
@@ -18,7 +19,7 @@ use crate::state::command::atomic::{OffsetChange, Writes};
 use crate::state::command::{Batch, OffsetWrite};
 use crate::state::topics::Topic;
 use crate::types::acl::{Operation, ResourceType};
-use crate::types::atomic::{PARTS_MAX, WireRecord, WireRequest};
+use crate::types::atomic::{PARTS_MAX, REGISTRY_BODY_HASH, WireRecord, WireRequest};
 use crate::types::records::writer::{Builder, Content, Origin};
 use crate::types::{Offset, PartitionId, TopicPartition};
 
@@ -103,12 +104,16 @@ pub(super) fn prepare(
     let (records, access) = (&request.records.0[..], call.access(ApiKey::Produce));
     let too_many = || Rejected::new(E::MessageTooLarge, format!("records: at most {PARTS_MAX} partitions are allowed"));
     let names = Some(topics(records)).filter(|names| names.len() <= PARTS_MAX).ok_or_else(too_many)?;
+    // A cluster without security settings relays no principal.
+    let is_registry = access.is_none() && request.key.as_ref().is_some_and(|(_, body)| *body == REGISTRY_BODY_HASH);
     let (mut writes, known) = call.api.log.read(|machine| {
         let (resolver, mut counts, mut known) = (Resolver { machine, access: access.as_ref() }, Vec::new(), Vec::new());
         for (at, name) in names {
             let topic = resolver.topic(Place("records", at), name, Operation::Write)?;
             counts.push(topic.partitions.len() as PartitionId);
-            known.push(TopicInfo::of(call.api, machine, topic));
+            let admitted =
+                if is_registry { Admitted::All } else { Admitted::of(call, access.as_ref(), machine, topic) };
+            known.push(TopicInfo::of(call.api, machine, topic, admitted));
         }
         Ok((Writes { partition_counts: counts, ..resolver.without_records(request)? }, known))
     })?;

@@ -127,6 +127,13 @@ pub(super) const OWN: &[Setting] = &[
         "Whether a topic's ACLs decide who may use its subjects in the schema registry.",
     ),
     setting(
+        "katomic.registry.topic.protected",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether clients are kept from writing, reshaping and deleting the topic of the built-in schema registry.",
+    ),
+    setting(
         "katomic.retention.paused",
         Boolean,
         Some("false"),

@@ -1,5 +1,7 @@
 //! Cluster-wide dynamic broker settings, and the application of AlterConfigs entries.
 
+mod registry;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,0 +1,77 @@
+//! A Protobuf map before a nested message changes the index by which records name that message.
+
+use super::*;
+
+const MAP: &str = "map<string, string> tags = 1;";
+const NESTED: &str = "message Paid { int64 cents = 1; } message Refunded { int64 cents = 1; }";
+/// As Confluent's Java client prints the map of a generated class.
+const ENTRY: &str = "repeated .M.TagsEntry tags = 1;
+    message TagsEntry { option map_entry = true; string key = 1; string value = 2; }";
+
+fn file(first: &str, second: &str) -> String {
+    format!("syntax = 'proto3'; message M {{ {first} {second} }}")
+}
+
+impl Node {
+    /// Returns the id or the error code.
+    fn id(&self, path: &str, text: &str) -> u64 {
+        let body = json!({ "schemaType": "PROTOBUF", "schema": text }).to_string();
+        let reply = self.send(&format!("POST /subjects/{path}"), &body);
+        if reply.status == 200 { reply.ok()["id"].as_u64().unwrap() } else { reply.code() }
+    }
+
+    fn text(&self, id: u64, format: &str) -> String {
+        self.send(&format!("GET /schemas/ids/{id}?format={format}"), "").ok()["schema"].as_str().unwrap().to_owned()
+    }
+}
+
+#[test]
+fn schemas_whose_nested_messages_have_other_indexes_get_other_ids() {
+    let Some(mut node) = Node::start(&[]) else { return };
+    let (short, java) = (file(MAP, NESTED), file(ENTRY, NESTED));
+    assert_eq!([&file(NESTED, MAP), &short].map(|text| node.id("s/versions", text)), [1, 2]);
+    node.broker.restart();
+    let descriptor = node.text(2, "serialized");
+    assert_eq!([&descriptor, &java].map(|text| node.id("s", text)), [SCHEMA_NOT_FOUND; 2]);
+    assert_eq!([&descriptor, &java, &short].map(|text| node.id("s/versions", text)), [3, 3, 2]);
+    let text = node.text(3, "");
+    let names: Vec<_> = text.split("message ").skip(1).filter_map(|rest| rest.split(' ').next()).collect();
+    assert_eq!(names, ["M", "TagsEntry", "Paid", "Refunded"]);
+    // Java's serializer counts no entries if it asks for normalization itself.
+    assert_eq!([&descriptor, &java].map(|text| node.id("t/versions?normalize=true", text)), [3, 2]);
+    node.send("PUT /config", r#"{"normalize":true}"#).ok();
+    assert_eq!(node.id("t", &java), 3);
+}
+
+#[test]
+fn the_clients_of_a_file_that_redpanda_has_reordered_keep_its_id() {
+    let Some(node) = Node::start(&[]) else { return };
+    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    let stored = json!({ "id": 7, "schemaType": "PROTOBUF", "schema": file(NESTED, MAP) }).to_string();
+    node.produce(r#"{"keytype":"SCHEMA","subject":"copied","version":1,"magic":1,"seq":0,"node":0}"#, Some(&stored));
+    node.send("PUT /mode/imported", r#"{"mode":"IMPORT"}"#).ok();
+    node.send("POST /subjects/imported/versions", &stored).ok();
+    node.send("DELETE /mode/imported", "").ok();
+    assert_eq!(node.id("new/versions", &file(MAP, NESTED)), 8);
+    for text in [file(MAP, NESTED), file(ENTRY, NESTED), node.text(8, "serialized")] {
+        for path in ["copied", "copied?normalize=true", "copied/versions", "imported", "imported/versions"] {
+            assert_eq!(node.id(path, &text), 7, "{path}: {text}");
+        }
+    }
+    let swapped = "message Refunded { int64 cents = 1; } message Paid { int64 cents = 1; }";
+    assert_eq!(node.id("copied", &file(MAP, swapped)), SCHEMA_NOT_FOUND);
+}
+
+#[test]
+fn a_version_of_an_earlier_release_keeps_its_text_and_is_found_until_the_exact_one_is_registered() {
+    let Some(node) = Node::start(&[]) else { return };
+    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    for (id, text) in [(1, file(MAP, NESTED)), (2, file(NESTED, MAP))] {
+        let place = format!(r#""subject":"s{id}","version":1"#);
+        let value = format!(r#"{{{place},"id":{id},"schemaType":"PROTOBUF","schema":"{text}","deleted":false}}"#);
+        node.produce(&format!(r#"{{"keytype":"SCHEMA",{place},"magic":1}}"#), Some(&value));
+    }
+    let descriptor = node.text(1, "serialized");
+    assert_eq!(["s2", "s1", "s1/versions", "s1"].map(|path| node.id(path, &descriptor)), [SCHEMA_NOT_FOUND, 1, 3, 3]);
+    assert_eq!(node.text(1, ""), file(MAP, NESTED));
+}
