@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::parser::Parser;
+use super::parser::{Parser, reads_alike};
 use super::view::{Remark, View};
 use crate::schemas::Checks;
 
@@ -10,7 +10,7 @@ use crate::schemas::Checks;
 const SKIPPED_MAX: usize = 10_000;
 const SHOWN_CHARS_MAX: usize = 300;
 
-/// The records of a topic so far.
+/// The records of a topic so far. It needs a stack of [`STACK_BYTES`](super::STACK_BYTES).
 #[derive(Default)]
 pub(crate) struct Audit {
     view: View,
@@ -43,6 +43,7 @@ impl Audit {
         let why = match remark.filter(|_| !is_tombstone && keytype != "NOOP") {
             None => return,
             Some(Remark::Skipped(why)) => why.to_owned(),
+            Some(Remark::TookId(id)) if self.has_only_spellings(id) => return,
             Some(Remark::TookId(id)) => format!("another schema has the id {id} too"),
         };
         let about = shown(&subject.unwrap_or_else(|| String::from_utf8_lossy(key).into_owned()));
@@ -54,8 +55,14 @@ impl Audit {
         }
     }
 
-    /// Returns the number of versions, and a line for each record that is skipped or cannot be parsed. It needs a stack
-    /// of [`STACK_BYTES`](super::STACK_BYTES).
+    /// Returns whether several versions have an id, and all read records alike.
+    fn has_only_spellings(&self, id: i32) -> bool {
+        let (holder, mut rivals) = (self.view.with_id(id).next(), self.view.rivals(id).peekable());
+        let holder = holder.filter(|_| rivals.peek().is_some());
+        holder.is_some_and(|holder| rivals.all(|rival| reads_alike(&self.view, &holder.content, &rival.content)))
+    }
+
+    /// Returns the number of versions, and a line for each record that is skipped or cannot be parsed.
     pub fn finish(self) -> (usize, Vec<String>) {
         let mut lines: Vec<(i64, String)> = self.skipped.into_values().collect();
         for version in self.view.schemas() {

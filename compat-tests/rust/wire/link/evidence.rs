@@ -169,6 +169,12 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
         }
         write(source, ":.eu:erased", 3, None);
         write(source, "broken", 5, Some("{"));
+        for (subject, schema) in [("good-again", format!(" {}", registry::schema("a"))), ("rival", r#""long""#.into())]
+        {
+            let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1 }).to_string();
+            let value = json!({ "subject": subject, "version": 1, "id": 1, "schema": schema }).to_string();
+            source.log("_schemas", 0).push(&keyed(now_ms(), Compression::None, &[(Some(&key), Some(&value))]));
+        }
     }) else {
         return;
     };
@@ -176,6 +182,7 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
     let refusals = [linked.verify().unwrap_err(), linked.run("promote --timeout 8").unwrap_err()];
     for text in refusals.into_iter().chain(["status", "promote --force"].map(|words| linked.run(words).unwrap())) {
         assert!(text.contains(":.eu:users-value") && text.contains(r#"cannot parse version 1 of "broken""#), "{text}");
+        assert!(text.contains(r#""rival" at offset 7: another schema has the id 1"#), "{text}");
         assert!(!["good", "outrun", "erased"].iter().any(|subject| text.contains(subject)), "{text}");
     }
 }
