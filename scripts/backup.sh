@@ -20,6 +20,7 @@
 # The last line is `backup: PASS ...` or `backup: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
+case ${1:-} in tiered | latency) export KATOMIC_PROFILE=release ;; esac
 case ${1:-} in
   disaster | tiered | latency | quick) ;;
   *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;

@@ -5,6 +5,7 @@
 #   scripts/dedupe_cost.sh [--turns N]      (default 5; KATOMIC_BIN=path does not build)
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
+export KATOMIC_PROFILE=release
 
 turns=5 keep= dir=
 [ "${1:-}" != --turns ] || turns=${2:?}

@@ -12,6 +12,7 @@
 # The last line is `low memory: PASS ...` or `low memory: FAIL ...`; the exit code is 1 on failure.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
+export KATOMIC_PROFILE=release
 
 mib=512 seconds=60 binary=${KATOMIC_BIN:-} dir= keep= schemas=
 while [ $# -gt 0 ]; do

@@ -12,6 +12,7 @@
 # two nodes that are left must then take half the records a second that all three took before.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
+export KATOMIC_PROFILE=release
 
 # Twice what one node had on 2026-12-20, 194 MiB and 957 files. Files have a bound (katomic.segment.open.files.max) whatever there is.
 memory_limit_mib=400 files_limit=2000

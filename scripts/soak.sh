@@ -20,6 +20,7 @@
 # errors. The last line is `soak: PASS ...` or `soak: FAIL ...`; the exit code is 1 on failure.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
+export KATOMIC_PROFILE=release
 
 seconds=600 ids=50 pace=2000 every=60 seed=1 binary=${KATOMIC_BIN:-} dir= keep=
 while [ $# -gt 0 ]; do

@@ -6,7 +6,7 @@
 #
 #   --from   the build that runs first: a program, or a commit that is built (default: each release in
 #            scripts/releases.txt, one after the other)
-#   --to     the program that takes over (default: KATOMIC_BIN, or a release build of this tree)
+#   --to     the program that takes over (default: KATOMIC_BIN, or an optimised build of this tree)
 #
 # With two programs nothing is built. The feature level must stay as it is while a node is old, down, or holds it with
 # katomic.feature.level.max, whichever build leads. Until then a rollback must work; afterwards the old build must

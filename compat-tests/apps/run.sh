@@ -5,7 +5,7 @@
 #                            [--restarts N] [--patience SECONDS] [--set KEY=VALUE]... [--keep]
 #
 #   APP          flink, flink-commit, streams, debezium, spring, quix or fanout
-#   --target     the broker (default katomic: KATOMIC_BIN, or a release build of this tree)
+#   --target     the broker (default katomic: KATOMIC_BIN, or an optimised build of this tree)
 #   --nodes      the size of the cluster; of three nodes the leader is restarted (default both)
 #   --signal     term is a planned restart, kill is kill -9 (default both)
 #   --restarts   restarts in each case (default 3)
