@@ -38,6 +38,7 @@ type Reply = Result<Json<Value>, Failure>;
 const POLL: Duration = Duration::from_millis(20);
 /// How long a follower waits until it has applied a change, so that its response shows it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
+const RAISED_WITHIN: Duration = Duration::from_secs(5);
 const PROMOTE_MS_DEFAULT: u64 = 30_000;
 /// Within this time the leader reviews the source, also a busy one.
 const DRY_RUN_MS_DEFAULT: u64 = 12_000;
@@ -142,6 +143,11 @@ async fn change(log: &Log, change: LinkChange, is_shown: impl Fn(Option<&Link>) 
     log.read(Machine::clone).check_link_change(&change).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
     log.change_link(change).await.map_err(|why| refused(StatusCode::SERVICE_UNAVAILABLE, &why))?;
     await_link(log, APPLIED_WITHIN, is_shown).await;
+    // A new link and a promotion may need a higher term.
+    let began = Instant::now();
+    while !(log.read(Machine::awaited_term).is_none() && log.is_led()) && began.elapsed() < RAISED_WITHIN {
+        tokio::time::sleep(POLL).await;
+    }
     Ok(())
 }
 

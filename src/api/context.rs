@@ -121,7 +121,7 @@ impl TopicRef<'_> {
     pub fn resolve<'m>(&self, machine: &'m Machine) -> Option<&'m Arc<Topic>> {
         match self {
             TopicRef::Name(name) => machine.topics().named(name),
-            TopicRef::Id(id) => machine.topics().get(*id),
+            TopicRef::Id(id) => machine.topics().by_public_id(*id),
         }
     }
 }

@@ -5,7 +5,8 @@
 //! state alone (`state/link/mod.rs`).
 
 mod checks;
-mod cursor;
+pub(crate) mod cursor;
+mod epochs;
 mod fetcher;
 mod groups;
 mod keys;

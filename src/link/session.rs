@@ -26,7 +26,7 @@ pub(super) struct Session {
     pub checks: Checks,
     pub runtime: Handle,
     stop: watch::Receiver<bool>,
-    term: Term,
+    pub term: Term,
     link: LogIndex,
     scope: Arc<Scope>,
     has_ended: AtomicBool,
@@ -131,5 +131,8 @@ impl Pending {
 }
 
 fn copying_link(machine: &Machine) -> Option<(LogIndex, Arc<Scope>)> {
-    machine.link().filter(|link| link.phase == Phase::Copying).map(|link| (link.id, link.scope.clone()))
+    machine
+        .link()
+        .filter(|link| link.phase == Phase::Copying && machine.awaited_term().is_none())
+        .map(|link| (link.id, link.scope.clone()))
 }

@@ -75,6 +75,7 @@ impl Topics {
                 .extend(mirrors.iter().map(|it| (it.name.as_str().into(), (it.partitions.len(), why.clone()))));
             return Ok(Survey { error: Some(why), ..survey });
         }
+        super::epochs::follow(session, &link, &layout)?;
         let gone = mirrors.iter().filter(|mirror| !layout.topics.contains_key(mirror.name.as_str()));
         let gone: Vec<&Topic> = gone.map(|mirror| &***mirror).collect();
         survey.deleted = gone.iter().map(|mirror| mirror.name.clone()).collect();

@@ -14,6 +14,7 @@
 //! and after KIP-890. `docs/transactions.md` describes them.
 
 pub mod archive;
+pub(crate) mod arrivals;
 mod atomic;
 pub mod command;
 mod compact;
@@ -32,6 +33,7 @@ pub mod outbox;
 pub mod partitions;
 mod produce;
 pub mod producers;
+mod public_ids;
 mod restored;
 pub mod security;
 pub mod snapshot;
@@ -49,6 +51,7 @@ use std::sync::Arc;
 
 use crate::types::settings::{BATCH_BYTES_MAX, FIRST_RELEASE_BATCH_BYTES_MAX};
 use crate::types::{LogIndex, Term};
+use command::link::{LinkAction, LinkChange};
 use command::{Command, Effects, Entry, FeatureLevel, Outcome};
 
 /// The whole replicated state of a cluster.
@@ -85,6 +88,9 @@ pub struct Machine {
     /// The results of atomic writes that may be repeated. State format 10 stores them.
     #[serde(skip)]
     pub(crate) receipts: atomic::Receipts,
+    /// What protects clients that come from another log. State format 13 stores it.
+    #[serde(skip)]
+    pub(crate) arrivals: arrivals::Arrivals,
     /// The link to another cluster. State format 12 stores it.
     #[serde(skip)]
     pub(crate) link: Option<link::Link>,
@@ -177,6 +183,9 @@ impl Machine {
             Command::RaiseTieredOffsets(offsets) => done(self.apply_tiered_offsets(offsets)),
             Command::Atomic(atomic) => Outcome::Atomic(self.apply_atomic(at, atomic, effects)),
             Command::ExpireReceipts(present_ms) => done(self.receipts.apply_expire(*present_ms)),
+            Command::Link(LinkChange::Of(LinkChange::RESTORE, LinkAction::Copy(copied))) => {
+                self.apply_restored_copy(at, copied, effects)
+            }
             Command::Link(change) => self.apply_link(at, change, effects),
             Command::LinkUpdate(id, update) => self.apply_link_update(at, (*id, update), effects),
         }
@@ -207,6 +216,9 @@ impl Machine {
             if term > last_term {
                 self.transactions.begin_term();
                 self.groups.begin_term();
+                if term.0 - last_term.0 >= arrivals::RECOVERY_TERM_STEP {
+                    self.skip_lost_ids(At { index, term, now_ms: 0 });
+                }
             }
         }
         self.applied = Some((index, term));

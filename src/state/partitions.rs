@@ -48,6 +48,12 @@ impl Partition {
     pub(super) fn trim(&mut self, to: Offset) {
         assert!(self.log_start_offset < to && to <= self.next_offset, "the log's start moves up, within the log");
         self.log_start_offset = to;
+        self.forget_epochs_below(to);
+    }
+
+    /// Makes every earlier epoch end at `to` or later. Copied records have no epoch here, because a client may know
+    /// them by any epoch of their source.
+    pub(super) fn forget_epochs_below(&mut self, to: Offset) {
         let older = self.leader_epochs.partition_point(|(_, start)| *start <= to);
         if let Some(first) = older.checked_sub(1) {
             self.leader_epochs.drain(..first);

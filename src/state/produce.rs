@@ -56,7 +56,9 @@ impl Machine {
         let state = self.producers.at(view.producer_id(), batch.to);
         match judge_behind(state, gap, &sent) {
             Verdict::New if !self.have_originals(at, std::iter::once(batch)) => Err(Refusal::OriginalLost),
-            Verdict::New => Ok(self.append(at, batch, effects)),
+            Verdict::New => {
+                Ok(self.acknowledge_copy(at, batch.to, &sent).unwrap_or_else(|| self.append(at, batch, effects)))
+            }
             Verdict::Refused(refusal) => Err(refusal),
             Verdict::Duplicate(base_offset) => Ok(self.acknowledge_retry(batch.to, state, &sent, base_offset)),
         }

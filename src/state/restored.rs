@@ -4,9 +4,9 @@
 //! its place in a group. Users, ACLs, quotas, settings, offsets, receipts and deduplication keys stay. A link is
 //! paused.
 
-use super::Machine;
 use super::command::Effects;
 use super::configs::Configs;
+use super::{At, Machine};
 
 /// How far producer ids rise. The old cluster may have given out further ids after the restored entry.
 const PRODUCER_ID_STEP: i64 = 1 << 32;
@@ -14,7 +14,7 @@ const PRODUCER_ID_STEP: i64 = 1 << 32;
 impl Machine {
     /// Removes the transactional ids with their open transactions, the group members, the outbox workers and the node
     /// in maintenance. The hidden partitions of spilled stages are released with the entry's other stage effects.
-    pub(super) fn forget_old_clients(&mut self, effects: &mut Effects) {
+    pub(super) fn forget_old_clients(&mut self, at: At, effects: &mut Effects) {
         let transactions = &mut self.transactions;
         let producer_ids: Vec<i64> = transactions.owned_producer_ids().map(|(id, _)| id).collect();
         for producer_id in producer_ids {
@@ -28,6 +28,8 @@ impl Machine {
         }
         transactions.handed = Default::default();
         self.producers.next_producer_id += PRODUCER_ID_STEP;
+        // Two restores of one backup must not give out the same ids either.
+        self.draw_producer_ids(at);
         self.groups = Default::default();
         self.outbox = Default::default();
         self.pause_link();

@@ -13,16 +13,15 @@ use super::command::{Effects, NewPartitions, NewTopic, Outcome};
 use super::configs::Configs;
 use super::ordered::ordered;
 use super::partitions::Partition;
+use super::public_ids::PublicIds;
 use crate::types::codec::CodecChoice;
+use crate::types::restore::{RESTORE_STATE, RestoreState};
 use crate::types::settings::{TopicDefaults, TopicSettings};
 use crate::types::{Refusal, TopicId, TopicPartition};
 
 /// The limit on partitions in the cluster. Each takes memory and a directory on every node. A request beyond the limit
 /// gets POLICY_VIOLATION. Replicas with different limits would diverge.
 pub const PARTITIONS_MAX: usize = 200_000;
-
-/// The setting that a topic has while it is copied from a backup. Its first word is the producer id of that copy.
-pub(crate) const RESTORE_STATE: &str = "katomic.restore.state";
 
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -47,12 +46,14 @@ impl Topic {
 
     /// Returns whether the topic is being copied from a backup, so that other clients must wait.
     pub(crate) fn is_being_restored(&self) -> bool {
-        self.restoring_producer().is_some()
+        // The value of the last release begins with a number too.
+        let first_word = self.configs.get(RESTORE_STATE).and_then(|state| state.split(' ').next());
+        first_word.is_some_and(|word| word.parse::<i64>().is_ok())
     }
 
-    /// Returns the producer id of that copy.
-    pub(crate) fn restoring_producer(&self) -> Option<i64> {
-        self.configs.get(RESTORE_STATE)?.split(' ').next()?.parse().ok()
+    /// Returns what is being copied.
+    pub(crate) fn restore_state(&self) -> Option<RestoreState> {
+        RestoreState::parse(self.configs.get(RESTORE_STATE)?)
     }
 
     /// Returns the codec that batches are stored in (`compression.type`), or `None` if they are stored as sent.
@@ -81,6 +82,9 @@ pub struct Topics {
     /// By name with `.` replaced by `_`, as in Kafka's metric names. Two topics must not collide here.
     #[serde(deserialize_with = "ordered")]
     pub(super) by_metric_name: imbl::OrdMap<String, TopicId>,
+    /// State format 13 stores them.
+    #[serde(skip)]
+    pub(super) public_ids: PublicIds,
 }
 
 fn metric_name(name: &str) -> String {
@@ -91,6 +95,30 @@ impl Topics {
     /// Returns the topic with this id.
     pub fn get(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
+    }
+
+    /// Returns the id for a response.
+    pub(crate) fn public_id(&self, own: TopicId) -> TopicId {
+        self.public_ids.by_own.get(&own).copied().unwrap_or(own)
+    }
+
+    /// Returns the own id of the topic that a request names by `public`.
+    pub(crate) fn own_id(&self, public: TopicId) -> TopicId {
+        self.public_ids.by_public.get(&public).copied().unwrap_or(public)
+    }
+
+    /// Returns the topic that a request names by this id.
+    pub(crate) fn by_public_id(&self, public: TopicId) -> Option<&Arc<Topic>> {
+        self.get(self.own_id(public))
+    }
+
+    /// Lets a topic show the id of its original, unless it shows one already or another topic has that id.
+    pub(super) fn show_as(&mut self, own: TopicId, original: Option<TopicId>) {
+        let is_free = |id: &TopicId| *id != TopicId::default() && self.by_public_id(*id).is_none();
+        if let Some(public) = original.filter(is_free).filter(|_| self.public_id(own) == own) {
+            self.public_ids.by_own.insert(own, public);
+            self.public_ids.by_public.insert(public, own);
+        }
     }
 
     /// Returns the topic with this name.
@@ -199,6 +227,7 @@ impl Topics {
 
     fn remove(&mut self, id: TopicId) -> Result<TopicId, Refusal> {
         let topic = self.by_id.remove(&id).ok_or(Refusal::UnknownTopicId)?;
+        self.public_ids.forget(id);
         self.by_name.remove(&topic.name);
         self.by_metric_name.remove(&metric_name(&topic.name));
         assert!(self.by_id.len() == self.by_name.len() && self.by_id.len() == self.by_metric_name.len());
@@ -244,6 +273,7 @@ impl Machine {
         let others: Vec<NewTopic> = topics.iter().filter(|new| !is_reserved(new)).cloned().collect();
         let mut results = self.topics.apply_create(&others, &self.configs.topic_defaults(), effects).into_iter();
         self.follow_partitions(effects);
+        self.expect_clients_of_originals(effects);
         let result = |is_reserved: bool| if is_reserved { Some(Err(Refusal::PolicyViolation)) } else { results.next() };
         Outcome::Topics(reserved.into_iter().filter_map(result).collect())
     }

@@ -14,6 +14,7 @@ pub(crate) mod pattern;
 pub mod record_batch;
 pub mod records;
 pub mod refusal;
+pub(crate) mod restore;
 pub(crate) mod schema;
 pub mod segment_facts;
 pub mod settings;

@@ -2,6 +2,7 @@
 //!
 //! These tests start their own nodes, also if `BOOTSTRAP` is set. `KATOMIC_BIN` runs them against another build.
 
+mod clients;
 mod files;
 mod histories;
 mod load;
@@ -9,8 +10,10 @@ mod losses;
 mod mirrors;
 mod one_round;
 mod real;
+mod residents;
 #[path = "../../../src/sim/rng.rs"]
 pub mod rng;
+mod running;
 mod schemas;
 mod send_order;
 mod site;

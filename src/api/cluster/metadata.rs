@@ -209,7 +209,7 @@ impl Answer {
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponse {
         let topics = match &self.wanted {
-            None => machine.topics().iter().map(|topic| self.topic(topic, &seen.view)).collect(),
+            None => machine.topics().iter().map(|topic| self.topic(topic, machine, &seen.view)).collect(),
             Some(wanted) => wanted.iter().map(|wanted| self.one(wanted, machine, seen, failed)).collect(),
         };
         let mut response = MetadataResponse::default()
@@ -232,10 +232,10 @@ impl Answer {
     ) -> MetadataResponseTopic {
         let found = match wanted {
             Wanted::Name(name) => machine.topics().named(name),
-            Wanted::Id(id) => machine.topics().get(*id),
+            Wanted::Id(id) => machine.topics().by_public_id(*id),
         };
         if let Some(topic) = found {
-            return self.topic(topic, &seen.view);
+            return self.topic(topic, machine, &seen.view);
         }
         let error = match wanted {
             // This node may have missed the topic's creation while it was down.
@@ -256,15 +256,17 @@ impl Answer {
         }
     }
 
-    fn topic(&self, topic: &Topic, view: &View) -> MetadataResponseTopic {
-        let leader = if topic.is_being_restored() { BrokerId(-1) } else { view.leader };
+    fn topic(&self, topic: &Topic, machine: &Machine, view: &View) -> MetadataResponseTopic {
+        // librdkafka validates its position only if a new epoch arrives together with a leader.
+        let (leader, epoch) =
+            if topic.is_being_restored() { (BrokerId(-1), -1) } else { (view.leader, view.leader_epoch) };
         let error = if leader.0 < 0 { told(E::LeaderNotAvailable, ApiKey::Metadata) } else { 0 };
         let partition = |index: usize| {
             let out = MetadataResponsePartition::default()
                 .with_error_code(error)
                 .with_partition_index(i32::try_from(index).expect("partition numbers are i32"))
                 .with_leader_id(leader)
-                .with_leader_epoch(if self.version >= 7 { view.leader_epoch } else { -1 })
+                .with_leader_epoch(if self.version >= 7 { epoch } else { -1 })
                 .with_replica_nodes(view.replicas.clone())
                 .with_isr_nodes(view.in_sync.clone());
             if self.version >= 5 { out.with_offline_replicas(view.offline.clone()) } else { out }
@@ -273,7 +275,7 @@ impl Answer {
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
             .with_partitions((0..topic.partitions.len()).map(partition).collect());
         if self.version >= 10 {
-            out.topic_id = Uuid::from_bytes(topic.id.0);
+            out.topic_id = Uuid::from_bytes(machine.topics().public_id(topic.id).0);
         }
         if self.topic_operations && self.version >= 8 {
             out.topic_authorized_operations = TOPIC_OPERATIONS;

@@ -85,7 +85,7 @@ fn mutations(api: &Api, key: ApiKey, frame: &Frame) -> Option<usize> {
         api.log.read(|machine| (machine.topics().clone(), api.settings.partitions(machine.configs())));
     let size = |topic: TopicRef<'_>| match topic {
         TopicRef::Name(name) => topics.named(name).map(|topic| topic.partitions.len()),
-        TopicRef::Id(id) => topics.get(id).map(|topic| topic.partitions.len()),
+        TopicRef::Id(id) => topics.by_public_id(id).map(|topic| topic.partitions.len()),
     };
     let count = |given: i32| usize::try_from(given).unwrap_or(usual.unsigned_abs() as usize);
     Some(match key {

@@ -305,6 +305,10 @@ fn plan(
             return Err(E::TopicAuthorizationFailed);
         }
         let topic = session::topic_ref(key).resolve_for(machine, access.as_ref(), Operation::Read)?;
+        // OFFSET_OUT_OF_RANGE would make a consumer of the original give up its position.
+        if topic.is_some_and(|topic| topic.is_being_restored()) {
+            return Err(E::UnknownTopicOrPartition);
+        }
         Ok(topic.map(|topic| TopicInfo::of(topic, call.version)))
     };
     let topics = call.api.log.read(|machine| {

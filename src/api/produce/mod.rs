@@ -58,6 +58,7 @@ mod partition;
 mod recompress;
 mod records;
 mod registry;
+mod restore;
 mod validate;
 
 /// First version with leader hints (KIP-951).
@@ -88,6 +89,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ProduceRequest = call.decode("Produce")?;
     if let Some(payload) = request.unknown_tagged_fields.get(&crate::types::atomic::TAG) {
         return atomic::handle(&call, &request, payload.clone());
+    }
+    if let Some(step) = request.unknown_tagged_fields.get(&crate::types::restore::TAG) {
+        return restore::handle(&call, &request, step);
     }
     let (acks, version, timeout_ms) = (request.acks, call.version, request.timeout_ms);
     let transactional_id: Option<Arc<str>> = request.transactional_id.as_ref().map(|id| Arc::from(id.0.as_str()));
@@ -244,7 +248,7 @@ fn validate_batches(
                     false => Err(Rejected::new(E::InvalidRequest, "the request names the partition twice")),
                 })
                 .and_then(|(to, topic)| {
-                    let batch = params.validate(&topic.settings, topic.is_being_restored, partition.records.clone())?;
+                    let batch = params.validate(&topic.settings, partition.records.clone())?;
                     batch_id = BatchId::of(&batch);
                     topic.check_replicas(call.api, request.acks)?;
                     let batch = topic.prepare(call.api, to, batch, now_ms, budget)?;

@@ -35,7 +35,6 @@ pub(super) struct TopicInfo {
     compression: Option<CodecChoice>,
     validates_compressed: bool,
     admitted: Admitted,
-    pub is_being_restored: bool,
 }
 
 impl TopicInfo {
@@ -52,7 +51,6 @@ impl TopicInfo {
             compression: topic.packing(),
             admitted,
             validates_compressed: api.validates_compressed,
-            is_being_restored: topic.is_being_restored(),
         }
     }
 

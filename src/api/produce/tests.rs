@@ -39,7 +39,7 @@ fn patched(batch: &RecordBatch, at: usize, with: &[u8]) -> Bytes {
 
 fn judged(version: i16, transactional_id: Option<&str>, records: Bytes) -> Result<RecordBatch, E> {
     let asked = ProduceParams { version, transactional_id };
-    asked.validate(&topic(1_000, false).settings, false, Some(records)).map_err(|rejected| rejected.error)
+    asked.validate(&topic(1_000, false).settings, Some(records)).map_err(|rejected| rejected.error)
 }
 
 #[test]

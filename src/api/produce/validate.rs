@@ -33,16 +33,11 @@ pub(super) struct ProduceParams<'a> {
 }
 
 impl ProduceParams<'_> {
-    /// Validates one partition's batch, without reading its records. A restore may send the time of an append.
+    /// Validates one partition's batch, without reading its records.
     ///
     /// # Errors
     /// Why the batch is refused.
-    pub fn validate(
-        &self,
-        settings: &TopicSettings,
-        is_restore: bool,
-        records: Option<Bytes>,
-    ) -> Result<RecordBatch, Rejected> {
+    pub fn validate(&self, settings: &TopicSettings, records: Option<Bytes>) -> Result<RecordBatch, Rejected> {
         let bytes = records.unwrap_or_default();
         self.check_framing(&bytes)?;
         if bytes.len() > settings.max_message_bytes as usize {
@@ -56,7 +51,7 @@ impl ProduceParams<'_> {
                 Rejected::new(E::InvalidRecord, fault.to_string())
             }
         })?;
-        self.check_header(batch, is_restore)
+        self.check_header(batch)
     }
 
     /// Returns the producer id and epoch of a transactional batch whose framing is valid, even if the rest is not.
@@ -94,7 +89,7 @@ impl ProduceParams<'_> {
     }
 
     /// Makes the checks that Kafka's `UnifiedLog` and `LogValidator` apply to the header of a client's batch.
-    fn check_header(&self, batch: RecordBatch, is_restore: bool) -> Result<RecordBatch, Rejected> {
+    fn check_header(&self, batch: RecordBatch) -> Result<RecordBatch, Rejected> {
         let invalid = |message: &str| Err(Rejected::new(E::InvalidRecord, message));
         if batch.is_control() {
             return invalid("clients may not write control records");
@@ -108,7 +103,7 @@ impl ProduceParams<'_> {
         if self.transactional_id.is_some() && !batch.is_transactional() {
             return invalid("a transactional request has transactional batches only");
         }
-        if batch.is_log_append_time() && !is_restore {
+        if batch.is_log_append_time() {
             return Err(Rejected::new(E::InvalidTimestamp, "producers may not set LogAppendTime"));
         }
         Ok(batch)

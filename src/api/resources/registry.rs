@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::config::settings::added::{REGISTRY_ADDR, REGISTRY_PROTECTED};
 use crate::state::Machine;
-use crate::state::topics::RESTORE_STATE;
+use crate::types::restore::RESTORE_STATE;
 
 type Values = BTreeMap<String, String>;
 

@@ -55,6 +55,9 @@ pub(in crate::api) fn check(name: &str, wanted: &Values, machine: &Machine, of_n
     if machine.feature_level() < FeatureLevel::TIERED_OFFSETS && is_new(&Topic::is_being_restored) {
         return Err("Restoring a topic needs feature level 2: finish the upgrade first.".to_owned());
     }
+    if is_new(&|topic| topic.is_being_restored() && (old.is_some() || topic.restore_state().is_none())) {
+        return Err("Only `katomic topic restore` of version 0.3 or later sets katomic.restore.state.".to_owned());
+    }
     if is_node_on && is_new(&|topic| topic.tiering().is_on && topic.own_flag("redpanda.remote.delete") == Some(false)) {
         return Err(
             "Invalid value false for configuration redpanda.remote.delete: deleting a tiered topic deletes its \

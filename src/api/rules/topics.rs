@@ -155,7 +155,8 @@ pub fn delete(request: &mut m::DeleteTopicsRequest, access: &Access, api: &Api) 
     let (leads, topics) = (api.cluster.serving().is_ok(), api.log.read(|machine| machine.topics().clone()));
     // An unknown id never reaches the handler, which might know it a moment later.
     let refusal = |name: Option<&TopicName>, id: Uuid| {
-        let known = name.cloned().or_else(|| Some(TopicName(wire(&topics.get(TopicId(id.into_bytes()))?.name))));
+        let known =
+            name.cloned().or_else(|| Some(TopicName(wire(&topics.by_public_id(TopicId(id.into_bytes()))?.name))));
         let (error, shown) = match known {
             None => (if leads { E::UnknownTopicId } else { E::NotController }, None),
             Some(known) if access.allows(Delete, topic(&known)) => return None,

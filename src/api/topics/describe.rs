@@ -25,6 +25,7 @@ use crate::api::{Call, Malformed, Reply};
 use crate::config::limits::DESCRIBED_PARTITIONS_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
+use crate::types::TopicId;
 
 /// Answers DescribeTopicPartitions.
 ///
@@ -57,7 +58,7 @@ fn page(request: &DescribeTopicPartitionsRequest, machine: &Machine, view: &View
         let first = if **name == *from.0 { usize::try_from(from.1).unwrap_or(0) } else { 0 };
         match machine.topics().named(name) {
             _ if page.remaining == 0 => page.next = Some((name, 0)),
-            Some(topic) => page.add(topic, first),
+            Some(topic) => page.add(topic, machine.topics().public_id(topic.id), first),
             None => page.topics.push(unknown(name)),
         }
         if page.next.is_some() {
@@ -99,7 +100,7 @@ struct Page<'a> {
 }
 
 impl<'a> Page<'a> {
-    fn add(&mut self, topic: &'a Topic, first: usize) {
+    fn add(&mut self, topic: &'a Topic, id: TopicId, first: usize) {
         let count = topic.partitions.len();
         let behind = count.min(first.saturating_add(self.remaining));
         let number = |at: usize| i32::try_from(at).expect("partition numbers are i32");
@@ -120,7 +121,7 @@ impl<'a> Page<'a> {
         self.topics.push(
             TopicOut::default()
                 .with_name(Some(topic_name(&topic.name)))
-                .with_topic_id(Uuid::from_bytes(topic.id.0))
+                .with_topic_id(Uuid::from_bytes(id.0))
                 .with_partitions(partitions)
                 .with_topic_authorized_operations(TOPIC_OPERATIONS),
         );

@@ -232,6 +232,10 @@ impl Lookup {
     }
 
     fn end_of_epoch(&self, topic: &str, part: &OffsetForLeaderPartition) -> Result<Option<(i32, Offset)>, E> {
+        // A consumer would take the end of an unfinished copy for truncation.
+        if self.api.log.read(|machine| machine.topics().named(topic).is_some_and(|it| it.is_being_restored())) {
+            return Err(E::NotLeaderOrFollower);
+        }
         let (_, partition, current) = self.partition(topic, part.partition, part.current_leader_epoch)?;
         self.still_true(partition.end_offset_for(part.leader_epoch, current))
     }
@@ -300,11 +304,11 @@ fn check_timestamp(timestamp: i64, version: i16) -> Result<(), E> {
     if version >= since { Ok(()) } else { Err(E::UnsupportedVersion) }
 }
 
-/// Returns the epoch in which the record at `offset` was written, or −1 if nothing was written yet.
+/// Returns the epoch in which the record at `offset` was written, or −1 if it was copied or nothing was written yet.
 fn epoch_of(partition: &Partition, offset: Offset) -> i32 {
     let written = |&&(_, first): &&(Term, Offset)| first <= offset;
     let last = partition.leader_epochs.iter().rev().find(written);
-    last.or(partition.leader_epochs.first()).map_or(-1, |(term, _)| term.leader_epoch())
+    last.map_or(-1, |(term, _)| term.leader_epoch())
 }
 
 fn failed(error: &SegmentError) -> E {

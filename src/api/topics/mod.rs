@@ -351,8 +351,8 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteTopicsRequest = call.decode("DeleteTopics")?;
     let version = call.version;
     let not_leader = call.leadership_refusal();
-    let (mut deletions, configs) =
-        call.api.log.read(|machine| (deletions(&request, machine, version), machine.configs().clone()));
+    let (mut deletions, configs, topics) =
+        call.api.log.read(|it| (deletions(&request, it, version), it.configs().clone(), it.topics().clone()));
     for one in deletions.iter_mut().filter(|one| one.result.is_ok()) {
         let name = one.name.as_ref().map_or("", |name| name.as_str());
         let is_kept = !request.unknown_tagged_fields.contains_key(&ERASE_REGISTRY_TAG)
@@ -370,7 +370,8 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
             one.result = Err(Fault { code, message: NOT_CONTROLLER.into() });
         }
     }
-    let ids: Vec<TopicId> = deletions.iter().filter(|one| one.result.is_ok()).map(|one| one.id).collect();
+    let ids: Vec<TopicId> =
+        deletions.iter().filter(|one| one.result.is_ok()).map(|one| topics.own_id(one.id)).collect();
     if ids.is_empty() {
         return Ok(Reply::now(&deleted(deletions, version), version));
     }
@@ -422,7 +423,7 @@ fn deletions(request: &DeleteTopicsRequest, machine: &Machine, version: i16) -> 
     }
     let find = |target: &Target| match target {
         Target::Name(name) => machine.topics().named(name),
-        Target::Id(id) => machine.topics().get(*id),
+        Target::Id(id) => machine.topics().by_public_id(*id),
     };
     let mut times: BTreeMap<TopicId, usize> = BTreeMap::new();
     targets.iter().filter_map(&find).for_each(|topic| *times.entry(topic.id).or_default() += 1);
@@ -435,7 +436,7 @@ fn deletions(request: &DeleteTopicsRequest, machine: &Machine, version: i16) -> 
             }
             (_, Some(topic)) => Deletion {
                 name: Some(TopicName(StrBytes::from_string(topic.name.clone()))),
-                id: topic.id,
+                id: machine.topics().public_id(topic.id),
                 result: Ok(()),
             },
             (Target::Name(name), None) => {

@@ -14,8 +14,8 @@ use super::output::warn;
 pub(super) use crate::client::{Client, Sent, check, refusal, text, topic_name};
 pub use crate::client::{EARLIEST, LATEST};
 use crate::client::{Options, is_final};
-use crate::state::topics::RESTORE_STATE;
 use crate::types::records::aborted::END_OF_RECORDS_TAG;
+use crate::types::restore::RESTORE_STATE;
 
 /// Timeout of a response. A request on a topic with thousands of partitions takes a few seconds.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(60);

@@ -42,20 +42,6 @@ pub(in crate::cli) fn create_one(
     name: &str,
     new: &NewTopic<'_>,
 ) -> Result<(Outcome, i32), String> {
-    request_creation(client, name, new, false)
-}
-
-/// Returns the result that creating a topic would have.
-pub(in crate::cli) fn validate_one(client: &mut Client, name: &str, new: &NewTopic<'_>) -> Result<Outcome, String> {
-    Ok(request_creation(client, name, new, true)?.0)
-}
-
-fn request_creation(
-    client: &mut Client,
-    name: &str,
-    new: &NewTopic<'_>,
-    validate_only: bool,
-) -> Result<(Outcome, i32), String> {
     let config = new
         .config
         .iter()
@@ -65,10 +51,7 @@ fn request_creation(
         .with_num_partitions(new.partitions)
         .with_replication_factor(new.replicas)
         .with_configs(config.collect());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(CHANGE_WITHIN_MS)
-        .with_validate_only(validate_only);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_WITHIN_MS);
     let response = client.request(&request, 7)?;
     let created = response.topics.first().ok_or("the answer names no topic")?;
     Ok((Outcome::new(created.error_code, created.error_message.as_deref()), created.num_partitions))

@@ -99,7 +99,7 @@ impl Leader {
     }
 
     fn due_trim(&self, machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<Trim> {
-        let topic = machine.topics().get(facts.of.topic)?;
+        let topic = machine.topics().get(facts.of.topic).filter(|topic| !topic.is_being_restored())?;
         let partition = machine.topics().partition(facts.of)?;
         let kept = RetentionLimits::by(self.settings.kept(), machine, topic);
         // An operator who lowers `retention.ms` wants the space.

@@ -96,6 +96,14 @@ impl OffsetRequests {
     }
 }
 
+/// Returns whether a restore may still bring a requested offset. It commits all offsets before it copies a record. A
+/// member that found none would begin at the topic's end.
+fn awaits_restored_offsets(machine: &Machine, request: &OffsetFetch) -> bool {
+    let by_topic = request.partitions.as_deref().unwrap_or_default().chunk_by(|one, next| one.topic == next.topic);
+    let mut topics = by_topic.filter_map(|partitions| machine.topics().get(partitions[0].topic));
+    topics.any(|topic| topic.is_being_restored() && topic.partitions.iter().all(|it| it.next_offset.0 == 0))
+}
+
 impl Leader {
     /// Handles OffsetCommit.
     pub(in crate::leader) fn offset_commit(
@@ -185,6 +193,9 @@ impl Leader {
     ) {
         if let Err(refusal) = self.groups.check_offset_fetch(&request) {
             return cx.reply(token, Response::Refused(refusal));
+        }
+        if awaits_restored_offsets(cx.machine, &request) {
+            return cx.reply(token, Response::Refused(Refusal::Loading));
         }
         self.write_lost_aborts(cx, &request.group);
         let after = self.proposals.last_ticket();

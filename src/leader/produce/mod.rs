@@ -72,11 +72,14 @@ pub(super) fn check_size(
     if usize::try_from(at.partition).map_or(true, |number| number >= topic.partitions.len()) {
         return Err(Refusal::UnknownTopicOrPartition);
     }
-    if topic.restoring_producer().is_some_and(|id| id != batch.producer_id()) {
+    if topic.is_being_restored() {
         return Err(Refusal::UnknownTopicOrPartition);
     }
     if machine.is_mirror(at.topic) {
         return Err(Refusal::PolicyViolation);
+    }
+    if machine.awaits_term(at.topic) {
+        return Err(Refusal::NotLeader);
     }
     let most = topic.message_bytes_max(machine.configs(), node_max) as usize;
     if batch.size_bytes() > most.min(machine.batch_bytes_max()) { Err(Refusal::MessageTooLarge) } else { Ok(()) }

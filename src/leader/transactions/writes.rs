@@ -308,9 +308,10 @@ pub(in crate::leader) fn check_offset(
     write: &OffsetWrite,
 ) -> Result<(), Refusal> {
     let committed = machine.group_offsets();
+    let is_restore = || machine.topics().get(write.of.topic).is_some_and(|topic| topic.is_being_restored());
     if machine.topics().partition(write.of).is_none() {
         Err(Refusal::UnknownTopicOrPartition)
-    } else if machine.is_linked_group(group) {
+    } else if machine.is_linked_group(group) && !is_restore() {
         Err(Refusal::Loading)
     } else if write.metadata.len() > metadata_bytes_max {
         Err(Refusal::OffsetMetadataTooLarge)

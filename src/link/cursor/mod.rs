@@ -15,8 +15,9 @@ const SHORTER_MS_MAX: i64 = 30_000;
 const TOMBSTONE_MS_DEFAULT: i64 = 86_400_000;
 
 /// Why a partition is not being copied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Problem {
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) enum Problem {
     /// It will probably pass by itself.
     Error(String),
     /// The partition is stopped for as long as the cause lasts.
@@ -24,12 +25,13 @@ pub(super) enum Problem {
     /// The mirror cannot be trusted any more, so the partition is stopped until the mirror is deleted.
     Diverged(String),
     /// The source lacks the mirror's last batch. The partition waits until their keys show that compaction did that.
+    #[error("the last batch is missing")]
     Doubt,
 }
 
 /// One partition of a Fetch response.
 #[derive(Default)]
-pub(super) struct Fetched {
+pub(crate) struct Fetched {
     pub records: Bytes,
     pub aborted: AbortedFilter,
     pub high_watermark: i64,
@@ -41,7 +43,7 @@ pub(super) struct Fetched {
 
 /// What to append to the mirror.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Taken {
+pub(crate) struct Taken {
     pub batches: Vec<RecordBatch>,
     /// The source's log start offset, if it has passed the mirror's end.
     pub start: Option<i64>,
@@ -49,7 +51,7 @@ pub(super) struct Taken {
 
 /// Where a partition is read.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     /// The mirror's end once all that was taken is applied. If the state has another, the cursor is outdated.
     pub end: i64,
     /// The offset to fetch. It is below `end` while the last batch is compared, and above it inside a gap.
@@ -86,6 +88,11 @@ impl Cursor {
             cursor.skip_last();
         }
         cursor
+    }
+
+    /// Continues a copy that ends at `end`, of a log that begins at `start` and does not change.
+    pub fn at(end: i64, start: i64) -> Self {
+        Self { end, position: end.max(start), start: Some(start).filter(|start| *start > end), ..Self::default() }
     }
 
     /// Goes back to the last batch, because the source's log may have become another.

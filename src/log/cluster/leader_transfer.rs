@@ -24,7 +24,7 @@ use crate::types::Term;
 /// How long the leader waits for proposals in flight before it steps down anyway.
 const IN_FLIGHT_WITHIN: Duration = Duration::from_secs(1);
 /// How long to wait for a new leader. It normally takes milliseconds, but may need an election.
-const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+pub(super) const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// How long to wait for the requested node to be in sync. A new leader may not have heard from it yet.
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
 const IN_SYNC_POLL: Duration = Duration::from_millis(50);
@@ -122,12 +122,17 @@ impl Transfer {
         if self.sequencer.leased() == Some(term) { Ok(()) } else { Err(TransferError::NotLeader) }
     }
 
-    /// Steps down and waits for the new leader. This cannot be undone.
-    async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
+    /// Waits for the proposals in flight, and revokes the lease for the rest of the term.
+    pub(super) async fn give_up_lease(&self, term: Term) {
         if tokio::time::timeout(IN_FLIGHT_WITHIN, self.sequencer.drained()).await.is_err() {
             tracing::warn!("stepping down with proposals in flight");
         }
         self.sequencer.let_go(term);
+    }
+
+    /// Steps down and waits for the new leader. This cannot be undone.
+    async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
+        self.give_up_lease(term).await;
         if self.sequencer.leads(term) {
             tracing::info!(to, term = term.0, "leadership is transferred");
             self.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::NotLeader)?;

@@ -13,4 +13,5 @@ pub mod overview;
 pub(crate) mod probe;
 mod requests;
 pub(super) mod second_cluster;
+mod term_raise;
 pub(super) mod users;

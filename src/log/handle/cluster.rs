@@ -7,6 +7,7 @@ use crate::log::cluster::membership::{Change, Changed, MembershipError};
 use crate::log::cluster::overview::Overview;
 use crate::log::peers::handshake::Capabilities;
 use crate::state::command::FeatureLevel;
+use crate::types::Term;
 
 impl Log {
     /// Returns the leader's view of the cluster, or this node's own if the leader is unreachable.
@@ -63,6 +64,14 @@ impl Log {
         let Some(runtime) = &self.node.runtime.0 else { return Err(TransferError::NotLeader) };
         // Use a separate task, so that a cancelled caller does not leave the transfer incomplete.
         let running = runtime.spawn(async move { membership.transfer.run(to).await });
+        running.await.unwrap_or(Err(TransferError::NotElected))
+    }
+
+    /// Makes this leader serve in a term of at least `wanted`. Clients see a planned leader change.
+    pub(crate) async fn raise_term(&self, wanted: Term) -> Result<(), TransferError> {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return Err(TransferError::NotLeader) };
+        let running = runtime.spawn(async move { membership.transfer.raise_term(wanted).await });
         running.await.unwrap_or(Err(TransferError::NotElected))
     }
 

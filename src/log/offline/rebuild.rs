@@ -20,6 +20,7 @@ use crate::log::cluster::identity;
 use crate::log::entry::{self, Members, Node};
 use crate::log::raft::types::{self, LogId, Vote, log_id};
 use crate::os::mpsc;
+use crate::state::arrivals::RECOVERY_TERM_STEP;
 use crate::types::{LogIndex, Term};
 use crate::wal::{Done, Frame, Wal, WalOptions, replacement_dir, settle_replacement};
 
@@ -66,7 +67,7 @@ impl DataDir {
             durably(|done| wal.append(copies, done))?;
             progress(last);
         }
-        let (index, term) = (LogIndex(self.last.index() + 1), Term(self.term + 1));
+        let (index, term) = (LogIndex(self.last.index() + 1), Term(self.term + RECOVERY_TERM_STEP));
         let payload = vec![entry::encode_members(&node.as_sole_member())];
         durably(|done| wal.append(vec![Frame { term, index, payload }], done))?;
         end_log(&wal, node, &log_id(index, term))

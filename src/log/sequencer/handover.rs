@@ -69,6 +69,11 @@ impl Sequencer {
         self.state.lock().leading == Some(term)
     }
 
+    /// Returns the term that the leader must go to, unless the log has reached it.
+    pub(in crate::log) fn awaited_term(&self) -> Option<Term> {
+        self.replica.read().awaited_term()
+    }
+
     /// Returns the leader that Raft knows.
     pub fn leader_known(&self) -> Option<u64> {
         self.running.get().and_then(|running| running.raft.server_metrics().borrow_watched().current_leader)

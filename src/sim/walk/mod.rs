@@ -78,6 +78,9 @@ pub trait Cluster {
     fn has_acls(&mut self) -> bool;
     /// Registers schemas at these nodes, and checks that each has all so far. Simulated nodes have no registry.
     fn use_registry(&mut self, _nodes: &[usize], _may_write: bool) {}
+    /// Gives a turn to the clients that live through all steps, and checks their records. The simulated load does so
+    /// all the time.
+    fn use_clients(&mut self) {}
     /// Changes a link whose state is the given step.
     fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep);
     /// Appends to the link's source. If the link is copying, waits until it has copied that.
@@ -102,7 +105,7 @@ pub trait Cluster {
     fn restore(&mut self, partitions: &[Partition]) -> Result<Contents, String>;
     /// Erases all disks, and restores the backup on machine 0. Returns false if this kind of cluster cannot.
     fn recover(&mut self) -> bool;
-    /// Deletes a topic and restores it, after which its offsets start at 0. Returns false if it cannot.
+    /// Deletes a topic and restores it. Returns false if it cannot.
     fn undelete(&mut self, topic: &'static str) -> bool;
 }
 

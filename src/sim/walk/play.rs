@@ -40,11 +40,13 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.start_all();
     TOPICS.into_iter().zip(plan.topics).for_each(|(topic, settings)| walk.create(topic, settings));
     TOPICS.into_iter().zip(plan.has_send_order).filter(|it| it.1).for_each(|it| walk.set(Some(it.0), SEND_ORDER));
+    walk.cluster.use_clients();
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
     for (step, link) in plan.steps.iter().zip(&plan.link) {
         walk.use_registry();
         walk.use_link(*link);
+        walk.cluster.use_clients();
         walk.cluster.note(&format!("step {step:?}"));
         walk.take(*step);
         walk.cluster.wait(BETWEEN_MS);
@@ -52,6 +54,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.cluster.note("the final checks");
     walk.take(Step::Upgrade);
     walk.use_registry();
+    walk.cluster.use_clients();
     walk.cluster.set_load(false);
     walk.check_all();
     walk.use_registry();
@@ -268,7 +271,7 @@ impl Walk<'_> {
         self.check_leader();
         if self.cluster.undelete(TOPICS[2]) {
             let restored = self.model.partitions.iter_mut().filter(|(of, _)| of.0 == TOPICS[2]);
-            restored.for_each(|(_, bounds)| *bounds = Bounds::default());
+            restored.for_each(|(_, bounds)| (bounds.may_be_remote, bounds.may_be_lost) = (0, 0));
             self.check_leader();
         }
         self.set(None, "katomic.retention.paused=false");

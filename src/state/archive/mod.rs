@@ -290,7 +290,7 @@ impl Machine {
         archive.limit_tiered_offsets();
         (archive.tenures, archive.backup) = (OrdMap::new(), None);
         self.configs.broker.insert(RETENTION_PAUSED.to_owned(), true.to_string());
-        self.forget_old_clients(effects);
+        self.forget_old_clients(at, effects);
     }
 
     /// Follows an entry's trims, deletions and changes of settings.

@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Command;
+use super::link::LinkChange;
 
 /// A set of entry kinds and apply rules. Each level includes the levels below it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -87,6 +88,7 @@ impl Command {
             Command::RaiseTieredOffsets(_) => FeatureLevel::TIERED_OFFSETS,
             Command::Atomic(_) | Command::ExpireReceipts(_) => FeatureLevel::ATOMIC,
             Command::AppendStep(_) => FeatureLevel::SEND_ORDER,
+            Command::Link(LinkChange::Of(LinkChange::RESTORE, _)) => FeatureLevel::MOVES,
             Command::Link(_) => FeatureLevel::LINK,
             Command::LinkUpdate(..) => FeatureLevel::MOVES,
         }

@@ -187,6 +187,9 @@ pub struct Round {
 }
 
 impl LinkChange {
+    /// The id under which `topic restore` sends [`LinkAction::Copy`]. No link has it.
+    pub(crate) const RESTORE: LogIndex = LogIndex(u64::MAX);
+
     /// Returns whether it must wait while the disk is full.
     pub(crate) fn takes_space(&self) -> bool {
         matches!(self, Self::Of(_, LinkAction::Topics { .. } | LinkAction::Copy(_) | LinkAction::Offsets(..)))

@@ -84,6 +84,11 @@ impl Configs {
         self.get(&key("topic")) == Some(topic.id.to_string().as_str())
     }
 
+    /// Returns whether the built-in registry has ever been the only writer of a topic.
+    pub(in crate::state) fn has_claimed_any(&self) -> bool {
+        self.get(&key("topic")).is_some()
+    }
+
     /// Returns the changes that make the built-in registry the topic's only writer.
     pub(crate) fn claim_registry_topic(&self, topic: &Topic) -> Vec<ConfigChange> {
         let claim = (!self.is_claimed(topic)).then(|| change("topic", Some(topic.id.to_string())));

@@ -65,6 +65,7 @@ impl Machine {
         let result = self.check_link_change(change).and_then(|()| match change {
             LinkChange::Create(patterns) => {
                 self.link = Some(Link::new(at, patterns));
+                self.await_term_above_source();
                 Ok(())
             }
             LinkChange::Of(_, action) => self.apply_link_action(at, action, effects),
@@ -157,6 +158,9 @@ impl Machine {
                 wanted.name, wanted.partitions
             ));
         }
+        if had.is_none() && self.protects_moves() {
+            self.topics.show_as(id, source_id);
+        }
         let link = self.link.as_mut().expect("the change was checked");
         let known = link.mirrors.entry(id).or_insert(None);
         *known = known.or(source_id);
@@ -169,10 +173,15 @@ impl Machine {
         Ok(())
     }
 
-    /// Follows the source's log start offset, also in a topic that is only compacted.
-    pub(super) fn trim_mirror(&mut self, Trim { of, to }: Trim, effects: &mut Effects) {
-        if self.is_mirror(of.topic)
-            && let Some(partition) = self.topics.partition_mut(of)
+    pub(super) fn trim_mirror(&mut self, trim: Trim, effects: &mut Effects) {
+        if self.is_mirror(trim.of.topic) {
+            self.trim_copy(trim, effects);
+        }
+    }
+
+    /// Follows the original's log start offset, also in a topic that is only compacted.
+    pub(super) fn trim_copy(&mut self, Trim { of, to }: Trim, effects: &mut Effects) {
+        if let Some(partition) = self.topics.partition_mut(of)
             && to.min(partition.next_offset) > partition.log_start_offset
         {
             partition.trim(to.min(partition.next_offset));
@@ -181,6 +190,7 @@ impl Machine {
     }
 
     fn apply_promote(&mut self, at: At) {
+        self.expect_source_clients(at);
         let link = self.link.as_mut().expect("the change was checked");
         link.phase = Phase::Promoted;
         for of in link.partitions.keys().copied().collect::<Vec<_>>() {

@@ -156,6 +156,8 @@ impl Machine {
     pub(in crate::state) fn apply_feature_level(&mut self, at: At, level: FeatureLevel) {
         if self.feature_level < FeatureLevel::MOVES && level >= FeatureLevel::MOVES {
             self.moves.link.doubts = self.doubted().into_iter().map(|of| (of, at.index)).collect();
+            self.feature_level = level;
+            self.begin_protecting_moves(at);
         }
         self.feature_level = self.feature_level.max(level);
     }

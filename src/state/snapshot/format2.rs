@@ -62,7 +62,7 @@ impl From<Machine> for crate::state::Machine {
         let by_id = by_id.into_iter().map(|(id, topic)| (id, Arc::new(Topic::from(topic)))).collect();
         Self {
             applied: old.applied,
-            topics: Topics { by_id, by_name, by_metric_name },
+            topics: Topics { by_id, by_name, by_metric_name, ..Topics::default() },
             producers: old.producers,
             transactions: old.transactions,
             group_offsets: old.group_offsets,

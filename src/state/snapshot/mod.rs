@@ -10,7 +10,7 @@
 //! | from format 10 on: the receipts of atomic writes in postcard
 //! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
 //! | from format 12 on: the link in postcard
-//! | format 13 only: the details of the link, and the promoted topics, in postcard
+//! | format 13 only: the details of the link, the promoted topics, the arrivals and the public topic ids in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
@@ -127,6 +127,8 @@ impl Machine {
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = match self.feature_level {
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
+            _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
+            _ if self.topics.public_ids != Default::default() => FORMAT_WITH_MOVES,
             _ if self.link.is_some() => FORMAT_WITH_LINK,
             _ if !self.open().is_unused() => FORMAT_WITH_SEND_ORDER,
             _ if self.receipts.usage() != (0, 0, 0) => FORMAT_WITH_RECEIPTS,
@@ -172,7 +174,8 @@ impl Machine {
             out = postcard::to_extend(&self.link, out).expect("the state can be encoded into memory");
         }
         if format >= FORMAT_WITH_MOVES {
-            out = postcard::to_extend(&self.moves, out).expect("the state can be encoded into memory");
+            let parts = (&self.moves, &self.arrivals, &self.topics.public_ids);
+            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
@@ -297,7 +300,7 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
         (machine.link, rest) = postcard::take_from_bytes(rest)?;
     }
     if format >= FORMAT_WITH_MOVES {
-        (machine.moves, rest) = postcard::take_from_bytes(rest)?;
+        ((machine.moves, machine.arrivals, machine.topics.public_ids), rest) = postcard::take_from_bytes(rest)?;
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

@@ -327,24 +327,6 @@ impl RecordBatch {
         Self { bytes: out.freeze() }
     }
 
-    /// Returns the batch as this producer would send it outside a transaction. Its offset deltas must have no gaps.
-    pub(crate) fn sent_by(&self, producer_id: i64, sequence: i32) -> Self {
-        let mut header = BytesMut::from(&self.bytes[..HEADER_BYTES]);
-        header[..PATCHED_BYTES].copy_from_slice(&self.patched_prefix(0, -1));
-        let mut fields = &mut header[ATTRIBUTES_AT..];
-        fields.put_i16(self.attributes() & (CODEC_MASK | LOG_APPEND_TIME_BIT));
-        fields.put_i32(self.record_count() - 1);
-        let mut fields = &mut header[PRODUCER_ID_AT..];
-        fields.put_i64(producer_id);
-        fields.put_i16(0);
-        fields.put_i32(sequence);
-        Self { bytes: header.freeze() }.with_records(
-            self.record_count(),
-            self.max_timestamp(),
-            &self.bytes[HEADER_BYTES..],
-        )
-    }
-
     /// Returns whether the batch is part of a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes() & TRANSACTIONAL_BIT != 0

@@ -5,6 +5,7 @@ use std::process::Command;
 use kafka_protocol::ResponseError as E;
 use serde_json::Value;
 
+use super::residents::{KEPT, MOVED};
 use super::site::{MIRROR, SPARE, Site, ask, copy, found, name, paths};
 use super::walk::{Batch, Cluster, Contents, Health, LinkStep, NO_RECORD, NodeSettings, Partition, pairs};
 use crate::changing::{DELETE, SET, change};
@@ -169,10 +170,14 @@ impl Cluster for Site {
         nodes.iter().for_each(|node| schemas.check(*node));
     }
 
+    fn use_clients(&mut self) {
+        self.give_residents_a_turn();
+    }
+
     fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep) {
         self.notes.push(format!("link {step:?}"));
         let (words, is_done) = match (state, step) {
-            (None, _) => ("create --topics mirror --groups linked --no-schemas", Value::from("copying")),
+            (None, _) => ("create --topics mirror|moved --groups linked --no-schemas", Value::from("copying")),
             (_, LinkStep::Copy) => ("resume", "copying".into()),
             (_, LinkStep::Pause) => ("pause", "paused".into()),
             // The source is always a record ahead of a paused link.
@@ -180,6 +185,7 @@ impl Cluster for Site {
             (Some(LinkStep::Promote), LinkStep::Delete) => ("delete", Value::Null),
             (_, LinkStep::Delete) => ("delete --with-topics", Value::Null),
         };
+        self.prepare_residents(state, step);
         // A command whose response is lost may have taken effect, and would then be refused.
         until(words, || {
             let admin = &self.machines[self.leader()].admin;
@@ -187,10 +193,12 @@ impl Cluster for Site {
         });
         if step == LinkStep::Delete {
             self.must(&format!("topic delete {MIRROR} --if-exists"));
+            self.must(&format!("topic delete {MOVED} --if-exists"));
         } else if state.is_none() {
             // The model does not follow what the store may lose of the mirror.
             self.must(&format!("topic describe {MIRROR}"));
             assert!(self.set(Some(MIRROR), "remote.storage.enable=false"));
+            self.await_residents_copy();
         }
     }
 
@@ -280,12 +288,15 @@ impl Cluster for Site {
     }
 
     fn undelete(&mut self, topic: &'static str) -> bool {
-        for (of, numbers) in self.load.lock().written.iter_mut().filter(|(of, _)| of.0 == topic) {
-            numbers.drain(..self.listed(*of, EARLIEST) as usize);
-            numbers.retain(|number| *number != NO_RECORD);
+        for topic in [topic, KEPT] {
+            self.must(&format!("topic delete {topic} --if-exists"));
+            let restore = format!("topic restore {topic} --from {}", self.store.display());
+            // Of several topics of this name, the newest is listed last.
+            if let Err(choices) = self.run(&restore) {
+                let index = choices.rsplit_once("  --to-index ").expect(&choices).1.split(' ').next().unwrap();
+                self.run(&format!("{restore} --to-index {index}")).unwrap();
+            }
         }
-        self.must(&format!("topic delete {topic} --if-exists"));
-        self.run(&format!("topic restore {topic} --from {}", self.store.display())).unwrap();
         true
     }
 }

@@ -86,3 +86,16 @@ fn a_restore_keeps_every_schema_id_and_skips_those_that_the_old_cluster_may_have
     site.use_registry(&[0], true);
     assert_eq!(site.schemas.as_ref().unwrap().kept.len(), 7);
 }
+
+#[test]
+fn topic_restore_brings_an_erased_registry_back_with_its_ids_and_its_protection() {
+    let mut site = Site::with_registry();
+    site.start(0, BOTH, &[0]);
+    site.await_ready(0);
+    site.use_registry(&[0], true);
+    site.must("backup verify --from store");
+    site.must("topic delete _schemas --erase-registry");
+    site.run("topic restore _schemas --from store").unwrap();
+    assert_ne!(crate::registry::write_tombstone(&mut site.client()), 0);
+    site.use_registry(&[0], false);
+}

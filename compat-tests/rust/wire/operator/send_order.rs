@@ -61,15 +61,18 @@ fn a_restore_aborts_an_open_transaction_and_drops_its_offsets() {
 }
 
 #[test]
-fn topic_restore_leaves_out_markers_and_records_that_were_aborted_or_open() {
+fn topic_restore_keeps_offsets_and_leaves_out_records_that_were_aborted_or_open() {
     let (mut site, _open) = site_with_open_record("");
     Sender::over(site.client(), &transactional_id(), true).transact(&name(ORDERS.0), "777", false);
     commit_records(&site, 3);
     site.must("group reset readers -t orders -p 0 --to 4 --create --execute");
     site.delete_topic(ORDERS.0);
     site.run("topic restore orders --from store").unwrap();
-    assert_eq!(site.content(0, ORDERS), (0, vec![(0..1, 1), (1..2, 2), (2..3, 3)]));
-    assert_eq!(members::committed(&mut site.client(), &m::GroupId("readers".into()), &name(ORDERS.0)), (0, 1));
+    let uncommitted =
+        crate::client::records_of(crate::fetching::fetch_bytes(&mut site.client(), &name(ORDERS.0), 0, 0));
+    let stored: Vec<(i64, u64)> = uncommitted.iter().map(|(offset, value)| (*offset, value.parse().unwrap())).collect();
+    assert_eq!((stored, site.listed(ORDERS, -1)), (vec![(3, 1), (5, 2), (7, 3)], 10));
+    assert_eq!(members::committed(&mut site.client(), &m::GroupId("readers".into()), &name(ORDERS.0)), (0, 4));
 }
 
 /// Returns a node's anonymous memory in MiB after 10,000 transactions, each in 100 partitions.

@@ -9,6 +9,7 @@ use kafka_protocol::protocol::Request;
 use serde_json::Value;
 
 use super::load::Load;
+use super::residents::Residents;
 use super::schemas::Schemas;
 use super::walk::MACHINES;
 use crate::client::{Client, page_of, port, until};
@@ -38,6 +39,7 @@ pub struct Site {
     pub schemas: Option<Schemas>,
     /// The source of the link, which an earlier release does not have either.
     pub source: Option<Mock>,
+    pub residents: Option<Residents>,
     pub notes: Vec<String>,
 }
 
@@ -103,6 +105,7 @@ impl Site {
             http: Vec::new(),
             schemas: None,
             source: None,
+            residents: None,
             notes: Vec::new(),
         }
     }

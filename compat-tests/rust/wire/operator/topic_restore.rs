@@ -24,7 +24,7 @@ impl Site {
         assert!(child.wait().unwrap().success());
     }
 
-    /// Returns all that a consumer sees of each record except its offset, and the topic's settings.
+    /// Returns all that a consumer sees of each record, and the topic's settings.
     fn picture(&self, topic: &str, partitions: i32) -> (Vec<Vec<String>>, String) {
         let records = |partition| {
             let (start, request) = (self.listed_in(topic, partition, -2), crate::fetching::request);
@@ -43,7 +43,10 @@ impl Site {
                         .unwrap();
                 for it in sets.into_iter().flat_map(|set| set.records).filter(|record| record.offset >= start) {
                     from = it.offset + 1;
-                    all.push(format!("{:?}", (it.key, it.value, it.headers, it.timestamp, it.timestamp_type)));
+                    all.push(format!(
+                        "{:?}",
+                        (it.offset, it.key, it.value, it.headers, it.timestamp, it.timestamp_type)
+                    ));
                 }
                 from >= part.high_watermark
             });
@@ -96,7 +99,7 @@ fn a_deleted_tiered_topic_whose_name_was_reused_restores_only_under_another_name
 }
 
 #[test]
-fn an_interrupted_topic_restore_blocks_other_producers_until_a_second_run_finishes_it() {
+fn an_interrupted_topic_restore_blocks_other_clients_until_a_second_run_finishes_it() {
     let mut site = Site::filled(&[0], "");
     site.must("topic create large -p 1");
     (0..10).for_each(|number| site.produce("large", format!("{number:060000}\n").as_bytes()));
@@ -115,6 +118,9 @@ fn an_interrupted_topic_restore_blocks_other_producers_until_a_second_run_finish
         producing::produce(&mut site.client(), &name("large"), vec![(0, batch(NOBODY, -1, &["1"]))], 9)[0].error_code,
         0
     );
+    let fetched = site.client().ask(&crate::fetching::request(&name("large"), &[(0, 10)]), 11).unwrap();
+    let error = kafka_protocol::ResponseError::try_from_code(fetched.responses[0].partitions[0].error_code);
+    assert!(error.is_some_and(|error| error.is_retriable()), "a consumer at the old end gets {error:?}");
     site.run("topic restore large --from store").unwrap();
     assert_eq!(site.content(0, ("large", 0)), expected);
 }
@@ -139,8 +145,8 @@ fn a_compacted_topic_is_restored_by_a_user_with_the_documented_rights() {
     site.launch(0, &format!("{serve}admin"));
     site.await_ready(0);
     assert!(site.run("topic restore table --from store --as other").is_err());
-    assert!(site.run("topic restore table --from store").unwrap().contains("new offsets"));
-    assert_eq!((site.picture("table", 1), site.lag("readers", "table")), (before, vec![3.into()]));
+    assert!(site.run("topic restore table --from store").unwrap().contains("old offsets"));
+    assert_eq!((site.picture("table", 1), site.lag("readers", "table")), (before, vec![4.into()]));
 }
 
 #[test]

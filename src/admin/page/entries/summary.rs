@@ -176,12 +176,13 @@ impl Summary {
 
     /// Leaves out the reports, of which there is one every second.
     fn add_link(&mut self, change: &LinkChange) -> Option<&'static str> {
-        let LinkChange::Of(_, action) = change else { return Some("link_create") };
+        let LinkChange::Of(id, action) = change else { return Some("link_create") };
         Some(match action {
             LinkAction::Pause(true) => "link_pause",
             LinkAction::Pause(false) => "link_resume",
             LinkAction::Delete { .. } => "link_delete",
             LinkAction::Topics { mirrors, .. } => self.named("link_topics", mirrors.iter().map(|it| &it.0.name)),
+            LinkAction::Copy(_) if *id == LinkChange::RESTORE => "restore_copy",
             LinkAction::Copy(_) => "link_copy",
             LinkAction::Stop(partitions) => self.about("link_stop", partitions.iter().map(|(of, _)| of.topic)),
             LinkAction::Offsets(_, groups) => {

@@ -31,7 +31,9 @@ use crate::leader::request::{
     Assignor, ConsumerGroupHeartbeat, ConsumerGroupStatus, DescribedConsumer, DescribedConsumerGroup, Request,
     Response, TopicPattern,
 };
+use crate::log::Log;
 use crate::state::Machine;
+use crate::state::topics::Topics;
 use crate::types::pattern::PatternError;
 use crate::types::{TopicId, TopicPartition};
 
@@ -65,21 +67,35 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ConsumerGroupHeartbeatRequest = call.decode("ConsumerGroupHeartbeat")?;
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let answer = ConsumerGroupHeartbeatResponse::default();
-    let beat = match checked(&request, version) {
+    let mut beat = match checked(&request, version) {
         Ok(beat) => beat,
         Err((error, message)) => {
             let refused = answer.with_error_code(errors::told(error, API)).with_error_message(Some(wire(&message)));
             return Ok(Reply::now(&refused, version));
         }
     };
+    let log = call.api.log.clone();
+    beat.owned = beat.owned.map(|owned| with_ids(&log, owned, Topics::own_id));
     Ok(call.answer(Request::ConsumerGroupHeartbeat(Box::new(beat)), move |response| {
         let answer = match response {
-            Response::Standing(status) => heartbeat_response(status),
+            Response::Standing(mut status) => {
+                status.assignment = status.assignment.map(|assigned| with_ids(&log, assigned, Topics::public_id));
+                heartbeat_response(status)
+            }
             Response::Refused(refusal) => answer.with_error_code(errors::code(refusal, API, version, &caller)),
             _ => return None,
         };
         Some(encode(&answer, version))
     }))
+}
+
+/// Translates between the topics' own ids and those that clients see.
+fn with_ids<C>(log: &Log, partitions: C, id: fn(&Topics, TopicId) -> TopicId) -> C
+where
+    C: IntoIterator<Item = TopicPartition> + FromIterator<TopicPartition>,
+{
+    let topics = log.read(|machine| machine.topics().clone());
+    partitions.into_iter().map(|of| TopicPartition { topic: id(&topics, of.topic), ..of }).collect()
 }
 
 /// Validates the request like Kafka's `throwIfConsumerGroupHeartbeatRequestIsInvalid`, and converts it for the leader.
@@ -231,7 +247,8 @@ fn not_found(id: &GroupId) -> (E, Option<StrBytes>) {
 fn described(out: DescribedGroup, group: DescribedConsumerGroup, machine: &Machine, version: i16) -> DescribedGroup {
     let assignment = |partitions: &[TopicPartition]| {
         let topic = |(id, partitions): (TopicId, Vec<i32>)| {
-            let out = DescribedPartitions::default().with_topic_id(Uuid::from_bytes(id.0)).with_partitions(partitions);
+            let public_id = Uuid::from_bytes(machine.topics().public_id(id).0);
+            let out = DescribedPartitions::default().with_topic_id(public_id).with_partitions(partitions);
             Some(out.with_topic_name(TopicName(wire(&machine.topics().get(id)?.name))))
         };
         let topics = by_topic(partitions).into_iter().filter_map(topic).collect();

@@ -1,12 +1,12 @@
 //! Writes a restored topic's records and offsets to the running cluster.
 //!
-//! All runs use the producer id in the topic's settings, and a record's sequence is its offset. So the cluster stores
-//! each batch once, whatever an interrupted or a concurrent run sends.
+//! Each request names the offset at which its partition must end. So the cluster stores each batch once, whatever an
+//! interrupted or a concurrent run sends.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::ResponseError;
+use bytes::Bytes;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, ProduceRequest};
@@ -16,9 +16,11 @@ use super::{Fallible, Progress};
 use crate::cli::client::{self, Client, Sent, check, is_transient, text, topic_name};
 use crate::cli::output::warn;
 use crate::state::command::OffsetWrite;
+use crate::types::Offset;
+use crate::types::restore::{Answer, RestoreState, Step, TAG};
 
-/// Requests without a response. A restored topic may have one record in each batch.
-const IN_FLIGHT_MAX: usize = 64;
+/// Requests without a response.
+const IN_FLIGHT_MAX: usize = 16;
 /// How long failures are retried while no record is stored.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT_MS: i32 = 15_000;
@@ -32,20 +34,28 @@ struct Transient(String);
 pub(super) struct Target<'a> {
     pub bootstrap: &'a str,
     pub name: &'a str,
-    pub producer_id: i64,
+    pub state: RestoreState,
+    /// The lowest new leader epoch, if consumers may have positions in the original that the copy lacks.
+    pub epoch: Option<i32>,
+}
+
+/// Fails unless the cluster can store batches at their own offsets.
+pub(super) fn probe(client: &mut Client) -> Fallible<()> {
+    let sent = send(client, Step::Probe, Vec::new())?;
+    receive(client, sent)
 }
 
 impl Target<'_> {
     /// Commits the groups' offsets, and writes the records that the topic lacks.
-    pub fn fill(&self, from: &Restored, content: &Content) -> Fallible<()> {
-        let (total, mut progress) = (content.records.iter().sum::<i64>(), Progress::new());
-        let (mut most, mut moved) = (0, Instant::now());
+    pub fn fill(mut self, from: &Restored, content: &Content) -> Fallible<()> {
+        let total: i64 = from.topic.partitions.iter().map(|it| it.next_offset.0 - it.log_start_offset.0).sum();
+        let (mut most, mut moved, mut progress) = (0, Instant::now(), Progress::new());
         loop {
             let stored = &mut |done: i64| {
                 if done > most {
                     (most, moved) = (done, Instant::now());
                 }
-                progress.show(|| format!("copied: {done} of {total} records"));
+                progress.show(|| format!("copied: {most} of {total} offsets"));
             };
             match self.attempt(from, content, stored) {
                 Err(error) if error.is::<Transient>() && moved.elapsed() < RETRY_FOR => {
@@ -57,64 +67,64 @@ impl Target<'_> {
         }
     }
 
-    fn attempt(&self, from: &Restored, content: &Content, stored: &mut dyn FnMut(i64)) -> Fallible<()> {
+    fn attempt(&mut self, from: &Restored, content: &Content, stored: &mut dyn FnMut(i64)) -> Fallible<()> {
         let mut client = Client::leader(self.bootstrap).map_err(Transient)?;
-        // First, because a member fetches its offsets as soon as it is assigned the new partitions.
+        // First, because the cluster lets members fetch their offsets once a record is stored.
         for (group, offsets) in &content.groups {
             self.commit(&mut client, group, offsets)?;
         }
-        let (partitions, mut before) = (Vec::from_iter(0..content.records.len() as i32), 0);
-        let ends = client::offsets(&mut client, self.name, &partitions, client::LATEST).map_err(Transient)?;
-        for ((partition, end), records) in partitions.into_iter().zip(ends).zip(&content.records) {
-            judge(&format!("partition {partition}"), end.err().unwrap_or(0), None)?;
-            match end.unwrap_or_default() {
-                end if end < *records => {
-                    self.copy(&mut client, from, (partition, end), &mut |done| stored(before + done))?
-                }
-                end if end > *records => return Err(self.foreign_records(partition)),
-                _ => {}
-            }
-            before += records;
+        if let Some(epoch) = self.epoch {
+            let sent = send(&mut client, Step::RaiseEpoch(self.state, epoch), self.data(0, Bytes::new()))?;
+            receive(&mut client, sent)?;
+            self.epoch = None;
         }
-        Ok(())
+        let mut before = 0;
+        for ((partition, end), bounds) in (0..).zip(self.ends(&mut client, from)?).zip(&from.topic.partitions) {
+            before -= bounds.log_start_offset.0;
+            self.copy(&mut client, from, (partition, end), &mut |offset| stored(before + offset))?;
+            before += bounds.next_offset.0;
+        }
+        // A request that finds another end succeeds without storing anything.
+        match self.ends(&mut client, from)?.iter().eq(from.topic.partitions.iter().map(|it| &it.next_offset)) {
+            true => Ok(()),
+            false => Err(Transient("the partitions do not end where they do in the backup".to_owned()).into()),
+        }
+    }
+
+    fn ends(&self, client: &mut Client, from: &Restored) -> Fallible<Vec<Offset>> {
+        let partitions = Vec::from_iter(0..from.topic.partitions.len() as i32);
+        let ends = client::offsets(client, self.name, &partitions, client::LATEST).map_err(Transient)?;
+        ends.iter().try_for_each(|end| judge("ListOffsets", end.err().unwrap_or(0), None))?;
+        Ok(ends.into_iter().flatten().map(Offset).collect())
     }
 
     fn copy(
         &self,
         client: &mut Client,
         from: &Restored,
-        (partition, end): (i32, i64),
+        (partition, end): (i32, Offset),
         stored: &mut dyn FnMut(i64),
     ) -> Fallible<()> {
-        let (mut next, mut in_flight) = (0, VecDeque::new());
-        let mut receive = |client: &mut Client, (sent, offset): (Sent, i64)| {
-            let response = client.receive::<ProduceRequest>(sent).map_err(Transient)?;
-            let result = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-            let result = result.ok_or("the answer names no partition")?;
-            judge(&format!("partition {partition}"), result.error_code, result.error_message.as_deref())?;
-            stored(offset);
-            if result.base_offset == offset { Ok(()) } else { Err(self.foreign_records(partition)) }
-        };
-        from.each_batch(partition, |batch, offsets| {
-            let offset = next;
-            next += offsets.len() as i64;
-            if next <= end {
-                return Ok(());
-            }
-            while let Some(oldest) =
-                in_flight.front().copied().filter(|_| in_flight.len() >= IN_FLIGHT_MAX || client.is_login_ending())
+        let mut in_flight = VecDeque::new();
+        let mut settle =
+            |client: &mut Client, (sent, end): (Sent, Offset)| receive(client, sent).map(|()| stored(end.0));
+        from.each_part(partition, end, |end, taken| {
+            while (in_flight.len() >= IN_FLIGHT_MAX || client.is_login_ending())
+                && let Some(oldest) = in_flight.pop_front()
             {
-                in_flight.pop_front();
-                receive(client, oldest)?;
+                settle(client, oldest)?;
             }
-            let records = batch.sent_by(self.producer_id, (offset % (1 << 31)) as i32).bytes().clone();
-            let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
-            let topic = TopicProduceData::default().with_name(topic_name(self.name)).with_partition_data(vec![data]);
-            let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS);
-            in_flight.push_back((client.send(&request.with_topic_data(vec![topic]), 9).map_err(Transient)?, offset));
+            let records = taken.batches.iter().map(|batch| &batch.bytes()[..]).collect::<Vec<_>>().concat();
+            let step = Step::Copy { state: self.state, end, start: taken.start.map(Offset) };
+            in_flight.push_back((send(client, step, self.data(partition, records.into()))?, end));
             Ok(())
         })?;
-        in_flight.into_iter().try_for_each(|oldest| receive(client, oldest))
+        in_flight.into_iter().try_for_each(|oldest| settle(client, oldest))
+    }
+
+    fn data(&self, partition: i32, records: Bytes) -> Vec<TopicProduceData> {
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(records));
+        vec![TopicProduceData::default().with_name(topic_name(self.name)).with_partition_data(vec![data])]
     }
 
     fn commit(&self, client: &mut Client, group: &str, offsets: &[OffsetWrite]) -> Fallible<()> {
@@ -132,19 +142,25 @@ impl Target<'_> {
         let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
         results.try_for_each(|result| judge(&format!("group {group}"), result.error_code, None))
     }
+}
 
-    fn foreign_records(&self, partition: i32) -> Box<dyn std::error::Error> {
-        format!("another client has written to partition {partition}: delete {} first", self.name).into()
-    }
+fn send(client: &mut Client, step: Step, data: Vec<TopicProduceData>) -> Fallible<Sent> {
+    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS).with_topic_data(data);
+    let request = request.with_unknown_tagged_field(TAG, postcard::to_stdvec(&step)?.into());
+    Ok(client.send(&request, 9).map_err(Transient)?)
+}
+
+fn receive(client: &mut Client, sent: Sent) -> Fallible<()> {
+    let response = client.receive::<ProduceRequest>(sent).map_err(Transient)?;
+    let field = response.unknown_tagged_fields.get(&TAG);
+    let answer: Answer =
+        postcard::from_bytes(field.ok_or("restoring a topic needs feature level 3: upgrade every node")?)?;
+    answer.or_else(|(code, message)| judge("the cluster refuses the restore", code, Some(&message)))
 }
 
 fn judge(subject: &str, code: i16, message: Option<&str>) -> Fallible<()> {
-    // Another run, or an earlier connection, has stored the batch.
-    let is_overtaken = [ResponseError::OutOfOrderSequenceNumber, ResponseError::DuplicateSequenceNumber]
-        .map(|it| it.code())
-        .contains(&code);
     match check(code, message).map_err(|error| format!("{subject}: {error}")) {
-        Err(error) if is_overtaken || is_transient(code) => Err(Transient(error).into()),
+        Err(error) if is_transient(code) => Err(Transient(error).into()),
         result => Ok(result?),
     }
 }

@@ -95,6 +95,10 @@ impl Admission {
         let gap = self.gap_before(machine, at, batch);
         match judge_behind(self.known(machine, producer.producer_id, at), gap.as_ref(), batch) {
             Verdict::New => Admitted::Propose,
+            // Clients take this for success, but the sequences may be those of another producer.
+            Verdict::Refused(Refusal::DuplicateSequenceNumber) if machine.may_be_shared(producer.producer_id) => {
+                Admitted::Refused(Refusal::OutOfOrderSequenceNumber)
+            }
             Verdict::Refused(refusal) => Admitted::Refused(refusal),
             // The duplicate exists only in the overlay, not in the log, so apply must decide.
             Verdict::Duplicate(offset) if offset < Offset(0) => Admitted::Propose,

@@ -115,6 +115,11 @@ impl Outline {
         self.spans.iter().map(|span| span.term).max().unwrap_or(0)
     }
 
+    /// Returns the time of the backup's last command.
+    pub fn last_ms(&self) -> i64 {
+        self.spans.iter().map(|span| span.last_ms).max().unwrap_or(0)
+    }
+
     /// Lists the log after `base`, up to a folder beyond the entry `last`.
     pub async fn after(&self, store: &Store, base: &BaseKey, last: u64) -> Result<Catalog, StoreError> {
         let mut folders = catalog::folders_after(&self.folders, base);

@@ -284,6 +284,7 @@ impl Membership {
             });
             if leads {
                 self.peers.note_removed(false);
+                self.transfer.reach_awaited_term().await;
                 self.advance().await;
                 self.enforce_maintenance(&mut failed_at).await;
             } else if self.peers.heard_within(ASK_EVERY) {

@@ -1,6 +1,8 @@
-//! Finds the last moment at which a backup has a topic.
+//! Finds the last moment at which a backup has each topic of a name.
 //!
 //! It goes back from base to base, and reads the log between two only if the topic is not the same in both.
+
+use std::collections::BTreeSet;
 
 use openraft::EntryPayload;
 use tokio::runtime::Handle;
@@ -22,11 +24,23 @@ use crate::types::TopicId;
 /// The last entry after which a topic existed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastSeen {
+    /// The id that clients saw. A topic that was restored whole has that of its original.
     pub id: TopicId,
     pub index: u64,
     /// The time of the next entry, if that deleted the topic. Otherwise the backup has a gap there, or ends.
     pub deleted_ms: Option<i64>,
-    has_records: bool,
+    /// The offsets from the log start to the log end, over all partitions.
+    pub offsets: i64,
+    pub was_written: bool,
+}
+
+/// The result of a search.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// The topics of that name, newest first.
+    pub topics: Vec<LastSeen>,
+    /// Why an older part of the backup could not be searched.
+    pub error: Option<RestoreError>,
 }
 
 /// A search for the topic `name` in the backup `store`. It blocks.
@@ -39,27 +53,31 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Returns the last topic of that name that is gone and had records, or else the last one of any kind. `live` is
-    /// the one that the running cluster has. Clients often create an empty topic in the place of a deleted one.
-    pub fn run(&mut self, history: Option<Tenure>, live: Option<TopicId>) -> Result<Option<LastSeen>, RestoreError> {
+    /// Searches the whole backup, because clients often create a new topic in the place of a deleted one.
+    pub fn run(&mut self, history: Option<Tenure>) -> Result<Found, RestoreError> {
         let outline = block_on(self.runtime, plan::outline(self.store, history, Until::Latest))?;
-        let (mut last, mut later, mut bound) = (None, None, u64::MAX);
+        let (mut found, mut later, mut bound) = (Found::default(), None, u64::MAX);
         for base in outline.bases.iter().rev() {
-            let machine = self.state(base)?;
-            let id = machine.topics().named(self.name).map(|topic| topic.id);
-            if id.is_none() || id != later {
-                for seen in
-                    self.scan(&outline, (base, machine), bound)?.into_iter().rev().filter(|it| Some(it.id) != later)
-                {
-                    if seen.has_records && Some(seen.id) != live {
-                        return Ok(Some(seen));
-                    }
-                    last.get_or_insert(seen);
+            let searched = self.state(base).and_then(|machine| {
+                let id = self.look(&machine).map(|seen| seen.id);
+                let is_same = id.is_some() && id == later;
+                Ok((id, if is_same { Vec::new() } else { self.scan(&outline, (base, machine), bound)? }))
+            });
+            match searched {
+                Ok((id, topics)) => {
+                    found.topics.extend(topics.into_iter().rev());
+                    (later, bound) = (id, base.id.index);
                 }
+                // The scan from the next older base covers this part too.
+                Err(error) => _ = found.error.get_or_insert(error),
             }
-            (later, bound) = (id, base.id.index);
         }
-        Ok(last)
+        let mut ids = BTreeSet::new();
+        found.topics.retain(|seen| ids.insert(seen.id));
+        match found.error {
+            Some(error) if found.topics.is_empty() => Err(error),
+            _ => Ok(found),
+        }
     }
 
     fn state(&self, base: &BaseKey) -> Result<Machine, RestoreError> {
@@ -84,7 +102,7 @@ impl Search<'_> {
                 continue;
             };
             let (effects, _) = machine.apply(index, term, proposal.entry());
-            let deleted = before.filter(|seen| effects.deleted.contains(&seen.id));
+            let deleted = before.filter(|_| machine.topics().named(self.name).is_none());
             found.extend(deleted.map(|seen| LastSeen { deleted_ms: Some(effects.now_ms), ..seen }));
         }
         found.extend(self.look(&machine));
@@ -93,7 +111,12 @@ impl Search<'_> {
 
     fn look(&self, machine: &Machine) -> Option<LastSeen> {
         let topic = machine.topics().named(self.name).filter(|topic| !topic.is_being_restored())?;
-        let has_records = topic.partitions.iter().any(|partition| partition.next_offset.0 > 0);
-        Some(LastSeen { id: topic.id, index: machine.applied()?.0.0, deleted_ms: None, has_records })
+        Some(LastSeen {
+            id: machine.topics().public_id(topic.id),
+            index: machine.applied()?.0.0,
+            deleted_ms: None,
+            offsets: topic.partitions.iter().map(|it| it.next_offset.0 - it.log_start_offset.0).sum(),
+            was_written: topic.partitions.iter().any(|it| it.next_offset.0 > 0),
+        })
     }
 }

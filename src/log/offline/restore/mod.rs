@@ -23,22 +23,22 @@ use tokio::runtime::Handle;
 use super::NodeFile;
 use super::rebuild::{begin_log, end_log};
 use crate::disk::Disk;
-use crate::log::LogError;
 use crate::log::archive::backup::catalog::{Catalog, Restorable};
 use crate::log::archive::backup::keys::BaseKey;
 use crate::log::archive::backup::outline::{Outline, Span};
+use crate::log::{LogError, clock};
 use crate::os;
 use crate::segments::SegmentError;
 use crate::state::archive::Tenure;
+use crate::state::arrivals::RECOVERY_TERM_STEP;
 use crate::store::{Store, StoreError};
 use crate::types::{LogIndex, Term};
 pub(crate) use directory::check_empty;
 use replay::Replay;
 pub(crate) use replay::segment_options;
 
-/// How far the new cluster's terms begin above the backup's last. Terms are leader epochs, and the old cluster may have
-/// held elections that the backup does not have.
-const TERM_STEP: u64 = 1_000;
+/// The greatest age of a backup that counts for [`first_term`], in seconds. The clock may be wrong.
+const AGE_SECONDS_MAX: i64 = 365 * 86_400;
 
 /// What to restore, and where.
 #[derive(Clone, Debug)]
@@ -174,6 +174,13 @@ fn choices([first, second]: [Tenure; 2]) -> String {
     format!(". These are two histories of the cluster: choose one with --history {first} or --history {second}")
 }
 
+/// Returns the new cluster's first term. Terms are leader epochs, so it must be above all that clients have seen: those
+/// of the old cluster, and those of an earlier restore of this backup. So it rises by one for each second of its age.
+fn first_term(outline: &Outline) -> Term {
+    let age_seconds = clock::now().wall_ms.saturating_sub(outline.last_ms()) / 1_000;
+    Term(outline.last_term() + RECOVERY_TERM_STEP + age_seconds.clamp(0, AGE_SECONDS_MAX).unsigned_abs())
+}
+
 fn io_error(path: &std::path::Path) -> impl Fn(std::io::Error) -> RestoreError {
     let path = path.to_owned();
     move |source| RestoreError::Io { path: path.clone(), source }
@@ -233,7 +240,7 @@ impl Job<'_> {
             let catalog = self.wait(outline.after(store, base, bound))?;
             let result = self.wait(plan::last_entry(store, &catalog, bases, until)).and_then(|last| {
                 directory::claim(&**self.disk, self.options)?;
-                self.run((&catalog, base, last), outline.last_term(), node)
+                self.run((&catalog, base, last), first_term(outline), node)
             });
             match result {
                 Err(RestoreError::Store(source @ (StoreError::NotFound(_) | StoreError::Damaged(_)))) => {
@@ -254,14 +261,14 @@ impl Job<'_> {
     fn run(
         &mut self,
         (catalog, base, last): (&Catalog, &BaseKey, u64),
-        last_term: u64,
+        term: Term,
         node: &NodeFile,
     ) -> Result<RestoreReport, RestoreError> {
         let tiered_topics = self.download(base)?;
         let replay = Replay::open(self, &tiered_topics)?;
         replay.apply_backup(self, catalog, base, last)?;
         let (last_index, last_time_ms, topics) = replay.summary();
-        let (base_index, term) = (LogIndex(base.id.index), Term(last_term + TERM_STEP));
+        let base_index = LogIndex(base.id.index);
         let bundles = replay.kept_bundles(base_index, &tiered_topics);
         let last = replay.finish(self, node, term, (base_index, tiered_topics))?;
         let cluster_id = node.kafka_cluster_id();
