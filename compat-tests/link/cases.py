@@ -12,12 +12,14 @@ from collections.abc import Callable
 import gaps
 import move
 import orders
+import running
 import scale
 import speed
 from case import Case, Failure, Options
 
 CASES: dict[str, Callable[[Case, argparse.Namespace], str]] = {
     "move": move.run,
+    "running": running.run,
     "gaps": gaps.run,
     "orders": orders.run,
     "scale": scale.run,

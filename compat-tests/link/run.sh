@@ -3,6 +3,7 @@
 # usage: compat-tests/link/run.sh CASE... [--gib SIZE] [--rounds N] [--keep]
 #
 #   move       a fan-out worker and a Kafka Streams application move from three nodes, while leaders are killed
+#   running    Java, librdkafka and franz-go keep running through a move of their addresses, and a topic restore
 #   gaps       every client reads a mirror with gaps, and goes on after the promotion
 #   orders     the same clients read a transaction in commit order after an aborted one in send order
 #   scale      1,000 partitions and 1,000 groups
@@ -22,6 +23,21 @@ build_rust() { # folder, arguments of cargo
     die "$1 does not build"
 }
 
+resolve_java() { # version of the client
+  [ "$readers/java-$1" -nt "$COMPAT/java/kafka-clients/pom.xml" ] ||
+    mvn -q -B -f "$COMPAT/java/kafka-clients/pom.xml" -P "$1" -Dbuild.dir="$readers/maven" \
+      dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile="$readers/java-$1"
+}
+
+build_running() {
+  need go "your Go toolchain, 1.26 or later"
+  mkdir -p "$readers"
+  go -C "$COMPAT/go/franz-go" build -mod=readonly -o "$readers/franz-go-running" running/main.go
+  resolve_java 4.4
+  javac -cp "$(cat "$readers/java-4.4")" -d "$readers" "$here/readers/Running.java"
+  python_venv >/dev/null
+}
+
 # Each reader is built with the versions of its client's own suite.
 build_readers() {
   echo "link: building the readers"
@@ -31,11 +47,7 @@ build_readers() {
   for client in franz-go kafka-go sarama sarama-1.43; do
     go -C "$COMPAT/go/$client" build -mod=readonly -o "$readers/$client" "../${client%-1.43}/reader/main.go"
   done
-  for version in 4.4 3.7 2.8; do
-    [ "$readers/java-$version" -nt "$COMPAT/java/kafka-clients/pom.xml" ] ||
-      mvn -q -B -f "$COMPAT/java/kafka-clients/pom.xml" -P $version -Dbuild.dir="$readers/maven" \
-        dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile="$readers/java-$version"
-  done
+  for version in 4.4 3.7 2.8; do resolve_java $version; done
   javac -cp "$(cat "$readers/java-2.8")" -d "$readers" "$here/readers/Reader.java"
   build_rust rust/rdkafka --example reader
   python_venv >/dev/null
@@ -50,6 +62,8 @@ if [[ " $* " == *" move "* ]]; then
   build_rust outbox/rust
 fi
 [[ " $* " != *" gaps "* && " $* " != *" orders "* ]] || build_readers
+[[ " $* " != *" running "* ]] || build_running
+[[ " $* " != *" speed "* ]] || KATOMIC_PROFILE=release
 binary=$(katomic_bin) kafka=$(kafka_peer)
 PYTHONPATH=$ROOT/scripts/lib:$APPS/driver exec "$CACHE/venv/bin/python" -B "$here/cases.py" \
   --binary "$binary" --kafka "$kafka" --cache "$CACHE" "$@"

@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -47,14 +48,14 @@ def create_topics(case: Case, bootstrap: str, topics: list[NewTopic]) -> None:
 class Katomic:
     """Three nodes with a registry each, whose link copies from `source`."""
 
-    def __init__(self, case: Case, binary: str, source: str | None) -> None:
+    def __init__(self, case: Case, binary: str, source: str | None, settings: Sequence[str] = ()) -> None:
         self.case, self.binary, self.source = case, binary, source
         ports = {number: addresses(case.ports(4)).split(",") for number in (1, 2, 3)}
         cluster = Cluster(Node(binary, n, case.home / f"katomic-{n}", ports[n][:3]) for n in ports)
         self.nodes, self.bootstrap = cluster.nodes, cluster.bootstrap
         self.registry = ",".join(f"http://{it[3]}" for it in ports.values())
         for node in self.nodes:
-            node.settings = [f"katomic.registry.addr={ports[node.id][3]}"]
+            node.settings = [f"katomic.registry.addr={ports[node.id][3]}", *settings]
             node.settings += [f"katomic.link.bootstrap.servers={source}"] if source else []
         case.cleanup.callback(self.kill, *self.nodes)
         self.start(*self.nodes)

@@ -67,7 +67,7 @@ stage setups            180 on_fast docker/setups/run.sh
 stage flink             180 on_fast compat-tests/apps/run.sh flink --nodes 1 --signal term --restarts 2
 stage flink-commit      180 on_fast compat-tests/apps/run.sh flink-commit --signal kill --restarts 2
 stage streams           240 on_fast compat-tests/apps/run.sh streams --restarts 2
-stage link              720 on_fast compat-tests/link/run.sh move gaps orders scale
+stage link              960 on_fast compat-tests/link/run.sh move running gaps orders scale
 stage release-build     900 cargo build --locked --release
 stage binary             60 on_release scripts/release/binary.sh "$target/release/katomic"
 stage instructions      180 on_release scripts/instructions.sh
