@@ -50,6 +50,14 @@ fn start_on(settings: &[&str], fill: impl FnOnce(&Path)) -> Option<Rig> {
     let (is_intact, out, err) = katomic(&["check", dir.to_str().unwrap()], "");
     assert!(is_intact, "{out}{err}");
     broker.restart();
+    if broker.page("/v1/link").unwrap().0 == 200 {
+        crate::client::until("the node serves in a term above the source's epochs", || {
+            let status: serde_json::Value =
+                serde_json::from_str(&broker.page("/v1/cluster/status").unwrap().1).unwrap();
+            let serves = || crate::offsets::list(&mut broker.connect(), &named("events"), 0, -1, 5).0 == 0;
+            status["term"].as_u64() >= Some(20_000) && serves()
+        });
+    }
     Some(Rig { broker, store: tempfile::tempdir().unwrap() })
 }
 
