@@ -61,11 +61,14 @@ impl Machine {
         self.awaited_term().is_some() && self.link().is_some_and(|link| link.mirrors.contains_key(&topic))
     }
 
-    /// Returns whether two producers may have this id, because it is not from a drawn range. Before the first draw,
-    /// only a link can bring a second one.
-    pub(crate) fn may_be_shared(&self, producer_id: i64) -> bool {
-        let has_drawn = self.producers.next_producer_id >= PRODUCER_ID_STEP_MIN;
-        producer_id < PRODUCER_ID_STEP_MIN && (has_drawn || self.link.is_some())
+    /// Returns whether two producers may write to a topic with this id: it is from no drawn range, and the topic came
+    /// from a link. A link that an earlier release has deleted shows only in the settings that it gave every mirror.
+    pub(crate) fn may_be_shared(&self, producer_id: i64, topic: TopicId) -> bool {
+        let copied =
+            ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
+        let was_mirror = self.link().is_some_and(|link| link.mirrors.contains_key(&topic))
+            || self.topics.get(topic).is_some_and(|it| copied.iter().all(|name| it.configs.contains_key(*name)));
+        producer_id < PRODUCER_ID_STEP_MIN && was_mirror
     }
 
     pub(super) fn protects_moves(&self) -> bool {

@@ -129,6 +129,8 @@ fn a_cluster_that_was_promoted_at_feature_level_2_protects_the_clients_of_its_so
     site.write_all(&mut Producer::default(), 12..20);
     site.write_all(&mut Producer::with_id(1), 20..22);
     assert_eq!(consumer.poll(&site), Vec::from_iter(2..22));
+    site.must("link delete ADMIN");
+    assert_eq!(site.send(TOPIC, None, old.next_batch(TOPIC, 99)).0, E::OutOfOrderSequenceNumber.code());
 }
 
 #[test]

@@ -96,7 +96,9 @@ impl Admission {
         match judge_behind(self.known(machine, producer.producer_id, at), gap.as_ref(), batch) {
             Verdict::New => Admitted::Propose,
             // Clients take this for success, but the sequences may be those of another producer.
-            Verdict::Refused(Refusal::DuplicateSequenceNumber) if machine.may_be_shared(producer.producer_id) => {
+            Verdict::Refused(Refusal::DuplicateSequenceNumber)
+                if machine.may_be_shared(producer.producer_id, at.topic) =>
+            {
                 Admitted::Refused(Refusal::OutOfOrderSequenceNumber)
             }
             Verdict::Refused(refusal) => Admitted::Refused(refusal),
