@@ -174,7 +174,7 @@ async fn set_options(log: &Log, options: LinkOptions) -> Result<(), Failure> {
     let (old, update) = (current(log)?, LinkUpdate::Options(Box::new(options)));
     log.read(Machine::clone).check_link_update(old.id, &update).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
     log.update_link(old.id, update).await.map_err(|why| refused(StatusCode::SERVICE_UNAVAILABLE, &why))?;
-    // Each such entry compiles the patterns anew.
+    // Each such entry compiles the patterns again.
     await_link(log, APPLIED_WITHIN, |link| link.is_none_or(|link| !Arc::ptr_eq(&link.scope, &old.scope))).await;
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(crate) use records::GAP_OFFSETS_MAX;
 pub(crate) use scope::{SCHEMAS, Scope};
 pub(crate) use updates::{Moves, Promoted};
 
-/// The topic settings that a mirror takes from the source, and that nobody else may change.
+/// The topic settings that a mirror takes from the source, and that only the link may change.
 pub(crate) const COPIED_SETTINGS: [&str; 8] = [
     "cleanup.policy",
     "delete.retention.ms",
