@@ -21,8 +21,14 @@ impl Site {
         let mut site = Self::new();
         site.start(0, BOTH, &[0]);
         site.await_ready(0);
+        site.await_base();
         site.create_topic(TOPIC, settings);
         site
+    }
+
+    /// Waits for the backup's first base. No earlier moment can be restored.
+    fn await_base(&self) {
+        until("the backup has a base", || self.run("backup verify --from store").is_ok());
     }
 
     /// Starts a node that copies from `source`, and waits until it has everything.
@@ -245,7 +251,7 @@ fn a_mirror_with_a_linked_group_is_restored_under_another_name_and_the_link_can_
     source.write_all(&mut Producer::default(), 0..5);
     source.must("group reset readers -t orders --to 5 --create --execute");
     let mut site = Site::standby(&source, "--set katomic.store.url=store --set katomic.backup.retention.ms=1d");
-    until("the backup has a base", || site.run("backup verify --from store").is_ok());
+    site.await_base();
     let index = site.moment();
     source.delete_records((TOPIC, 0), 5);
     until("the mirror is trimmed", || site.log_start((TOPIC, 0)) == 5);
