@@ -17,6 +17,7 @@ impl Site {
         let mut site = Self::new();
         nodes.iter().for_each(|node| site.start(*node, BOTH, nodes));
         nodes.iter().for_each(|node| site.await_ready(*node));
+        site.await_base();
         site.create_topic(ORDERS.0, settings);
         site.write_archived();
         until("eviction", || settings != TIERED || site.listed(ORDERS, EARLIEST_LOCAL) == SEALED);

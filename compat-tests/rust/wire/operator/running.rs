@@ -27,7 +27,7 @@ impl Site {
     }
 
     /// Waits for the backup's first base. No earlier moment can be restored.
-    fn await_base(&self) {
+    pub fn await_base(&self) {
         until("the backup has a base", || self.run("backup verify --from store").is_ok());
     }
 

@@ -18,6 +18,7 @@ fn site_with_open_record(settings: &str) -> (Site, Sender) {
     let mut site = Site::new();
     site.start(0, BOTH, &[0]);
     site.await_ready(0);
+    site.await_base();
     site.create_topic(ORDERS.0, &format!("{settings} {SEND_ORDER}"));
     let mut open = Sender::over(site.client(), &transactional_id(), true);
     assert_eq!(open.send(&name(ORDERS.0), &["666"]), 0);

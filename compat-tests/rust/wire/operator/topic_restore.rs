@@ -141,6 +141,7 @@ fn a_compacted_topic_is_restored_by_a_user_with_the_documented_rights() {
     site.must(&format!("{allow} create,write,read,describe_configs,alter_configs --topic table"));
     site.must(&format!("{allow} read,describe --group readers --group any"));
     let before = site.picture("table", 1);
+    site.await_base();
     site.delete_topic("table");
     site.launch(0, &format!("{serve}admin"));
     site.await_ready(0);
