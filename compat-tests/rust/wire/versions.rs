@@ -18,8 +18,8 @@ fn a_too_new_api_versions_request_gets_unsupported_version_and_the_api_list_in_v
         let (id, mut body) = client.receive_raw().expect("an answer");
         let response = kafka_protocol::messages::ApiVersionsResponse::decode(&mut body, 0).expect("a v0 body");
         assert_eq!((id, response.error_code, body.remaining()), (sent, 35, 0), "v{version}");
-        let own = response.api_keys.iter().find(|api| api.api_key == 18).expect("ApiVersions itself");
-        assert!(own.max_version >= 4);
+        // With more than this API listed, franz-go would never send its software name.
+        assert!(matches!(&response.api_keys[..], [own] if own.api_key == 18 && own.max_version >= 4), "{response:?}");
         // The connection goes on, as KIP-511 wants.
         assert_eq!(client.ask(&ApiVersionsRequest::default(), 0).expect("an answer").error_code, 0);
     }

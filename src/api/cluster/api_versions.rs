@@ -2,8 +2,9 @@
 //!
 //! - Versions add: v1 the throttle time, v3 the client's software name and version (KIP-511), flexible encoding and
 //!   features, v4 features with a minimum version of 0 (KAFKA-17011).
-//! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists the APIs. The
-//!   client then retries at once (KIP-511). The response header is always v0.
+//! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists only this API.
+//!   The client then asks again (KIP-511). Given all APIs, franz-go would not, and would never send its software name.
+//!   The response header is always v0.
 //! - `transaction.version` is finalized at 2 (or 0) and `group.version` at 1 (KIP-848). The features epoch is always 0,
 //!   so it never decreases. `kraft.version` is not advertised.
 //! - The software name decides how batches in a transaction are acknowledged, and which error reports a lost
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::catalog::CATALOG;
@@ -57,11 +58,11 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::now(&response, call.version))
 }
 
-/// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the list of APIs.
+/// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the versions of this API.
 pub fn unsupported() -> Reply {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
-        .with_api_keys(advertised());
+        .with_api_keys(advertised().into_iter().filter(|api| api.api_key == ApiKey::ApiVersions as i16).collect());
     Reply::now(&response, 0)
 }
 

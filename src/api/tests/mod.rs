@@ -242,7 +242,7 @@ fn unknown_api_keys_and_versions_fail_frame_parsing_except_for_api_versions() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_gets_the_list_in_version_0() {
+fn an_unknown_version_of_api_versions_gets_only_that_apis_range_in_version_0() {
     let Reply::Now(encoded) = handshake::unsupported() else { panic!("at once") };
     let mut body = crate::api::whole(&encoded);
     let response = m::ApiVersionsResponse::decode(&mut body, 0).unwrap();
@@ -250,8 +250,8 @@ fn an_unknown_version_of_api_versions_gets_the_list_in_version_0() {
     assert_eq!(response.error_code, 35);
     let served: Vec<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     let table: Vec<_> = APIS.iter().map(|row| (row.key as i16, row.min, row.max)).collect();
-    assert_eq!(served, table);
-    assert!(served.contains(&(0, 0, 13)), "Produce is advertised from 0 (KAFKA-18659)");
+    assert!(matches!(served[..], [own] if own.0 == ApiKey::ApiVersions as i16 && table.contains(&own)), "{served:?}");
+    assert!(table.contains(&(0, 0, 13)), "Produce is advertised from 0 (KAFKA-18659)");
 }
 
 #[test]
