@@ -58,7 +58,7 @@ impl Call<'_> {
         self.leadership_refusal()
     }
 
-    /// Submits a request to the leader, which decides requests in the order of these calls.
+    /// Submits a request to the leader, which decides a connection's requests in the order of these calls.
     pub fn submit(&self, request: Request) -> oneshot::Receiver<Response> {
         self.submit_within(request, None)
     }

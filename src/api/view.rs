@@ -286,7 +286,7 @@ impl View {
 }
 
 /// The role in which this node answers requests for a partition's leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PartitionRole {
     /// The serving leader of this epoch.
     Leads(i32),

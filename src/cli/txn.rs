@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::Broker;
 use super::client::{Client, check, text};
 use super::output::{Output, end};
+use crate::types::records::aborted::LOGGED_REASON_TAG;
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -30,7 +31,7 @@ enum TxnCommand {
         #[arg(long)]
         open_for: Option<i64>,
     },
-    /// Shows one transactional id and what its open transaction writes to.
+    /// Shows one transactional id, what its open transaction writes to, and why its last commit was logged.
     Describe {
         /// The transactional id.
         transactional_id: String,
@@ -49,7 +50,7 @@ pub fn run(args: &TxnArgs) -> ExitCode {
         TxnCommand::List { open_for } => list(at, *open_for),
         TxnCommand::Describe { transactional_id } => described(at, transactional_id).map(|row| {
             Output::Rows(
-                &["transactional_id", "state", "producer", "epoch", "timeout_ms", "began_ms", "topics"],
+                &["transactional_id", "state", "producer", "epoch", "timeout_ms", "began_ms", "topics", "logged"],
                 vec![row],
             )
         }),
@@ -75,6 +76,7 @@ fn list(at: &str, open_for: Option<i64>) -> Result<Output, String> {
 
 fn described(at: &str, id: &str) -> Result<Value, String> {
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text(id))]);
+    let request = request.with_unknown_tagged_field(LOGGED_REASON_TAG, Default::default());
     let response = Client::leader(at)?.request(&request, 0)?;
     let found = response.transaction_states.first().ok_or("the answer names no transaction")?;
     check(found.error_code, Some(id))?;
@@ -84,6 +86,7 @@ fn described(at: &str, id: &str) -> Result<Value, String> {
         "transactional_id": id, "state": found.transaction_state.to_string(), "producer": found.producer_id.0,
         "epoch": found.producer_epoch, "timeout_ms": found.transaction_timeout_ms, "topics": topics,
         "began_ms": (found.transaction_start_time_ms >= 0).then_some(found.transaction_start_time_ms),
+        "logged": found.unknown_tagged_fields.get(&LOGGED_REASON_TAG).map(|reason| String::from_utf8_lossy(reason)),
     }))
 }
 

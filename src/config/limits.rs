@@ -270,13 +270,13 @@ pub const RETENTION_WINDOWS_MAX: usize = if cfg!(test) { 3 } else { 10_000 };
 /// reserved for a manifest, indexes, log preallocation and entries without records.
 pub const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// Partitions that waiting fetches watch, over all clients, about 100 bytes each. A further fetch is not woken by new
-/// data, and waits for its timeout.
+// A limit of earlier releases. Every waiting fetch is woken.
+#[doc(hidden)]
 pub const FETCH_WAITS_MAX: usize = 1 << 18;
 
-/// Partitions in all fetch sessions, about 100 bytes each. At the limit, a client gets no session, or loses it when it
+/// Partitions in all fetch sessions, about 120 bytes each. At the limit, a client gets no session, or loses it when it
 /// adds partitions, and sends full fetch requests.
-pub const FETCH_SESSION_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 1 << 19 };
+pub const FETCH_SESSION_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 1 << 20 };
 
 /// How long a fetch session must have been idle before it may be evicted, or have existed before a larger session may
 /// evict it (Kafka's `min.incremental.fetch.session.eviction.ms`).

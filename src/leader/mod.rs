@@ -26,6 +26,7 @@ pub mod groups;
 pub mod outbox;
 mod produce;
 mod proposals;
+mod queued;
 pub mod request;
 mod settings;
 mod stats;
@@ -47,6 +48,7 @@ pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
 use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
+pub(crate) use transactions::logged::LoggedReason;
 pub use transactions::placement::StagingSettings;
 pub(crate) use transactions::placement::StagingStats;
 
@@ -316,14 +318,19 @@ impl Leader {
         let Role::Leading(_) = self.role else { return None };
         let stage = self.transactions.next_timeout_ms();
         let flush = self.outbox.next_deadline_ms();
-        let placement = [self.transactions.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()];
-        [stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms].into_iter().chain(placement).flatten().min()
+        let placement = earliest([self.transactions.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()]);
+        earliest([stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms, placement])
     }
 
     /// Returns the client of a group member, or `None` if the member is unknown.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.groups.client_of(&member.group, &member.member_id)
     }
+}
+
+/// Returns the earliest of the deadlines that are set.
+pub(crate) fn earliest<const N: usize>(deadlines_ms: [Option<u64>; N]) -> Option<u64> {
+    deadlines_ms.iter().flatten().copied().min()
 }
 
 #[cfg(test)]

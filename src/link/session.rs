@@ -105,7 +105,7 @@ impl Session {
 
     fn send(&self, request: Request) -> Result<Pending, String> {
         self.runtime.block_on(async {
-            self.api.log.admitted().await;
+            self.api.log.takes_requests().await;
             if self.is_over() {
                 return Err("the link has stopped on this node".to_owned());
             }

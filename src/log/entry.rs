@@ -30,6 +30,8 @@ pub const VERSION: u8 = 1;
 const VERSION_WITH_FEATURES: u8 = 2;
 
 const PREFIX_BYTES: usize = 6;
+/// Enough for the prefix and the metadata of a small commit.
+const HEAD_BYTES_USUAL: usize = 128;
 const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 /// Nodes without [`Node::directory`], as earlier builds wrote them.
@@ -172,7 +174,8 @@ pub fn encode_members(members: &Members) -> Bytes {
 }
 
 fn head(version: u8, kind: u8, meta: &impl Serialize) -> Bytes {
-    let prefix = vec![version, kind, 0, 0, 0, 0];
+    let mut prefix = Vec::with_capacity(HEAD_BYTES_USUAL);
+    prefix.extend([version, kind, 0, 0, 0, 0]);
     let mut out = postcard::to_extend(meta, prefix).expect("a Vec takes any number of bytes");
     let meta_len = u32::try_from(out.len() - PREFIX_BYTES).expect("metadata is smaller than a request");
     out[2..PREFIX_BYTES].copy_from_slice(&meta_len.to_le_bytes());

@@ -23,6 +23,8 @@ pub struct LogMetrics {
     pub append_entries: Histogram,
     /// From proposing to appending, `katomic_aggregator_queue_wait_seconds`.
     pub(super) queue_wait: Histogram,
+    /// The wait in front of the log, `katomic_admission_wait_seconds`: for small writers, then bulk.
+    pub(super) admission_wait: [Histogram; 2],
     /// The time from an EndTxn request to its response, `katomic_txn_commit_latency_seconds`: for commits, then aborts.
     pub end_txn: [Histogram; 2],
 }
@@ -34,6 +36,8 @@ impl Default for LogMetrics {
             fsync_latency: histogram!("katomic_raft_fsync_latency_seconds"),
             append_entries: histogram!("katomic_aggregator_batch_requests"),
             queue_wait: histogram!("katomic_aggregator_queue_wait_seconds"),
+            admission_wait: ["small", "bulk"]
+                .map(|class| histogram!("katomic_admission_wait_seconds", "class" => class)),
             end_txn: ["committed", "aborted"]
                 .map(|result| histogram!("katomic_txn_commit_latency_seconds", "result" => result)),
         }
@@ -98,6 +102,9 @@ impl LogMetrics {
 
 /// Registers the help texts of the metrics of Raft, transactions and outbox workers.
 pub(crate) fn describe_metrics() {
+    describe_histogram!("katomic_admission_wait_seconds", Unit::Seconds, "Time a write waited for its turn, by class");
+    describe_gauge!("katomic_admission_window_bytes", Unit::Bytes, "Bulk in flight at which further bulk waits");
+    describe_gauge!("katomic_admission_queued_bytes", Unit::Bytes, "Writes that wait for their turn at the log");
     describe_gauge!("katomic_aggregator_queue_depth", "Raft proposals in flight");
     describe_gauge!(
         "katomic_raft_snapshot_last_success_timestamp_seconds",

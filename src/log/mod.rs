@@ -214,8 +214,9 @@ impl Log {
         })
     }
 
-    /// Submits a request to the leader. Requests are decided in call order, and the receiver gets the response. If the
-    /// sender is dropped, the node is stopping or the term has ended, and the caller must close the connection.
+    /// Submits a request to the leader. A connection's requests are decided in call order, and the receiver gets the
+    /// response. If the sender is dropped, the caller must close the connection. If the receiver is dropped, a request
+    /// that still waits for its turn is not executed.
     pub fn submit(&self, caller: Arc<Caller>, request: Request) -> tokio::sync::oneshot::Receiver<Response> {
         self.submit_as(caller, request, Handling::default())
     }
@@ -235,8 +236,15 @@ impl Log {
         self.node.sequencer.accepted(connection);
     }
 
-    /// Waits until the proposals in flight and the segment writer's backlog are within their limits.
+    /// Waits until the queued requests, the proposals in flight and the segment writer's backlog are within their
+    /// limits.
     pub async fn admitted(&self) {
+        self.node.sequencer.queue_shortened().await;
+        self.takes_requests().await;
+    }
+
+    /// The same for a caller that bounds its own unanswered requests, and so need not wait for the queue of others.
+    pub(crate) async fn takes_requests(&self) {
         self.node.sequencer.admitted().await;
     }
 

@@ -37,6 +37,9 @@ use crate::traces::{Moment, RequestTrace};
 /// How soon the connection of an expired login, a deleted user or a stuck client is closed, if it sends nothing.
 const CLIENT_CHECK_EVERY: Duration = Duration::from_secs(1);
 
+/// However small its share of the log, a connection may have two requests in flight and one ready.
+const READ_AHEAD_REQUESTS: usize = 3;
+
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A request that was called and is not answered yet.
@@ -64,6 +67,8 @@ struct Parked {
 pub struct Shared {
     /// The remaining byte budget for requests.
     pub requests: Arc<Semaphore>,
+    /// The budget for small requests while that one is exhausted.
+    pub reserve: Arc<Semaphore>,
     /// The bytes of responses in memory that clients have not read yet.
     pub answers: Arc<AtomicUsize>,
     /// Turns true when the node stops.
@@ -107,7 +112,7 @@ impl<S: Service> Connection<S> {
         settings: NetSettings,
         shared: Shared,
     ) -> Self {
-        let Shared { requests, answers, mut stop } = shared;
+        let Shared { requests, reserve, answers, mut stop } = shared;
         let tick = if service.has_login() { CLIENT_CHECK_EVERY.min(tick(&settings)) } else { tick(&settings) };
         Self {
             stream,
@@ -118,7 +123,7 @@ impl<S: Service> Connection<S> {
             stopped: Box::pin(async move {
                 let _ = stop.wait_for(|stop| *stop).await;
             }),
-            reader: FrameReader::new(requests),
+            reader: FrameReader::new(requests, reserve),
             parked: None,
             queue: VecDeque::new(),
             queue_bytes: 0,
@@ -289,6 +294,7 @@ impl<S: Service> Connection<S> {
             && self.ending.is_none()
             && self.queue.len() < PIPELINE_REQUESTS_MAX
             && self.queue_bytes < PIPELINE_BYTES_MAX
+            && (self.queue.len() < READ_AHEAD_REQUESTS || self.queue_bytes < self.service.read_ahead_bytes())
             && self.write_queue.bytes() + self.ready_bytes < OUTBOX_BYTES_MAX
     }
 

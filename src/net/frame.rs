@@ -63,6 +63,7 @@ type Waiting = Pin<Box<dyn Future<Output = OwnedSemaphorePermit> + Send>>;
 /// Reads frames.
 pub struct FrameReader {
     budget: Arc<Semaphore>,
+    reserve: Arc<Semaphore>,
     /// The read-ahead buffer. It holds length prefixes and small frames.
     ahead: BytesMut,
     partial: Option<Partial>,
@@ -71,8 +72,8 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    pub fn new(budget: Arc<Semaphore>) -> Self {
-        Self { budget, ahead: BytesMut::new(), partial: None, waiting: None }
+    pub fn new(budget: Arc<Semaphore>, reserve: Arc<Semaphore>) -> Self {
+        Self { budget, reserve, ahead: BytesMut::new(), partial: None, waiting: None }
     }
 
     /// Returns whether a frame has started but is not complete.
@@ -93,7 +94,10 @@ impl FrameReader {
             if self.ahead.len() < (4 + length).min(SOCKET_READ_BYTES) {
                 return Poll::Ready(Ok(None));
             }
-            let share = std::task::ready!(self.poll_share(length.min(FRAME_EAGER_BYTES), cx));
+            let share = match self.reserved_share(length) {
+                Some(share) => share,
+                None => std::task::ready!(self.poll_share(length.min(FRAME_EAGER_BYTES), cx)),
+            };
             self.ahead.advance(4);
             let buffer = Vec::with_capacity(length.min(FRAME_EAGER_BYTES));
             self.partial = Some(Partial { length, buffer, share });
@@ -128,6 +132,13 @@ impl FrameReader {
             partial.share.merge(share);
         }
         Poll::Ready(())
+    }
+
+    /// Charges a small frame to the reserve if the budget is exhausted. Such a frame never grows.
+    fn reserved_share(&self, length: usize) -> Option<OwnedSemaphorePermit> {
+        let is_short = self.waiting.is_none() && self.budget.available_permits() < length;
+        let length = u32::try_from(length).ok().filter(|_| is_short && length <= FRAME_EAGER_BYTES / 2)?;
+        Arc::clone(&self.reserve).try_acquire_many_owned(length).ok()
     }
 
     fn poll_share(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<OwnedSemaphorePermit> {
@@ -198,7 +209,7 @@ mod tests {
     use super::*;
 
     fn reader(budget: usize) -> FrameReader {
-        FrameReader::new(Arc::new(Semaphore::new(budget)))
+        FrameReader::new(Arc::new(Semaphore::new(budget)), Arc::new(Semaphore::new(0)))
     }
 
     fn poll(reader: &mut FrameReader) -> Poll<Result<Option<Received>, FrameFault>> {
@@ -263,6 +274,16 @@ mod tests {
         reader.ahead.extend_from_slice(&vec![7; length]);
         let Poll::Ready(Ok(Some(frame))) = poll(&mut reader) else { panic!("it is whole") };
         assert_eq!((frame.bytes.len(), frame.share.num_permits()), (length, length));
+    }
+
+    #[test]
+    fn only_a_small_frame_uses_the_reserve_while_the_budget_is_exhausted() {
+        for (length, is_read) in [(1_000, true), (FRAME_EAGER_BYTES, false)] {
+            let mut reader = reader(0);
+            reader.reserve.add_permits(1 << 20);
+            reader.ahead.extend_from_slice(&[&(length as i32).to_be_bytes()[..], &vec![7; length]].concat());
+            assert_eq!(poll(&mut reader).is_ready(), is_read);
+        }
     }
 
     #[test]

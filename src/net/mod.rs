@@ -45,6 +45,9 @@ use stream::Stream;
 /// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
+/// Small requests may exceed `queued.max.request.bytes` by this part of it, so that bulk cannot keep them unread.
+const RESERVE_DIVISOR: usize = 64;
+
 /// The settings of the network layer.
 #[derive(Clone, Copy, Debug)]
 pub struct NetSettings {
@@ -91,6 +94,11 @@ pub trait Service: Clone + Send + Unpin + 'static {
 
     /// Waits until the log admits more writes.
     fn admitted(&self) -> impl Future<Output = ()> + Send + 'static;
+
+    /// Returns the bytes of unanswered requests that a connection needs to get its share of the log.
+    fn read_ahead_bytes(&self) -> usize {
+        usize::MAX
+    }
 
     /// Runs the synchronous half of a request.
     ///
@@ -145,7 +153,11 @@ impl Service for Api {
 
     fn admitted(&self) -> impl Future<Output = ()> + Send + 'static {
         let log = self.log.clone();
-        async move { log.admitted().await }
+        async move { log.takes_requests().await }
+    }
+
+    fn read_ahead_bytes(&self) -> usize {
+        self.log.read_ahead_bytes()
     }
 
     fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
@@ -180,9 +192,6 @@ impl Service for Api {
         Api::muted_until(self)
     }
 }
-
-/// Connections are numbered in the order in which they were accepted, over all listeners.
-static NEXT_CONNECTION: AtomicU64 = AtomicU64::new(1);
 
 /// The number of open connections, over all listeners.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
@@ -299,7 +308,8 @@ pub(crate) async fn serve_secured<S: Service>(
     let ((listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
         (listeners.into_iter().unzip(), relayed.unzip());
     let mut connections = JoinSet::new();
-    let shared = Shared { requests, answers: Arc::default(), stop: stop.clone() };
+    let reserve = Arc::new(Semaphore::new(settings.requests_bytes_max.min(REQUESTS_BYTES_MAX) / RESERVE_DIVISOR));
+    let shared = Shared { requests, reserve, answers: Arc::default(), stop: stop.clone() };
     loop {
         let has_room = connections.len() < settings.connections_max;
         tokio::select! {
@@ -345,7 +355,7 @@ fn log_refusal(peer: &dyn std::fmt::Display, limit: &str) {
 
 /// Numbers a new connection, and returns its client and its service.
 fn register<S: Service>(service: &S, principal: &str, host: &str) -> (Arc<Caller>, S) {
-    let connection = ConnectionId(NEXT_CONNECTION.fetch_add(1, Ordering::Relaxed));
+    let connection = Api::next_connection_id();
     let service = service.for_connection();
     service.accepted(connection);
     let (principal, host) = (principal.into(), host.into());

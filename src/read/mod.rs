@@ -1,6 +1,7 @@
 //! Serves fetches from the partition logs: applies the byte limits and waits for data.
 //!
 //! All partitions of a response are read at one visible index, the Raft log index up to which readers can see entries.
+//! A partition that was read to its end is not read again until it changes, within a fetch or within a session.
 
 mod cold;
 mod memory;
@@ -19,17 +20,20 @@ use tokio::time::Instant;
 use cold::ColdReads;
 use memory::Memory;
 pub use memory::Share;
-use partition::View;
+use partition::{End, View};
 pub(crate) use partition::{Isolation, PartitionRead};
-use plan::{Gathered, ReadParams, gather};
-use sessions::Sessions;
+use plan::{Gathered, Pass, ReadParams};
+use sessions::{Sessions, Watched};
 use waiters::Waiters;
 
 use crate::config::limits::ANSWERS_BYTES_MAX;
-use crate::segments::Segments;
 pub use crate::segments::{Bounds, FileRange, ReadBatches, ReadPiece, SegmentError};
+use crate::segments::{Pin, Segments};
 pub(crate) use crate::segments::{Span, Stable};
 use crate::types::{LogIndex, Offset, TopicPartition};
+
+/// Up to this many partitions, reading them twice costs less than registering a fetch that need not wait.
+const READ_FIRST_PARTITIONS_MAX: usize = 4;
 
 /// A fetch, without Kafka structs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,35 +149,43 @@ impl Reader {
 
     /// Runs a fetch at an isolation level. An offset between the last stable offset and the high watermark waits.
     pub(crate) async fn fetch_at(&self, fetch: Fetch, isolation: Isolation) -> Reads {
+        self.fetch_watching(fetch, isolation, &mut Watched::default()).await
+    }
+
+    /// Runs a fetch of a session. An idle partition that changes meanwhile is appended to the result.
+    pub(crate) async fn fetch_watching(&self, fetch: Fetch, isolation: Isolation, watched: &mut Watched) -> Reads {
         let deadline = Instant::now() + fetch.wait_max;
-        let mut waited = Duration::ZERO;
-        let fetch = Arc::new(fetch);
-        let mut gathered = self.read_once(&fetch, isolation).await;
-        if gathered.satisfies(&fetch) || fetch.wait_max.is_zero() {
-            return gathered.answered(waited);
+        let (mut waited, mut may_wait) = (Duration::ZERO, !fetch.wait_max.is_zero());
+        may_wait &= !fetch.partitions.is_empty() || watched.has_idle();
+        let mut pass = Arc::new(Pass { fetch, ends: Vec::new() });
+        // A reader with a backlog needs no registration.
+        if !watched.is_kept() && (!may_wait || pass.fetch.partitions.len() <= READ_FIRST_PARTITIONS_MAX) {
+            let gathered = self.read_once(&pass, isolation, self.segments.pin()).await;
+            if !may_wait || gathered.satisfies(&pass.fetch) {
+                return gathered.answered(waited);
+            }
         }
-        let mut partitions: Vec<_> = fetch.partitions.iter().map(|of| of.partition).collect();
-        // A client may name a partition any number of times.
-        partitions.sort_unstable();
-        partitions.dedup();
-        let Some(waiting) = self.waiters.register(partitions) else {
-            drop(gathered);
-            tokio::time::sleep_until(deadline).await;
-            return self.read_once(&fetch, isolation).await.answered(fetch.wait_max);
-        };
+        let watch = watched.watch(&self.waiters);
+        watch.add(pass.fetch.partitions.iter().map(|of| of.partition));
         loop {
-            gathered = self.read_once(&fetch, isolation).await;
-            if gathered.satisfies(&fetch) || Instant::now() >= deadline {
+            let Pass { fetch, ends } = Arc::make_mut(&mut pass);
+            let Some((pin, changed)) = watched.pin(&watch, &self.segments, &mut fetch.partitions) else {
+                watch.wake_next();
+                return self.read_once(&pass, isolation, self.segments.pin()).await.answered(waited);
+            };
+            for (end, of) in ends.iter_mut().zip(&fetch.partitions) {
+                end.take_if(|_| changed.binary_search(&of.partition).is_ok());
+            }
+            let gathered = self.read_once(&pass, isolation, pin).await;
+            let began = Instant::now();
+            if !may_wait || began >= deadline || gathered.satisfies(&pass.fetch) {
                 return gathered.answered(waited);
             }
             // Drop any records and read them again later. Holding them would take memory from other fetches.
-            let nothing = (gathered.bytes == 0).then_some(gathered);
-            let began = Instant::now();
-            let woken = tokio::time::timeout_at(deadline, waiting.woken()).await;
+            Arc::make_mut(&mut pass).ends = gathered.fetched.iter().map(End::of).collect();
+            drop((gathered, changed));
+            may_wait = tokio::time::timeout_at(deadline, watch.woken()).await.is_ok();
             waited += began.elapsed();
-            if let (Err(_), Some(nothing)) = (woken, nothing) {
-                return nothing.answered(waited);
-            }
         }
     }
 
@@ -188,7 +200,8 @@ impl Reader {
         let bounds_of = |of: &FetchPartition| {
             let params = ReadParams { of: *of, bytes_max: 0, at_least_one: false };
             let found = view.read(&self.segments, params, |_, span| Some(Ok((ReadBatches::default(), span.from))));
-            let mut found = found.expect("nothing is read");
+            // Without a watch, the partition must not become idle.
+            let mut found = PartitionRead { is_at_end: false, ..found.expect("nothing is read") };
             if found.bounds.is_some_and(|bounds| !(bounds.log_start_offset..=bounds.high_watermark).contains(&of.from))
             {
                 found.fetched.result = Err(SegmentError::OffsetOutOfRange);
@@ -198,13 +211,13 @@ impl Reader {
         partitions.iter().map(bounds_of).collect()
     }
 
-    /// Reads all partitions once, at one visible index: from memory if possible, otherwise on a blocking thread.
-    async fn read_once(&self, fetch: &Arc<Fetch>, isolation: Isolation) -> Gathered {
-        let pin = self.segments.pin();
+    /// Reads once, at the pinned index: from memory if possible, otherwise on a blocking thread.
+    async fn read_once(&self, pass: &Arc<Pass>, isolation: Isolation, pin: Pin) -> Gathered {
+        let fetch = &pass.fetch;
         let view = View { visible: pin.visible(), isolation, may_be_ahead: fetch.may_be_ahead };
         let share = self.memory.take(fetch.bytes_at_most());
         let bytes_max = share.bytes();
-        let in_memory = gather(fetch, bytes_max, |params| {
+        let in_memory = pass.gather(bytes_max, |params| {
             view.read(&self.segments, params, |visible, span| {
                 self.segments.read_tail(params.of.partition, visible, span).transpose()
             })
@@ -212,10 +225,10 @@ impl Reader {
         if let Some(gathered) = in_memory {
             return gathered.holding(share);
         }
-        let (segments, cold, of) = (self.segments.clone(), self.cold.clone(), fetch.clone());
+        let (segments, cold, pass) = (self.segments.clone(), self.cold.clone(), pass.clone());
         let read = tokio::task::spawn_blocking(move || {
             let _pin = pin;
-            let gathered = gather(&of, bytes_max, |params| {
+            let gathered = pass.gather(bytes_max, |params| {
                 view.read(&segments, params, |visible, span| {
                     let local = segments.read_local(params.of.partition, visible, span);
                     Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span)))
@@ -231,7 +244,7 @@ impl Reader {
     }
 
     /// Wakes the fetches that wait on these partitions. Called once for each run of applied entries, with the distinct
-    /// partitions that got new batches.
+    /// partitions that got new batches or new bounds.
     pub fn wake(&self, partitions: &[TopicPartition]) {
         self.waiters.wake(partitions);
     }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::partition::End;
 use super::{Fetch, FetchPartition, PartitionRead, Reads, Share};
 
 /// The parameters for reading one partition.
@@ -42,10 +43,7 @@ impl Gathered {
     /// Returns whether the fetch can be answered without waiting.
     pub(super) fn satisfies(&self, fetch: &Fetch) -> bool {
         // A `bytes_min` above the byte limit could never be reached (Kafka: min(minBytes, maxBytes)).
-        self.failed
-            || self.cut
-            || fetch.partitions.is_empty()
-            || self.bytes >= fetch.bytes_min.min(self.bytes_max.max(1).min(fetch.bytes_max))
+        self.failed || self.cut || self.bytes >= fetch.bytes_min.min(self.bytes_max.max(1).min(fetch.bytes_max))
     }
 
     /// Attaches the share, resized to the bytes held in memory.
@@ -68,9 +66,31 @@ impl Fetch {
     }
 }
 
+/// A fetch, and which of its first partitions are known to be at their end.
+#[derive(Clone, Debug)]
+pub(super) struct Pass {
+    pub fetch: Fetch,
+    pub ends: Vec<Option<End>>,
+}
+
+impl Pass {
+    /// Does what [`gather`] does, but reads no partition that is at its end.
+    pub(super) fn gather(
+        &self,
+        bytes_max: usize,
+        mut read: impl FnMut(ReadParams) -> Option<PartitionRead>,
+    ) -> Option<Gathered> {
+        let mut ends = self.ends.iter();
+        gather(&self.fetch, bytes_max, |params| match ends.next() {
+            Some(Some(end)) => Some(end.read(params.of.partition)),
+            Some(None) | None => read(params),
+        })
+    }
+}
+
 /// Reads every partition of a fetch, within `bytes_max` in total. Returns None as soon as `read` does, which means that
 /// a partition needs a file.
-pub(super) fn gather(
+fn gather(
     fetch: &Fetch,
     bytes_max: usize,
     mut read: impl FnMut(ReadParams) -> Option<PartitionRead>,
@@ -139,12 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_completes_on_min_bytes_an_error_or_an_empty_partition_list() {
+    fn a_fetch_completes_on_min_bytes_or_an_error() {
         let (_, gathered) = gather_from(&[20], &fetch(&[100], 1, 100));
         assert!(gathered.satisfies(&fetch(&[100], 20, 100)));
         assert!(!gathered.satisfies(&fetch(&[100], 21, 100)));
         assert!(gathered.satisfies(&fetch(&[100], 21, 20)), "bytes_min beyond bytes_max cannot be reached");
-        assert!(Gathered::default().satisfies(&fetch(&[], 1, 100)));
         let (_, gathered) = gather_from(&[100], &fetch(&[55], 1, 100));
         assert_eq!(gathered.bytes, 50);
         assert!(gathered.satisfies(&fetch(&[55], 55, 100)), "the next batch does not fit, however long it waits");

@@ -49,6 +49,11 @@ impl World {
 
     /// One entry with one record of `bytes` bytes, all told, in each of these partitions; wakes who waits for them.
     fn append(&mut self, numbers: &[i32], bytes: usize) {
+        self.append_silently(numbers, bytes);
+        self.reader.wake(&numbers.iter().map(|number| partition(*number)).collect::<Vec<_>>());
+    }
+
+    fn append_silently(&mut self, numbers: &[i32], bytes: usize) {
         self.index += 1;
         let mut effects = Effects::default();
         for number in numbers {
@@ -62,7 +67,6 @@ impl World {
             *end += 1;
         }
         self.apply(self.index, &effects);
-        self.reader.wake(&numbers.iter().map(|number| partition(*number)).collect::<Vec<_>>());
     }
 
     /// Waits until everything is in files, so that tails are trimmed.
@@ -214,18 +218,34 @@ async fn a_cancelled_fetch_is_removed_from_the_waiters() {
 }
 
 #[tokio::test]
-async fn a_fetch_beyond_the_waiter_limit_is_answered_only_at_its_max_wait() {
+async fn fetches_are_woken_at_once_beside_a_million_watched_partitions() {
     let mut world = World::new();
-    let filler = vec![partition(2); crate::config::limits::FETCH_WAITS_MAX];
-    let filler = world.reader.waiters.register(filler).expect("just fits");
-    let before = Instant::now();
-    let fetching = world.start(Fetch { wait_max: SHORT, ..fetch(&[(0, 0)]) });
-    tokio::task::yield_now().await;
+    let others = Vec::from_iter((0..1_000).map(|_| world.reader.waiters.watch()));
+    others.iter().for_each(|watch| watch.add((0..1_000).map(partition)));
+    let (before, fetching) = (Instant::now(), world.start(fetch(&[(0, 0)])));
+    world.until_waiting(1_000_001).await;
     world.append(&[0], 100);
     assert_eq!(bytes(&fetching.await.unwrap()), [100]);
-    assert!(before.elapsed() >= SHORT);
-    drop(filler);
+    assert!(before.elapsed() < LONG && others.iter().all(|watch| watch.take() == [partition(0)]));
+    drop(others);
     assert_eq!(world.reader.waiters.count(), 0);
+}
+
+#[tokio::test]
+async fn a_fetch_without_partitions_does_not_wait() {
+    assert_eq!(World::new().reader.fetch(fetch(&[])).await.waited, Duration::ZERO);
+}
+
+#[tokio::test]
+async fn a_woken_fetch_reads_only_changed_partitions_including_those_that_are_not_announced_yet() {
+    let mut world = World::new();
+    let fetching = world.start(fetch(&[(0, 0), (1, 0), (2, 0)]));
+    world.until_waiting(3).await;
+    // The third partition is left out, to show that it is not read.
+    world.reader.segments.changes().set_unannounced(&[partition(0), partition(1)]);
+    world.append_silently(&[0, 1, 2], 100);
+    world.reader.wake(&[partition(0)]);
+    assert_eq!(bytes(&fetching.await.unwrap()), [100, 100, 0]);
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@
 
 mod apply;
 mod archive;
+mod changes;
 mod compaction;
 mod files;
 mod format;
@@ -156,6 +157,7 @@ struct Shared {
     /// All partitions. Apply adds them, and the writer removes a deleted one after the next checkpoint.
     table: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
     pins: Pins,
+    changes: changes::Changes,
     queue: Queue,
     transfers: Transfers,
     compactor: Compactor,
@@ -240,6 +242,7 @@ impl Segments {
         let shared = Arc::new(Shared {
             files,
             table: RwLock::new(recovered.partitions.iter().map(|(id, of)| (*id, of.clone())).collect()),
+            changes: Default::default(),
             pins: Pins::new(applied.map(|(index, _)| index)),
             queue: Queue::new(dir.clone(), unwritten_bytes_max),
             transfers: Transfers::default(),

@@ -84,6 +84,10 @@ pub struct Links {
     pub loss_per_mille: u64,
     /// Added to every segment between nodes.
     pub latency_us: u64,
+    /// The MB/s of the links to each node, if they are limited.
+    pub bandwidth: [Option<u64>; NODES_MAX],
+    /// When each link has sent all that it was given.
+    free_us: [[u64; NODES_MAX]; NODES_MAX],
     /// Whether delays vary, with spikes.
     rough: bool,
     rng: Rng,
@@ -94,7 +98,8 @@ impl Links {
     pub fn new(rough: bool, rng: Rng) -> Self {
         let none = [false; NODES_MAX];
         let (cut, cut_up, cut_down, is_off) = ([none; NODES_MAX], none, none, none);
-        Self { cut, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, rough, rng }
+        let (bandwidth, free_us) = Default::default();
+        Self { cut, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, bandwidth, free_us, rough, rng }
     }
 
     /// Returns how long a message between a client and a node takes.
@@ -124,6 +129,13 @@ impl net::Links for Links {
             self.rng.between(0, 3_000)
         };
         self.latency_us + delay_us
+    }
+
+    /// A single packet waits only for its own connection, as on a link that TCP shares fairly.
+    fn sent_us(&mut self, now_us: u64, (from, to): (NodeId, NodeId), bytes: usize) -> u64 {
+        let Some(bandwidth) = self.bandwidth[to].filter(|_| bytes > 1_500) else { return now_us };
+        self.free_us[from][to] = self.free_us[from][to].max(now_us) + bytes as u64 / bandwidth;
+        self.free_us[from][to]
     }
 
     fn is_held(&self, from: NodeId, to: NodeId) -> bool {

@@ -67,6 +67,16 @@ pub fn batch(
     RecordBatch::check(out.freeze()).expect("a batch built by the rules is valid")
 }
 
+/// Returns the batch with zeros behind its number.
+pub fn padded(batch: &RecordBatch, bytes: usize) -> RecordBatch {
+    let mut out = BytesMut::from(&batch.bytes()[..]);
+    out.put_bytes(0, bytes);
+    let (length, crc) = (out.len() as i32 - 12, crc32c::crc32c(&out[21..]));
+    (&mut out[8..12]).put_i32(length);
+    (&mut out[17..21]).put_u32(crc);
+    RecordBatch::check(out.freeze()).expect("a batch built by the rules is valid")
+}
+
 /// Returns the numbers of the batches that stand anywhere in `bytes`.
 pub fn numbers_in(bytes: &[u8]) -> Vec<BatchNumber> {
     let numbers = memchr::memmem::find_iter(bytes, &MARK).filter_map(|at| bytes.get(at + 4..at + 8));

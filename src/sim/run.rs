@@ -123,6 +123,10 @@ fn populate(world: &mut World) {
     }
     world.add(Box::new(Copier::default()));
     world.add(Box::new(Copier::default()));
+    if world.setup.seed % 13 < 2 && !world.setup.has_store {
+        world.links.bandwidth.fill(Some(20));
+        world.add(Box::new(Plain::bulk()));
+    }
     for client in 0..world.clients.len() {
         world.clients[client].session.shared = world.rng.chance(400);
         world.clients[client].session.timeout_ms = world.rng.between(300, 1_200);

@@ -15,6 +15,7 @@ mod admin;
 mod atomic;
 mod backup;
 mod bug_reports;
+mod bulk;
 mod changing;
 mod cli;
 mod client;

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
@@ -259,4 +260,92 @@ fn a_restart_drops_all_fetch_sessions_and_a_full_session_cache_creates_none() {
     assert_eq!(broker.metric("katomic_fetch_session_partitions"), Some(2.0));
     broker.restart();
     assert_eq!(first.ask(&mut broker.connect(), &[], &[]).error_code, NOT_FOUND);
+}
+
+#[test]
+fn an_idle_fetch_session_hears_of_a_moved_log_start() {
+    let broker = Broker::start();
+    let (topic, mut client) = (broker.topic(2), broker.connect());
+    write(&mut client, &topic, 1, "a");
+    let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0, 1]);
+    assert_eq!(session.next(&mut client, &[(1, 1)], &[]), []);
+    assert_eq!(super::retention::delete(&mut client, &topic, 1, 1, 2), (0, 1));
+    let response = session.ask(&mut client, &[], &[]);
+    assert_eq!((told(&response), response.responses[0].partitions[0].log_start_offset), (vec![(1, 0, 0)], 1));
+}
+
+#[test]
+fn an_idle_fetch_session_hears_of_a_revoked_acl_and_of_its_return() {
+    let broker =
+        Broker::start_with(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
+    if broker.admin().is_none() {
+        return;
+    }
+    let (topic, mut client) = (broker.topic(1), broker.connect());
+    let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0]);
+    for (principal, error) in [("User:other", E::TopicAuthorizationFailed.code()), ("User:ANONYMOUS", 0)] {
+        // Allows Read on this topic, and so ends the default for all others.
+        let acl = m::create_acls_request::AclCreation::default().with_resource_type(2).with_operation(3);
+        let acl = acl.with_resource_name(topic.0.clone()).with_principal(principal.into()).with_host("*".into());
+        let request = m::CreateAclsRequest::default().with_creations(vec![acl.with_permission_type(3)]);
+        assert_eq!(client.ask(&request, 2).unwrap().results[0].error_code, 0);
+        assert_eq!(session.next(&mut client, &[], &[]), [(0, error, 0)]);
+    }
+    assert_eq!(session.next(&mut client, &[], &[]), []);
+}
+
+#[test]
+fn an_idle_fetch_session_hears_that_its_node_no_longer_leads() {
+    let Some(mut cluster) = super::cluster::Cluster::start(&[]) else { return };
+    let (leader, mut session, mut client) = cluster.while_led(|leader| {
+        let (topic, mut client) = (cluster.topic_by(leader), cluster.connect(leader).unwrap());
+        let mut session = Session { topic, topic_id: Uuid::nil(), version: 12, id: 0, epoch: 0 };
+        (session.id, session.epoch) = (session.ask(&mut client, &[(0, 0)], &[]).session_id, 1);
+        assert_eq!(session.next(&mut client, &[], &[]), []);
+        (leader, session, client)
+    });
+    (1..=3).filter(|node| *node != leader).for_each(|node| cluster.kill(node));
+    until("the session is told", || session.next(&mut client, &[], &[]) == [(0, E::NotLeaderOrFollower.code(), 0)]);
+}
+
+#[test]
+fn a_waiting_fetch_session_gets_an_entry_in_all_its_idle_partitions_at_once() {
+    let broker = Broker::start();
+    if broker.is_kafka() {
+        return;
+    }
+    let (topic, all) = (broker.topic(70), Vec::from_iter(0..70));
+    let (mut client, mut writer) = (broker.connect(), broker.connect());
+    let mut session = Session::begin(&broker, &mut client, &topic, 12, &all);
+    for end in 1..=20 {
+        client.send(&session.request(&[], &[]).with_max_wait_ms(60_000), 12);
+        produce(&mut writer, &topic, all.iter().map(|at| (*at, batch(NOBODY, -1, &["a"]))).collect(), 9);
+        assert_eq!(told(&client.receive::<m::FetchRequest>(12).unwrap().1).len(), 70);
+        session.epoch += 1;
+        assert_eq!(session.next(&mut client, &Vec::from_iter(all.iter().map(|at| (*at, end))), &[]), []);
+    }
+}
+
+#[test]
+#[ignore = "measures memory; scripts/test.sh --extended runs it on a release build"]
+fn a_million_watched_partitions_are_woken_at_once_in_under_200_mib() {
+    for has_sessions in [true, false] {
+        let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
+        let broker = Broker::start_by(std::process::Command::new(program), &[]);
+        let (topic, all) = (broker.topic(2_000), Vec::from_iter(0..2_000));
+        let (before, full) = (broker.resident_bytes().unwrap(), Vec::from_iter(all.iter().map(|at| (*at, 0))));
+        let mut clients = Vec::from_iter((0..500).map(|_| broker.connect()));
+        for client in &mut clients {
+            let session = has_sessions.then(|| Session::begin(&broker, client, &topic, 12, &all));
+            let fetch = session.map_or_else(|| request(&topic, &full), |session| session.request(&[], &[]));
+            client.send(&fetch.with_max_wait_ms(300_000), 12);
+        }
+        std::thread::sleep(Duration::from_secs(2));
+        let (mib, began) = ((broker.resident_bytes().unwrap() - before) >> 20, Instant::now());
+        write(&mut broker.connect(), &topic, 1_999, "the record");
+        let has_record = |body: &[u8]| body.windows(10).rev().any(|it| it == b"the record");
+        assert!(clients.iter_mut().all(|client| has_record(&client.receive_raw().unwrap().1)));
+        eprintln!("sessions {has_sessions}: {mib} MiB, all woken in {:?}", began.elapsed());
+        assert!(mib < 200 && began.elapsed() < Duration::from_secs(60));
+    }
 }

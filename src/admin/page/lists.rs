@@ -1,4 +1,5 @@
-//! The lists of the front page: the largest topics, the groups with the most lag and the oldest open transactions.
+//! The lists of the front page: the largest topics, the groups with the most lag, the oldest open transactions and the
+//! heaviest writers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -70,6 +71,7 @@ pub(super) async fn lists(state: AdminState, selection: Selection) -> Reply {
         let topics = topics(&machine, &bytes_by_topic(&modules.reader), &selection);
         let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), &selection);
         let mut body = json!({ "topics": topics, "groups": groups, "transactions": transactions });
+        body["writers"] = writers(&modules.log, &selection);
         if let Some(view) = &selection.registry {
             body["subjects"] = subjects::search(view, &selection.search);
         }
@@ -108,6 +110,20 @@ fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>, select
     list(rows, 0, |(group, lag)| {
         let members = members.map(|members| members.get(group).copied().unwrap_or(0));
         json!({ "group": selection.name(group), "members": members, "lag": lag })
+    })
+}
+
+/// Returns the connections that wrote in the last seconds, or null if this node is not the leader.
+fn writers(log: &Log, selection: &Selection) -> Value {
+    let Some(mut rows) = log.writers() else { return Value::Null };
+    rows.retain(|writer| selection.search.matches(&writer.client.client_id));
+    rows.sort_by_key(|writer| Reverse(writer.bytes_per_second));
+    list(rows, 0, |writer| {
+        json!({
+            "client_id": selection.name(&writer.client.client_id), "host": writer.client.host,
+            "is_link": writer.connection.0 == 0, "class": if writer.is_small { "small" } else { "bulk" },
+            "bytes_per_second": writer.bytes_per_second, "queued_bytes": writer.queued_bytes,
+        })
     })
 }
 

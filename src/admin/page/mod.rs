@@ -3,7 +3,7 @@
 //! | path | returns |
 //! |---|---|
 //! | `/v1/overview/nodes` | this node, and the cluster's members with their disks |
-//! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects and open transactions whose names contain the text |
+//! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects, open transactions and writers with that text |
 //! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
 //! | `/v1/overview/group?name=NAME&skip=N` | a group's members, and its lag in each partition |

@@ -151,7 +151,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused, link:
 
 // ---- views ----
 
-const overview = ({ topics, groups, subjects, transactions }) => [
+const overview = ({ topics, groups, subjects, transactions, writers }) => [
   table('Topics', topics, [
     ['topic', one => topicLink(one.topic), 'text'],
     ['partitions', one => count(one.partitions), 'number'],
@@ -176,6 +176,14 @@ const overview = ({ topics, groups, subjects, transactions }) => [
     ['open for', one => since(one.since_ms), 'number'],
   ], quiet('The oldest. Search to find others.'))
     : [element('h3', {}, 'Open transactions'), note("Only the leader's page lists them.")],
+  writers ? table('Writers', writers, [
+    ['client id', one => one.is_link ? quiet('(the link)') : name(one.client_id), 'text'],
+    ['host', one => one.host],
+    ['class', one => one.class],
+    ['each second', one => size(one.bytes_per_second), 'number'],
+    ['waiting', one => size(one.queued_bytes), 'number'],
+  ], quiet('The heaviest connections. Search to find others.'))
+    : [element('h3', {}, 'Writers'), note("The leader's page shows who fills the log.")],
 ];
 
 const settingValue = one => {

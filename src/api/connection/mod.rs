@@ -10,6 +10,7 @@ pub(super) mod stuck_offsets;
 pub(super) mod throttle;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::ApiSettings;
 use super::resources::folders::Folders;
@@ -18,6 +19,7 @@ use super::view::Cluster;
 use crate::log::Log;
 use crate::read::Reader;
 use crate::state::security::Security;
+use crate::types::ConnectionId;
 use backlog::Backlog;
 use gaps::Gaps;
 use guard::Guard;
@@ -87,6 +89,12 @@ impl Api {
             is_from_peer: false,
             is_session: false,
         }
+    }
+
+    /// Numbers a connection, in the order in which all listeners accept them.
+    pub(crate) fn next_connection_id() -> ConnectionId {
+        static NEXT: AtomicU64 = AtomicU64::new(1);
+        ConnectionId(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Sets the limits of this node's file system.

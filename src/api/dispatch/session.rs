@@ -72,7 +72,8 @@ impl Session {
     pub fn new(api: &Api, principal: Arc<str>, host: Arc<str>) -> Self {
         let is_fused = api.guard.fused_prefix.as_ref().is_some_and(|prefix| CLIENT_ID.starts_with(prefix));
         let client_id = if is_fused { "" } else { CLIENT_ID }.into();
-        let caller = Arc::new(Caller { principal, host, client_id, ..Caller::this_node() });
+        let connection = Api::next_connection_id();
+        let caller = Arc::new(Caller { connection, principal, host, client_id, ..Caller::this_node() });
         Self { api: Api { is_session: true, ..api.for_connection() }, caller, answered: None }
     }
 
@@ -103,7 +104,7 @@ impl Session {
     pub async fn exchange(&mut self, frame: &Bytes) -> Result<Answer, Unanswered> {
         let frame = Frame::parse(frame.clone()).map_err(|_| Unanswered::NotSent)?;
         if frame.waits_for_admission() {
-            timeout(ADMITTED_WITHIN, self.api.log.admitted()).await.map_err(|_| Unanswered::NotSent)?;
+            timeout(ADMITTED_WITHIN, self.api.log.takes_requests()).await.map_err(|_| Unanswered::NotSent)?;
         }
         let term = self.reach_leader().await.ok_or(Unanswered::NotSent)?;
         let (version, key) = (frame.version, crate::api::APIS[frame.row].key);

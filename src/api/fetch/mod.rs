@@ -3,7 +3,7 @@
 //! - Versions add: v4 isolation level, v5 log start offset, v7 sessions (KIP-227), v9 leader epochs (KIP-320), v11
 //!   racks (KIP-392), v12 flexible encoding, v13 topic ids (KIP-516). v15 (KIP-903), v17 and v18 (KIP-1166) only change
 //!   what replicas send.
-//! - An incremental fetch reads all partitions of its session ([`crate::read::sessions`]) and returns those that
+//! - An incremental fetch reads and returns the partitions of its session ([`crate::read::sessions`]) that have
 //!   changed. A fetch that does not continue its session gets FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH
 //!   or FETCH_SESSION_TOPIC_ID_ERROR, and the client starts a new session.
 //! - With read_committed a fetch stops at the last stable offset, and lists the aborted transactions in what it
@@ -25,6 +25,7 @@
 //! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
 //! - Replica fetches are not supported, so responses never carry a diverging epoch.
 
+mod checks;
 mod encoder;
 mod session;
 
@@ -38,22 +39,16 @@ use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::connection::lockstep::Hold;
-use super::metrics::{self, TopicMetrics};
-use super::rules::access::THE_CLUSTER;
 use super::view::{PartitionRole, View, id, preferred_replica};
-use super::{Api, Call, Encoded, Malformed, Reply, errors};
+use super::{Api, Call, Encoded, Malformed, Reply, errors, metrics};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
-use crate::read::sessions::{FetchContext, Named, Sessions, TopicKey, Wanted};
+use crate::read::sessions::{FetchContext, Sessions, Watched};
 use crate::read::{Fetch, FetchPartition, Isolation, PartitionRead, ReadPiece, Reads, SegmentError, Share};
-use crate::state::Machine;
-use crate::state::topics::Topic;
-use crate::types::acl::Operation;
-use crate::types::{Offset, TopicId, TopicPartition, codec};
+use crate::types::Offset;
+use checks::{Conditions, PartitionParams, ends_the_wait, plan};
 use encoder::{LEADER_HINTS, PartitionAnswer};
 
-/// First version whose clients can read zstd (KIP-110).
-const ZSTD: i16 = 10;
 /// First version with the consumer's rack.
 const RACKS: i16 = 11;
 
@@ -61,17 +56,8 @@ const RACKS: i16 = 11;
 struct FetchParams {
     principal: Arc<str>,
     session: FetchContext,
+    watched: Watched,
     partitions: Vec<PartitionParams>,
-}
-
-/// One partition of a fetch.
-struct PartitionParams {
-    named: Named,
-    wanted: Wanted,
-    /// The topic's counters, if the topic exists.
-    metrics: Option<Arc<TopicMetrics>>,
-    /// The error that keeps the partition from being read, if any.
-    refused: Option<E>,
 }
 
 /// Answers Fetch.
@@ -85,7 +71,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let version = call.version;
     let begun =
         call.api.reader.sessions().begin_as(&call.caller.principal, session::params(&request, version), began.into());
-    let (session, partitions) = match begun {
+    let (session, mut partitions) = match begun {
         Ok(begun) => begun,
         Err(error) => {
             metrics::fetch_answered(began.elapsed());
@@ -108,23 +94,17 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         view: (version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders())
             .then(|| call.api.cluster.view()),
     };
-    let allowed = super::connection::throttle::fetch_bytes_max(call.api, call.caller);
-    let mut fetch = Fetch {
-        partitions: Vec::new(),
-        wait_max: Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into()),
-        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(allowed),
-        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed),
-        // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
-        may_be_ahead: reads_here,
-    };
-    fetch.wait_max = call.api.backlog.wait_max(fetch.wait_max, fetch.bytes_min, began);
-    let partitions = plan(&call, partitions, role, reads_here, as_replica, &mut fetch.partitions);
+    let (mut fetch, isolation) = (limits(&call, &request, reads_here, began), context.isolation);
+    let conditions = Conditions { role, reads_here, as_replica, is_redirected: context.redirect.is_some(), isolation };
+    let watched = checks::watch(&call, &session, conditions, &mut partitions);
+    let partitions = plan(&call, partitions, conditions, &mut fetch.partitions);
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
-    let requested = FetchParams { principal: call.caller.principal.clone(), session, partitions };
-    if ended || fetch.partitions.is_empty() {
+    let is_empty = fetch.partitions.is_empty() && !watched.has_idle();
+    let mut requested = FetchParams { principal: call.caller.principal.clone(), session, watched, partitions };
+    if ended {
         fetch.wait_max = Duration::ZERO;
     }
-    if fetch.partitions.is_empty() || context.redirect.is_some() {
+    if is_empty || context.redirect.is_some() {
         let looked_up = call.api.reader.look_up_stable(&fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
             metrics::fetch_answered(began.elapsed());
@@ -137,7 +117,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
     let held = api.settings.fetch_lockstep.then(|| api.lockstep.on_fetch(call.caller, &fetch, began.into())).flatten();
     Ok(Reply::later(async move {
-        let Reads { mut fetched, share, waited } = read(&api, (fetch, context.isolation), held, began).await;
+        let Reads { mut fetched, share, waited } = read(&api, (fetch, isolation), &mut requested, held, began).await;
         if let Some(partitions) = again {
             context.caught_up = recheck(&api, &partitions, &mut fetched).await;
         }
@@ -149,8 +129,29 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
+/// Returns the request's limits, within those of the node and of the client's quota.
+fn limits(call: &Call<'_>, request: &FetchRequest, reads_here: bool, began: Instant) -> Fetch {
+    let allowed = super::connection::throttle::fetch_bytes_max(call.api, call.caller);
+    let wait_max = Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into());
+    let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(allowed);
+    Fetch {
+        partitions: Vec::new(),
+        wait_max: call.api.backlog.wait_max(wait_max, bytes_min, began),
+        bytes_min,
+        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed),
+        // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
+        may_be_ahead: reads_here,
+    }
+}
+
 /// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
-async fn read(api: &Api, (mut fetch, isolation): (Fetch, Isolation), held: Option<Hold>, began: Instant) -> Reads {
+async fn read(
+    api: &Api,
+    (mut fetch, isolation): (Fetch, Isolation),
+    requested: &mut FetchParams,
+    held: Option<Hold>,
+    began: Instant,
+) -> Reads {
     let mut held_for = Duration::ZERO;
     if let Some(held) = held {
         let in_time = held.over().await;
@@ -159,7 +160,8 @@ async fn read(api: &Api, (mut fetch, isolation): (Fetch, Isolation), held: Optio
         held_for = began.elapsed();
         fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
     }
-    let mut answered = api.reader.fetch_at(fetch, isolation).await;
+    let mut answered = api.reader.fetch_watching(fetch, isolation, &mut requested.watched).await;
+    checks::add_resumed(api, &mut requested.watched, &mut requested.partitions);
     answered.waited += held_for;
     let found = || answered.fetched.iter().flat_map(|found| &found.result);
     if found().any(|batches| batches.cut) {
@@ -270,104 +272,13 @@ fn hold(mut encoded: Encoded, share: Option<Share>) -> Encoded {
     encoded
 }
 
-/// What a fetch needs of a topic. It is a copy, because a fetch may wait for minutes, and holding the topic would force
-/// apply to clone it.
-#[derive(Clone)]
-struct TopicInfo {
-    id: TopicId,
-    partitions: usize,
-    metrics: Arc<TopicMetrics>,
-    /// The topic's codec is too new for the request's version.
-    unsupported_codec: bool,
-}
-
-impl TopicInfo {
-    fn of(topic: &Arc<Topic>, version: i16) -> Self {
-        let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
-        Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic), unsupported_codec }
-    }
-}
-
-/// Checks each partition, and appends the readable ones to `reads` in order.
-fn plan(
-    call: &Call<'_>,
-    requested: Vec<(Named, Wanted)>,
-    role: PartitionRole,
-    reads_here: bool,
-    as_replica: bool,
-    reads: &mut Vec<FetchPartition>,
-) -> Vec<PartitionParams> {
-    let access = call.access(ApiKey::Fetch);
-    // A client that calls itself a replica needs ClusterAction as in Kafka, although it is served as a consumer.
-    let may_read = !as_replica || access.as_ref().is_none_or(|it| it.allows(Operation::ClusterAction, THE_CLUSTER));
-    let find = |machine: &Machine, key| {
-        if !may_read {
-            return Err(E::TopicAuthorizationFailed);
-        }
-        let topic = session::topic_ref(key).resolve_for(machine, access.as_ref(), Operation::Read)?;
-        // OFFSET_OUT_OF_RANGE would make a consumer of the original give up its position.
-        if topic.is_some_and(|topic| topic.is_being_restored()) {
-            return Err(E::UnknownTopicOrPartition);
-        }
-        Ok(topic.map(|topic| TopicInfo::of(topic, call.version)))
-    };
-    let topics = call.api.log.read(|machine| {
-        let mut topics: Vec<Result<Option<TopicInfo>, E>> = Vec::with_capacity(requested.len());
-        for (at, ((key, _), _)) in requested.iter().enumerate() {
-            // Partitions of one topic are usually adjacent, so reuse the previous lookup.
-            let before = at.checked_sub(1).filter(|before| requested[*before].0.0 == *key);
-            topics.push(match before {
-                Some(before) => topics[before].clone(),
-                None => find(machine, key),
-            });
-        }
-        topics
-    });
-    let decide = |((named, wanted), topic): ((Named, Wanted), Result<Option<TopicInfo>, E>)| {
-        let admitted =
-            topic.as_ref().map_err(|denied| *denied).and_then(|_| role.admit(wanted.leader_epoch, reads_here));
-        let topic = topic.ok().flatten();
-        let located = admitted.and_then(|_| {
-            // A follower may not have applied the topic's creation yet.
-            let follows = matches!(role, PartitionRole::Follows(_));
-            locate(topic.as_ref(), &named).map_err(|error| if follows { E::NotLeaderOrFollower } else { error })
-        });
-        if let Ok(partition) = located {
-            reads.push(FetchPartition { partition, from: wanted.from, bytes_max: wanted.bytes_max as usize });
-        }
-        PartitionParams { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err() }
-    };
-    requested.into_iter().zip(topics).map(decide).collect()
-}
-
-/// Returns whether an error makes the fetch return at once. As in Kafka, an unknown topic next to idle ones does not,
-/// or its consumers would poll in a busy loop.
-fn ends_the_wait(error: E) -> bool {
-    !matches!(error, E::UnknownTopicOrPartition | E::UnknownTopicId | E::TopicAuthorizationFailed)
-}
-
-/// Resolves a partition. Call it only after the role check: a node that has not applied everything may lack the topic.
-fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicPartition, E> {
-    let topic = topic.ok_or(match key {
-        TopicKey::Name(_) => E::UnknownTopicOrPartition,
-        TopicKey::Id(_) => E::UnknownTopicId,
-    })?;
-    if !usize::try_from(*number).is_ok_and(|index| index < topic.partitions) {
-        Err(E::UnknownTopicOrPartition)
-    } else if topic.unsupported_codec {
-        Err(E::UnsupportedCompressionType)
-    } else {
-        Ok(TopicPartition { topic: topic.id, partition: *number })
-    }
-}
-
 fn respond(
     sessions: &Sessions,
     requested: FetchParams,
     fetched: Vec<PartitionRead>,
     context: &ResponseContext,
 ) -> Encoded {
-    let FetchParams { principal, session, partitions } = requested;
+    let FetchParams { principal, session, mut watched, partitions } = requested;
     let mut fetched = fetched.into_iter();
     let answer_one = |requested: &PartitionParams| {
         let read = match requested.refused {
@@ -376,12 +287,15 @@ fn respond(
         };
         let read =
             if requested.refused.is_none() && context.fences(requested) { Err(E::FencedLeaderEpoch) } else { read };
+        if !matches!(session, FetchContext::Sessionless) {
+            watched.at_end.push(read.as_ref().ok().filter(|read| read.is_at_end).map(|read| read.partition.topic));
+        }
         answer(requested, read, context)
     };
     let mut answers: Vec<PartitionAnswer> = partitions.iter().map(answer_one).collect();
     let requested = partitions.into_iter().map(|requested| (requested.named, requested.wanted));
     let session_id = match sessions.answer_as(
-        (&principal, session),
+        (&principal, session, watched),
         requested,
         &mut answers,
         session::summary,

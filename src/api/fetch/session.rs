@@ -19,8 +19,7 @@ pub(super) fn params(request: &FetchRequest, version: i16) -> SessionRequest {
     let by_id = version >= TOPIC_IDS;
     let key =
         |name: &str, id: Uuid| if by_id { TopicKey::Id(TopicId(id.into_bytes())) } else { TopicKey::Name(name.into()) };
-    // A repeated partition keeps its first position and its last values (Kafka's `FetchRequest.fetchData`).
-    let mut partitions: LinkedHashMap<Named, Wanted> = LinkedHashMap::new();
+    let mut partitions = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
         let key = key(&topic.topic, topic.topic_id);
         for partition in &topic.partitions {
@@ -29,16 +28,34 @@ pub(super) fn params(request: &FetchRequest, version: i16) -> SessionRequest {
                 bytes_max: u32::try_from(partition.partition_max_bytes).unwrap_or(0),
                 leader_epoch: partition.current_leader_epoch,
             };
-            partitions.replace((key.clone(), partition.partition), wanted);
+            partitions.push(((key.clone(), partition.partition), wanted));
         }
     }
-    let partitions = partitions.into_iter().collect();
+    if partitions.len() > 1 && may_repeat(request) {
+        // A repeated partition keeps its first position and its last values (Kafka's `FetchRequest.fetchData`).
+        let mut distinct: LinkedHashMap<Named, Wanted> = LinkedHashMap::with_capacity(partitions.len());
+        for (named, wanted) in partitions.drain(..) {
+            distinct.replace(named, wanted);
+        }
+        partitions.extend(distinct);
+    }
     let mut forgotten: Vec<Named> = Vec::new();
     for topic in &request.forgotten_topics_data {
         let key = key(&topic.topic, topic.topic_id);
         forgotten.extend(topic.partitions.iter().map(|partition| (key.clone(), *partition)));
     }
     SessionRequest { id: request.session_id, epoch: request.session_epoch, by_id, partitions, forgotten }
+}
+
+/// Returns false if no partition is named twice. Sorting numbers costs far less than hashing every topic's name.
+fn may_repeat(request: &FetchRequest) -> bool {
+    let mut topics: Vec<_> = request.topics.iter().collect();
+    topics.sort_unstable_by_key(|&topic| (topic.topic_id, &topic.topic));
+    topics.chunk_by(|one, other| (one.topic_id, &one.topic) == (other.topic_id, &other.topic)).any(|same| {
+        let mut numbers: Vec<i32> = same.iter().flat_map(|topic| &topic.partitions).map(|it| it.partition).collect();
+        numbers.sort_unstable();
+        numbers.windows(2).any(|pair| pair[0] == pair[1])
+    })
 }
 
 /// Returns what the session needs to know of one partition's response.

@@ -10,6 +10,9 @@ use crate::leader::Leader;
 /// The most expired members that are kept until the sequencer logs them.
 const EXPIRED_MAX: usize = 10_000;
 
+/// The longest default interval between heartbeats, that of the consumer protocol.
+const EXTENSION_MS: u64 = 5_000;
+
 /// The key of a timer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::leader) enum Timer {
@@ -50,6 +53,16 @@ impl Leader {
     /// Takes the members that expired since the last call.
     pub(crate) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
         std::mem::take(&mut self.groups.shared.timers.expired)
+    }
+}
+
+impl super::Groups {
+    /// Keeps a member's session from ending while its request waits in the broker.
+    pub(in crate::leader) fn extend_session(&mut self, now_ms: u64, group: &Arc<str>, member_id: &Arc<str>) {
+        let (timers, timer) = (&mut self.shared.timers, Timer::Session(group.clone(), member_id.clone()));
+        if timers.due.get(&timer).is_some_and(|due_ms| *due_ms < now_ms + EXTENSION_MS) {
+            timers.set(timer, now_ms + EXTENSION_MS);
+        }
     }
 }
 

@@ -356,6 +356,13 @@ impl Outbox {
         self.staged_bytes
     }
 
+    /// Returns the bytes of this client's stage, or None unless it is a worker whose records are staged.
+    pub fn staged_by(&self, caller: &Caller) -> Option<usize> {
+        let worker = if self.workers.is_empty() { None } else { self.workers.get(&key(caller)) }?;
+        let stages = worker.host == caller.host && worker.arming.as_ref()?.ordered.is_none();
+        stages.then(|| worker.stage.as_ref().map_or(0, |stage| stage.bytes))
+    }
+
     /// Returns the earliest flush deadline.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         self.due.first().map(|(due_ms, _)| *due_ms)
@@ -441,6 +448,11 @@ impl Leader {
         {
             Outbox::note(cx, key, Change::Ordered(why));
         }
+    }
+
+    /// Returns whether this client is a worker, or may become one.
+    pub(crate) fn is_worker(&self, caller: &Caller) -> bool {
+        self.is_outbox(&caller.client_id) || self.outbox.workers.contains_key(&key(caller))
     }
 
     /// Returns whether a client with this id may be armed.

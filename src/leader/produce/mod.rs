@@ -32,6 +32,13 @@ pub(super) struct Produces {
 }
 
 impl Produces {
+    /// Makes later batches of the request's producers wait until it is sent again.
+    pub fn expect_retry(&mut self, machine: &Machine, now_ms: u64, request: &Produce) {
+        for (at, batch) in &request.batches {
+            self.admission.wait_for(machine, now_ms, *at, batch);
+        }
+    }
+
     /// Refuses the waiting requests, and forgets what is in flight.
     pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
         std::mem::take(&mut self.calls).into_keys().for_each(|token| refuse(token, Refusal::FateUnknown));
@@ -133,9 +140,7 @@ impl Leader {
 
     /// Refuses a Produce with a retriable error.
     pub(super) fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
-        for (at, batch) in &request.batches {
-            self.produces.admission.wait_for(cx.machine, cx.now.mono_ms, *at, batch);
-        }
+        self.produces.expect_retry(cx.machine, cx.now.mono_ms, request);
         cx.reply(token, Response::Refused(Refusal::Overloaded));
     }
 

@@ -1,8 +1,9 @@
-//! Classifies requests. Every match is exhaustive, so a new request does not compile until it is classified.
+//! Classifies requests. A new request does not compile until it is classified.
 
 use std::sync::Arc;
 
 use super::Request;
+use crate::state::command::Batch;
 
 impl Request {
     /// Returns whether the request adds proposals of its own. Group membership has a separate bound.
@@ -79,6 +80,16 @@ impl Request {
             | Self::Security(_)
             | Self::AbortDenied(..)
             | Self::DescribeTransactions(_) => false,
+        }
+    }
+
+    /// Returns the size of the batches that the request carries.
+    pub(crate) fn record_bytes(&self) -> usize {
+        match self {
+            Self::Produce(produce) => produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum(),
+            Self::Atomic(atomic) => atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum(),
+            Self::Link(change) => change.batches().iter().map(Batch::size_bytes).sum(),
+            _ => 0,
         }
     }
 

@@ -187,11 +187,15 @@ impl Leader {
         let response = match *result {
             Ok(producer) => {
                 let stage = self.close_stage(id);
-                self.transactions.entry(id).handled = Some(producer);
+                let transaction = self.transactions.entry(id);
+                transaction.handled = Some(producer);
                 if commit {
                     self.stats.committed += 1;
                     self.stats.raft_entries += 1;
-                    self.staging_stats.logged_commits += u64::from(stage.is_some_and(|stage| stage.steps.is_some()));
+                    if let Some(reason) = transaction.activity.logged {
+                        self.staging_stats.logged_commits += 1;
+                        self.staging_stats.logged_reasons[reason as usize] += 1;
+                    }
                 } else if stage.is_some_and(|stage| stage.aborted != Some(AbortCause::TimedOut)) {
                     self.stats.aborted += 1;
                 }

@@ -13,6 +13,7 @@ pub mod describe;
 mod end_txn;
 pub(super) mod handover;
 mod init_producer_id;
+pub(super) mod logged;
 pub(super) mod placement;
 mod principals;
 mod promotion;
@@ -199,6 +200,13 @@ impl Transactions {
     /// Returns when the next stage is checked for promotion.
     pub fn next_promotion_ms(&self) -> Option<u64> {
         self.promotions.first().map(|(check_ms, _)| *check_ms)
+    }
+
+    /// Notes that the id's client is not silent.
+    pub fn note_active(&mut self, id: &str, now_ms: u64) {
+        if let Some(stage) = self.stage_mut(id) {
+            stage.active_ms = now_ms;
+        }
     }
 
     /// Sets the promotion timer of a stage that has none.

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::aborts::AbortCause;
+use super::logged::LoggedReason;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::Caller;
@@ -82,6 +83,8 @@ pub(in crate::leader) enum Mode {
 pub(crate) struct StagingStats {
     /// Commits of logged transactions.
     pub logged_commits: u64,
+    /// The same, in the order of [`LoggedReason::NAMES`].
+    pub logged_reasons: [u64; LoggedReason::NAMES.len()],
     /// Transactions moved from memory to the log.
     pub promotions: u64,
     /// Duplicates that logged transactions stored, because the original was committed after their step.
@@ -101,6 +104,8 @@ pub(in crate::leader) struct Activity {
     ended_ms: u64,
     /// A revocation of its grant is not repeated before this time.
     revoking_until_ms: u64,
+    /// Why its last commit was logged, if it was.
+    pub logged: Option<LoggedReason>,
 }
 
 impl Activity {
@@ -146,11 +151,9 @@ impl Placement {
     }
 }
 
-/// Returns whether this client reports a lost transaction as an abortable error, and its application then repeats it.
+/// Returns whether this client reports a lost transaction as an abortable error, so that it can be repeated.
 fn repeats_lost_transactions(caller: &Caller) -> bool {
-    let software = &*caller.software;
-    let is_framework = caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
-    (caller.is_librdkafka() || matches!(software, "apache-kafka-java" | "kgo" | "sarama")) && !is_framework
+    caller.is_librdkafka() || matches!(&*caller.software, "apache-kafka-java" | "kgo" | "sarama")
 }
 
 impl Leader {
@@ -205,19 +208,27 @@ impl Leader {
 
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
     pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
-        if self.mode(cx.machine) != Mode::Auto {
-            return false;
-        }
-        let (now_ms, threshold_ms) = (cx.now.mono_ms, self.placement.threshold_ms());
-        let eligible = !self.is_draining() && self.is_eligible(cx.machine, id, caller);
+        let (now_ms, threshold_ms, mode) = (cx.now.mono_ms, self.placement.threshold_ms(), self.mode(cx.machine));
+        let lasting = self.lasting_reason(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.live();
         let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
         // A transaction in send order is always logged, so memory would only cost the next one a promotion.
-        let short = commit
-            && cx.machine.open().get(id).is_none()
-            && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
-        let activity = &mut transaction.activity;
+        let has_send_order = cx.machine.open().get(id).is_some();
+        let short = commit && !has_send_order && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
+        let reason = lasting.unwrap_or(match stage {
+            _ if has_send_order => LoggedReason::SendOrder,
+            Some(stage) if mode == Mode::Memory || stage.bytes > self.settings.entry_bytes_max => LoggedReason::Large,
+            _ if short => LoggedReason::NotBusy,
+            _ => LoggedReason::Slow,
+        });
+        let (activity, eligible) = (&mut transaction.activity, lasting.is_none());
+        if commit {
+            activity.logged = (!in_memory).then_some(reason);
+        }
+        if mode != Mode::Auto {
+            return false;
+        }
         activity.short_commits = match (eligible, in_memory, short) {
             (true, true, _) => BUSY_AFTER_COMMITS,
             (true, false, true) if activity.is_idle(now_ms) => 1,
@@ -228,11 +239,26 @@ impl Leader {
         activity.is_busy(now_ms)
     }
 
-    fn is_eligible(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
-        repeats_lost_transactions(caller)
-            && machine.transactions().get(id).is_some_and(|state| state.timeout_ms <= TIMEOUT_MS_MAX)
-            && !LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix))
-            && !self.is_listed(id)
+    /// Returns why this producer's transactions are logged however it behaves.
+    fn lasting_reason(&self, machine: &Machine, id: &str, caller: &Caller) -> Option<LoggedReason> {
+        let is_framework = || caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
+        Some(match self.mode(machine) {
+            mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
+            _ if self.is_listed(id) => LoggedReason::IdPrefix,
+            Mode::Memory => return None,
+            _ if LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) => LoggedReason::IdPrefix,
+            _ if is_framework() => LoggedReason::Framework,
+            _ if !repeats_lost_transactions(caller) => LoggedReason::Client,
+            _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
+                LoggedReason::Timeout
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns why the last commit of this id in this term was logged, if it was.
+    pub(crate) fn logged_reason(&self, id: &str) -> Option<LoggedReason> {
+        self.transactions.by_id.get(id)?.activity.logged
     }
 
     fn is_listed(&self, id: &str) -> bool {

@@ -17,6 +17,11 @@ impl Transactions {
         self.usage
     }
 
+    /// Returns the size of the entry that would commit the id's transaction, if that is open and in memory.
+    pub fn bytes_in_memory(&self, id: &str) -> Option<usize> {
+        self.live(id).filter(|stage| stage.steps.is_none()).map(|stage| stage.entry_bytes)
+    }
+
     /// Returns when the oldest live stage was opened (monotonic ms).
     pub fn oldest_opened_ms(&self) -> Option<u64> {
         let oldest = self.by_id.get(self.by_number.values().next()?)?;

@@ -16,6 +16,16 @@ impl Log {
         self.node.sequencer.disk_status()
     }
 
+    /// Returns the connections that wrote in the last seconds, if this node is the leader.
+    pub(crate) fn writers(&self) -> Option<Vec<sequencer::WriterLoad>> {
+        self.serving().map(|_| self.node.sequencer.writers().0)
+    }
+
+    /// Returns why the transactions of this id are logged, if its last commit under this leader was.
+    pub(crate) fn logged_reason(&self, transactional_id: &str) -> Option<crate::leader::LoggedReason> {
+        self.node.sequencer.logged_reason(transactional_id)
+    }
+
     /// Asks the selected members at once, and waits for each at most `within`. The result includes this node.
     pub(crate) async fn probe(&self, selected: impl Fn(u64) -> bool, within: Duration) -> (Reached, StoreReport) {
         probe::ask_members(&self.node.peers, self.disk_status(), selected, within).await
@@ -42,6 +52,9 @@ impl Log {
         self.node.sequencer.publish_staging_metrics();
         LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
         gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
+        let (writers, window_bytes) = self.node.sequencer.writers();
+        gauge!("katomic_admission_window_bytes").set(window_bytes as f64);
+        gauge!("katomic_admission_queued_bytes").set(writers.iter().map(|it| it.queued_bytes).sum::<u64>() as f64);
         let written = self.node.checkpoints.written();
         let at = written.at.duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64());
         gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);

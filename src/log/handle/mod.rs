@@ -46,6 +46,11 @@ impl Log {
         Some(seen_by_leader(&metrics).in_sync.len()).filter(|in_sync| *in_sync < wanted)
     }
 
+    /// Returns the bytes of unanswered requests beyond which reading more of a connection would only fill memory.
+    pub(crate) fn read_ahead_bytes(&self) -> usize {
+        self.node.sequencer.read_ahead_bytes()
+    }
+
     /// Applies new leader settings and a new limit for catch-up traffic.
     pub fn change_settings(&self, leader: LeaderSettings, catch_up_bytes_per_second: u64) {
         self.node.sequencer.change_settings(leader);

@@ -18,7 +18,7 @@ use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
 use crate::os::Instant;
 use crate::segments::{Installed, Segments};
 use crate::state::Machine;
-use crate::state::command::{FeatureLevel, Outcome};
+use crate::state::command::{Effects, FeatureLevel, Outcome};
 use crate::traces::Moment;
 use crate::types::{TopicId, TopicPartition};
 
@@ -79,6 +79,8 @@ impl Replica {
     /// Replaces the state machine, the membership and the partitions with those of a snapshot, atomically for readers.
     pub fn install(&self, machine: Machine, membership: StoredMembership, installed: Option<Installed>) {
         let mut place = self.machine.write();
+        self.segments.changes().set_unannounced(&partitions_of(&machine));
+        self.segments.changes().note_topic_change();
         match (installed, machine.applied()) {
             (Some(installed), _) => {
                 installed.resume_transactions(machine.open().oldest());
@@ -96,25 +98,19 @@ impl Replica {
 
     /// Returns all partitions.
     pub fn partitions(&self) -> Vec<TopicPartition> {
-        let machine = self.machine.read();
-        let of = |topic: &Arc<crate::state::topics::Topic>| {
-            let (topic, count) = (topic.id, topic.partitions.len());
-            (0..count as i32).map(move |partition| TopicPartition { topic, partition })
-        };
-        machine.topics().iter().flat_map(of).collect()
+        partitions_of(&self.machine.read())
     }
 
     /// Applies entries in order, releasing the lock at intervals. After each release, calls `released` with the
-    /// partitions that got new batches.
+    /// partitions that got new batches or new bounds.
     pub fn apply(&self, items: Vec<Item>, mut released: impl FnMut(&[TopicPartition])) {
         let mut items = items.into_iter().peekable();
         let mut touched = Vec::new();
         while items.peek().is_some() {
             touched.clear();
             self.apply_held(&mut items, &mut touched);
-            touched.sort_unstable();
-            touched.dedup();
             released(&touched);
+            self.segments.changes().set_unannounced(&[]);
         }
     }
 
@@ -131,8 +127,6 @@ impl Replica {
             let (effects, outcome) = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     let (effects, outcome) = machine.apply(index, term, proposal.entry());
-                    touched.extend(effects.appended.iter().map(|appended| appended.to));
-                    touched.extend(effects.stages.committed.iter().map(|run| run.to));
                     if let Some(trail) = proposal.trail() {
                         trail.reached(Moment::Committed, started);
                         trail.reached(Moment::Applied, Instant::now());
@@ -151,6 +145,7 @@ impl Replica {
                 _ => &[],
             };
             self.segments.apply_stored(index, term, &effects, stored);
+            self.note_changes(&effects, touched);
             let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
             configure(&self.segments, &machine, changed);
             #[cfg(feature = "simulation")]
@@ -167,10 +162,32 @@ impl Replica {
                 break;
             }
         }
+        touched.sort_unstable();
+        touched.dedup();
+        self.segments.changes().set_unannounced(touched);
         if let Some(last) = last {
             self.segments.publish(last);
         }
     }
+
+    /// Collects everything that an idle fetch session must hear of.
+    fn note_changes(&self, effects: &Effects, touched: &mut Vec<TopicPartition>) {
+        touched.extend(effects.appended.iter().map(|appended| appended.to));
+        touched.extend(effects.stages.committed.iter().map(|run| run.to));
+        touched.extend(effects.stages.open_from.iter().map(|(of, _)| *of));
+        touched.extend(effects.trimmed.iter().map(|(of, _)| *of));
+        if !effects.deleted.is_empty() || !effects.reconfigured.is_empty() {
+            self.segments.changes().note_topic_change();
+        }
+    }
+}
+
+fn partitions_of(machine: &Machine) -> Vec<TopicPartition> {
+    let of = |topic: &Arc<crate::state::topics::Topic>| {
+        let (topic, count) = (topic.id, topic.partitions.len());
+        (0..count as i32).map(move |partition| TopicPartition { topic, partition })
+    };
+    machine.topics().iter().flat_map(of).collect()
 }
 
 /// Passes these topics' settings to the segments, so that every replica rolls by them from the same log index on.

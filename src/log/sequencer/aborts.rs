@@ -7,7 +7,7 @@ use super::Sequencer;
 use crate::config::limits::{ABORTED_ROWS_MAX, CROWDED_ABORTED_ROWS};
 use crate::config::log_throttle::LogThrottle;
 use crate::leader::request::Request;
-use crate::leader::{AbortCause, Leader};
+use crate::leader::{AbortCause, Leader, LoggedReason};
 use crate::state::Machine;
 
 /// Lines within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
@@ -93,6 +93,9 @@ impl Sequencer {
     pub(in crate::log) fn publish_staging_metrics(&self) {
         let stats = self.state.lock().leader.staging_stats();
         counter!("katomic_txn_logged_commits_total").absolute(stats.logged_commits);
+        for (reason, count) in LoggedReason::NAMES.into_iter().zip(stats.logged_reasons) {
+            counter!("katomic_txn_logged_reasons_total", "reason" => reason).absolute(count);
+        }
         counter!("katomic_txn_promotions_total").absolute(stats.promotions);
         counter!("katomic_dedupe_stored_duplicates_total").absolute(stats.stored_duplicates);
         gauge!("katomic_txn_logged_bytes").set(stats.logged_bytes as f64);
@@ -121,6 +124,7 @@ pub(crate) fn describe_metrics() {
         "Aborted send-order transactions that this node lists, once for each partition; the limit is 1,048,576"
     );
     describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were staged in the Raft log");
+    describe_counter!("katomic_txn_logged_reasons_total", "Commits of logged transactions, by reason");
     describe_counter!("katomic_txn_promotions_total", "Transactions moved from the leader's memory to the log");
     describe_counter!("katomic_txn_broker_aborts_total", "Transactions that the broker aborted, by cause");
     describe_counter!("katomic_dedupe_stored_duplicates_total", "Duplicate records stored by log-staged transactions");

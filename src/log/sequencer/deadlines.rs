@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Sequencer, State};
-use crate::leader::Ticket;
+use crate::leader::{Ticket, earliest};
 use crate::log::clock;
 use crate::log::cluster_clock::ClusterClock;
 use crate::log::raft::lease::Sent;
@@ -53,10 +53,12 @@ impl Sequencer {
         }
         let now_ms = clock::now().mono_ms;
         if state.leader.next_deadline_ms().is_some_and(|deadline| deadline <= now_ms) {
+            Self::excuse_queued(&mut state, now_ms);
             self.event(&mut state, |leader, machine, now| leader.handle_timeout(machine, now));
         } else {
             self.event(&mut state, |_, _, _| Vec::new());
         }
+        self.tend_queued(&mut state);
         let next_ms = next_deadline(&state).unwrap_or(u64::MAX);
         self.armed_ms.store(next_ms, Ordering::Relaxed);
         Some(next_ms)
@@ -97,5 +99,5 @@ pub(super) type Deadlines = BTreeSet<(u64, Ticket)>;
 
 fn next_deadline(state: &State) -> Option<u64> {
     let proposal = state.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
-    [proposal, state.leader.next_deadline_ms()].into_iter().flatten().min()
+    earliest([proposal, state.poll_ms, state.leader.next_deadline_ms()])
 }

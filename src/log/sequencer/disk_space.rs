@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use super::Sequencer;
 use crate::leader::request::Request;
-use crate::state::command::Batch;
 
 /// How full the disk of a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -44,18 +43,8 @@ impl Sequencer {
         if !request.takes_space() {
             return false;
         }
-        let requested = match request {
-            Request::Produce(produce) => {
-                let bytes: usize = produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum();
-                // Written to the log and the segments. A large transaction also goes to its hidden partition.
-                bytes * if produce.transactional_id.is_some() { 3 } else { 2 }
-            }
-            Request::Atomic(atomic) => {
-                2 * atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum::<usize>()
-            }
-            Request::Link(change) => 2 * change.batches().iter().map(Batch::size_bytes).sum::<usize>(),
-            _ => 0,
-        };
+        // Written to the log and the segments. A large transaction also goes to its hidden partition.
+        let requested = request.record_bytes() * if request.transactional_id().is_some() { 3 } else { 2 };
         // Read in this order: apply lowers the free space by an entry's bytes before they stop being in flight. The
         // other order would miss an entry that is applied between the two reads.
         let needed = (2 * self.in_flight.bytes() + requested) as u64;

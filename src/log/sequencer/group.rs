@@ -13,6 +13,7 @@ use super::write::write_now;
 use super::{Sequencer, State};
 use crate::config::limits::proposal_bytes_max;
 use crate::leader::Ticket;
+use crate::log::clock;
 use crate::log::raft::types::{Completer, Proposal, WriteResult};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry};
@@ -60,6 +61,7 @@ impl Sequencer {
         let within = state.handling.within.map_or(self.proposal_timeout, |within| within.min(self.proposal_timeout));
         let deadline_ms = now.mono_ms + within.as_millis() as u64;
         state.proposals.insert(ticket, false);
+        state.admission.proposed(clock::boot_us(), ticket, proposal.bytes() as u64, state.pass);
         state.deadlines.insert((deadline_ms, ticket));
         let completions = self.completions.clone();
         let completer = Completer::new(Box::new(move |result| {

@@ -46,6 +46,7 @@ impl Sequencer {
             return false;
         }
         state.handing_over = true;
+        self.refuse_queued(&mut state);
         self.event(&mut state, |leader, machine, now| leader.hand_over(machine, now));
         true
     }

@@ -15,24 +15,23 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 
 use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::types::TypeConfig;
-use crate::config::limits::REQUESTS_WAITING_MAX;
-use crate::leader::request::{Caller, Request, Response, Token};
+use crate::leader::request::{Response, Token};
 use crate::leader::{Action, Leader, Ticket};
-use crate::os::Instant;
 use crate::state::Machine;
 use crate::traces::RequestTrace;
-use crate::types::{ConnectionId, Now, PartitionFacts, Refusal, Term};
+use crate::types::{ConnectionId, Now, PartitionFacts, Term};
 use in_flight::{Completion, Completions, InFlight, ProposalResult};
 use state_machine::StateMachine;
 
 pub(super) mod aborts;
+mod admission;
 mod cluster_settings;
 mod deadlines;
 mod disk_space;
@@ -41,12 +40,16 @@ mod features;
 mod group;
 mod handover;
 pub mod in_flight;
+mod pieces;
 mod queries;
 mod replies;
+mod requests;
 pub mod state_machine;
 pub(super) mod write;
 
 use crate::log::raft::replica::Replica;
+use admission::Admission;
+pub(crate) use admission::WriterLoad;
 use deadlines::Deadlines;
 pub(crate) use disk_space::DiskStatus;
 use replies::{Held, Waiting};
@@ -92,6 +95,8 @@ pub struct Sequencer {
     feature_check: Notify,
     /// The disk space that the largest refused write needed; 0 once there is that much.
     refused_bytes: AtomicU64,
+    /// A copy of [`Admission::read_ahead_bytes`], which connections read without the mutex.
+    read_ahead_bytes: AtomicU64,
 }
 
 struct State {
@@ -108,7 +113,7 @@ struct State {
     /// The quorum is lost, so requests are refused.
     lost: bool,
     next_token: u64,
-    /// Requests without a response. Together with `held` and `parked`, at most [`REQUESTS_WAITING_MAX`].
+    /// Requests without a response. With those held, parked or queued, at most `REQUESTS_WAITING_MAX`.
     waiting: BTreeMap<Token, Waiting>,
     /// Requests with a lower token were refused when the quorum was lost.
     refused_before: Token,
@@ -116,8 +121,12 @@ struct State {
     held: VecDeque<Held>,
     /// A heartbeat was requested for the held responses.
     lease_requested: bool,
-    /// The options of the request being decided.
+    /// The options and the pass of the request being decided.
     handling: Handling,
+    pass: Option<admission::Pass>,
+    admission: Admission<requests::Queued>,
+    /// When the queued requests next check the segment writer.
+    poll_ms: Option<u64>,
     /// This term's proposals in flight. True once the result was reported as unknown.
     proposals: BTreeMap<Ticket, bool>,
     group: group::Group,
@@ -158,6 +167,9 @@ impl Sequencer {
             held: VecDeque::new(),
             lease_requested: false,
             handling: Handling::default(),
+            pass: None,
+            admission: Admission::new(),
+            poll_ms: None,
             proposals: BTreeMap::new(),
             group: group::Group::default(),
             deadlines: Deadlines::new(),
@@ -186,6 +198,7 @@ impl Sequencer {
             proposal_timeout,
             feature_check: Notify::new(),
             refused_bytes: AtomicU64::new(0),
+            read_ahead_bytes: AtomicU64::new(u64::MAX),
         })
     }
 
@@ -193,52 +206,6 @@ impl Sequencer {
     pub fn start(&self, raft: Raft, runtime: tokio::runtime::Handle) {
         let first = self.running.set(Running { raft, runtime }).is_ok();
         assert!(first, "raft is started once");
-    }
-
-    /// Decides a request. The receiver gets the response. If the sender is dropped, close the connection.
-    pub fn submit(
-        self: &Arc<Self>,
-        caller: &Caller,
-        request: Request,
-        handling: Handling,
-    ) -> oneshot::Receiver<Response> {
-        let (sender, receiver) = oneshot::channel();
-        let end_txn = match &request {
-            Request::EndTxn(end) => Some((Instant::now(), end.commit)),
-            _ => None,
-        };
-        let mut state = self.state.lock();
-        if state.stopping {
-            return receiver;
-        }
-        if state.waiting.len() + state.held.len() + state.parked.len() >= REQUESTS_WAITING_MAX {
-            let _ = sender.send(Response::Refused(Refusal::Overloaded));
-            return receiver;
-        }
-        if state.handing_over {
-            state.parked.push(Waiting { sender, end_txn });
-            return receiver;
-        }
-        if state.lost {
-            self.follow_quorum(&mut state);
-            if state.lost {
-                let _ = sender.send(Response::Refused(Refusal::NotLeader));
-                return receiver;
-            }
-        }
-        if self.lacks_space(&request) {
-            let _ = sender.send(Response::Refused(Refusal::StorageError));
-            return receiver;
-        }
-        let token = Token(state.next_token);
-        state.next_token += 1;
-        state.waiting.insert(token, Waiting { sender, end_txn });
-        state.handling = handling;
-        self.event(&mut state, |leader, machine, now| {
-            self.limit_aborted_rows(leader, machine, &request);
-            leader.handle(machine, now, caller, token, request)
-        });
-        receiver
     }
 
     /// Returns by how many milliseconds the wall clock is ahead of the time used for deletions, if it has jumped.
@@ -268,6 +235,7 @@ impl Sequencer {
     pub fn applied(self: &Arc<Self>) {
         let mut state = self.state.lock();
         self.event(&mut state, |_, _, _| Vec::new());
+        self.admit_queued(&mut state);
     }
 
     /// Records the term in which Raft reports this node as the leader, and the voter sets.
@@ -293,15 +261,15 @@ impl Sequencer {
         let _guard = AbortOnPanic;
         let machine = self.replica.read();
         let now = self.clock.now();
-        let handling = std::mem::take(&mut state.handling);
+        let options = (std::mem::take(&mut state.handling), state.pass.take());
         self.deliver_results(state, &machine, now);
         self.start_term_if_due(state, &machine, now);
         self.follow_cluster_settings(state, &machine, now);
         // The options apply only to this event's proposals. The calls above propose for other requests.
-        state.handling = handling;
+        (state.handling, state.pass) = options;
         let actions = decide(&mut state.leader, &machine, now);
         self.execute(state, &machine, now, actions);
-        state.handling = Handling::default();
+        (state.handling, state.pass) = Default::default();
         drop(machine);
         self.send_group_if_due(state);
         self.release(state, now);
@@ -319,6 +287,7 @@ impl Sequencer {
                 continue;
             }
             let Some(unknown) = state.proposals.remove(&ticket) else { continue };
+            state.admission.ended(super::clock::boot_us(), ticket, matches!(fate, ProposalResult::Applied(..)));
             state.events.ended(now.mono_ms, ticket, &fate);
             let actions = match fate {
                 ProposalResult::Applied(index, outcome) => state.leader.applied(machine, now, ticket, index, outcome),
@@ -357,6 +326,7 @@ impl Sequencer {
         state.events.end_term();
         state.deadlines.clear();
         self.refuse_held(state);
+        self.end_admission(state);
         if let Some(drained) = state.draining.take() {
             drained.notify_one();
         }
@@ -378,8 +348,8 @@ impl Sequencer {
     }
 
     fn execute(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now, actions: Vec<Action>) {
-        let mut events = VecDeque::from([actions]);
-        while let Some(actions) = events.pop_front() {
+        let (mut first, mut events) = (Some(actions), VecDeque::new());
+        while let Some(actions) = first.take().or_else(|| events.pop_front()) {
             let mut unsent = Vec::new();
             for action in actions {
                 match action {
@@ -397,7 +367,9 @@ impl Sequencer {
                 }
             }
             // Unsent proposals become new events, which run after all actions of this one.
-            events.extend(unsent.into_iter().map(|ticket| state.leader.discarded(machine, now, ticket)));
+            for ticket in unsent {
+                events.push_back(state.leader.discarded(machine, now, ticket));
+            }
         }
     }
 

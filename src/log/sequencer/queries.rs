@@ -3,7 +3,7 @@
 use super::Sequencer;
 use super::in_flight::WriteLatency;
 use crate::leader::request::{Client, MemberRef};
-use crate::leader::{GroupCounts, LeaderStats, OutboxStats, RetentionLimits};
+use crate::leader::{GroupCounts, LeaderStats, LoggedReason, OutboxStats, RetentionLimits};
 
 impl Sequencer {
     /// Returns the count and total latency of this node's finished proposals.
@@ -19,6 +19,10 @@ impl Sequencer {
     /// Returns the default retention limits for topics that set none.
     pub fn kept(&self) -> RetentionLimits {
         self.state.lock().leader.kept()
+    }
+
+    pub(in crate::log) fn logged_reason(&self, transactional_id: &str) -> Option<LoggedReason> {
+        self.state.lock().leader.logged_reason(transactional_id)
     }
 
     /// Returns the leader's counters.

@@ -9,8 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tokio::sync::oneshot;
-
+use super::pieces::Recipient;
 use super::{Sequencer, State};
 use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
@@ -22,7 +21,7 @@ use crate::types::{Now, Refusal};
 
 /// A request that has no response yet.
 pub(super) struct Waiting {
-    pub(super) sender: oneshot::Sender<Response>,
+    pub(super) sender: Recipient,
     /// For EndTxn: when it arrived, and whether it commits.
     pub(super) end_txn: Option<(Instant, bool)>,
 }
@@ -33,8 +32,7 @@ impl Waiting {
         if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
             meters.end_txn[usize::from(!commit)].record(came.elapsed());
         }
-        // The receiver is gone if the client has disconnected.
-        let _ = self.sender.send(response);
+        self.sender.send(response);
     }
 }
 
@@ -101,7 +99,7 @@ impl Sequencer {
         }
     }
 
-    fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
+    pub(super) fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
         // During a handover, `NotLeader` is delayed until there is a new leader. An earlier retry would be wasted.
         if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
             state.parked.push(waiting);
@@ -194,6 +192,7 @@ impl Sequencer {
         tracing::warn!(term = term.0, "the quorum is lost; this node refuses requests");
         self.lease.await_renewal();
         self.refuse_held(state);
+        self.refuse_queued(state);
         let waits = state.proposals.iter_mut().filter(|(_, unknown)| !**unknown);
         let tickets: Vec<_> = waits
             .map(|(ticket, unknown)| {

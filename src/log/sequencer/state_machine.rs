@@ -3,7 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
+use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotMetaOf;
 
@@ -11,6 +12,7 @@ use super::Sequencer;
 use crate::config::limits::APPLY_ENTRIES_MAX;
 use crate::log::checkpoint::{Builder, Checkpoints, Cut};
 use crate::log::fatal::Fatal;
+use crate::log::raft::mpsc;
 pub use crate::log::raft::replica::{Item, Replica};
 use crate::log::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::types::TopicPartition;
@@ -44,12 +46,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut chunks = entries.ready_chunks(APPLY_ENTRIES_MAX);
-        while let Some(chunk) = chunks.next().await {
+        let (mut entries, mut has_only_commands) = (entries.fuse(), true);
+        while let Some(first) = entries.next().await {
             if let Some(error) = self.fatal.error() {
                 return Err(io::Error::other(error));
             }
-            let items = chunk.into_iter().collect::<Result<Vec<_>, _>>()?;
+            let mut items = vec![first?];
+            while items.len() < APPLY_ENTRIES_MAX
+                && let Some(item) = entries.next().now_or_never().flatten()
+            {
+                items.push(item?);
+            }
+            has_only_commands &= items.iter().all(|(entry, _)| matches!(entry.payload, EntryPayload::Normal(_)));
             self.replica.apply(items, |touched| {
                 self.sequencer.applied();
                 if !touched.is_empty() {
@@ -57,6 +65,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             });
         }
+        // The responses are sent. Raft's core can learn of this apply with its next entry or tick, and save a turn.
+        mpsc::send_next_quietly(has_only_commands);
         Ok(())
     }
 
@@ -77,6 +87,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.sequencer.applied();
         // Wake all waiting fetches: any partition may have new records, or may be gone.
         (self.wake)(&self.replica.partitions());
+        self.replica.segments().changes().set_unannounced(&[]);
         Ok(())
     }
 

@@ -1,14 +1,16 @@
 //! Tests of a running node's sequencer, with injected proposal results and leadership changes.
 
 use openraft::errors::{ClientWriteError, ForwardToLeader};
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::disk::faulty::FaultyDisk;
-use crate::leader::request::{EndTxn, JoinGroup, MemberRef, OffsetCommit, OffsetFetch};
+use crate::leader::request::{Caller, EndTxn, JoinGroup, MemberRef, OffsetCommit, OffsetFetch, Request};
 use crate::log::tests::gate::GateDisk;
 use crate::log::tests::{PARTITION, TestNode, acked, answer, caller, is_ack, produce, start};
+use crate::os::Instant;
 use crate::state::command::OffsetWrite;
-use crate::types::Offset;
+use crate::types::{Offset, Refusal};
 
 /// Starts a node with a topic, and waits for all election notifications. A late one would undo what a test injects.
 async fn settled(disk: Arc<dyn crate::disk::Disk>) -> TestNode {
@@ -247,7 +249,8 @@ fn only_an_end_txn_that_ended_its_transaction_counts_as_a_commit() {
         let pair = crate::types::ProducerIdAndEpoch { producer_id: 1, epoch: 0 };
         for response in [Response::Refused(Refusal::ProducerFenced), Response::Ended(pair)] {
             let (sender, _receiver) = oneshot::channel();
-            Waiting { sender, end_txn: Some((Instant::now(), true)) }.answer(response, &meters);
+            Waiting { sender: super::pieces::Recipient::Whole(sender), end_txn: Some((Instant::now(), true)) }
+                .answer(response, &meters);
         }
     });
     let page = page.render();
@@ -282,5 +285,39 @@ async fn commits_behind_a_running_sync_wait_for_it_or_for_a_produce_or_an_apply(
     for response in waiting {
         assert_eq!(answer(response).await, Some(Response::Parts(vec![Ok(())])));
     }
+    node.log.shutdown().await;
+}
+
+/// Submits a large Produce on a connection of its own.
+fn bulk(node: &TestNode, connection: u64, within: Option<Duration>) -> oneshot::Receiver<Response> {
+    let caller = Caller { connection: ConnectionId(connection), ..Caller::clone(&caller()) };
+    node.log.submit_as(caller.into(), produce(&vec![7; 500_000]), Handling { within, trail: None })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queued_write_that_times_out_or_loses_its_connection_is_not_stored_and_holds_no_other() {
+    let (node, gate, small, ..) = with_a_proposal_in_flight(62).await;
+    let (first, timed) = (bulk(&node, 2, None), bulk(&node, 3, Some(Duration::from_millis(20))));
+    drop(bulk(&node, 4, None));
+    let last = bulk(&node, 5, None);
+    let passing = node.log.submit(caller(), produce(b"passes"));
+    assert_eq!(answer(timed).await, Some(Response::Refused(Refusal::Overloaded)));
+    gate.open();
+    for (offset, response) in [small, first, passing, last].into_iter().enumerate() {
+        assert_eq!(acked(answer(response).await), offset as i64);
+    }
+    node.log.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_end_of_a_term_refuses_queued_writes_and_empties_the_window() {
+    let (node, gate, _small, _, term) = with_a_proposal_in_flight(63).await;
+    let (_first, queued) = (bulk(&node, 2, None), bulk(&node, 3, None));
+    node.sequencer().leadership(None, alone());
+    assert_eq!(answer(queued).await, Some(Response::Refused(Refusal::NotLeader)));
+    gate.open();
+    node.sequencer().leadership(Some(term), alone());
+    assert_eq!(acked(node.ask(produce(b"small")).await), 2);
+    assert_eq!(acked(answer(bulk(&node, 3, None)).await), 3);
     node.log.shutdown().await;
 }

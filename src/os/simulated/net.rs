@@ -20,6 +20,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 pub trait Links {
     /// Returns how long the next segment from one host to another takes.
     fn delay_us(&mut self, from: usize, to: usize) -> u64;
+    /// Returns when a link of limited bandwidth has sent these bytes, after those that it was given before.
+    fn sent_us(&mut self, now_us: u64, _hosts: (usize, usize), _bytes: usize) -> u64 {
+        now_us
+    }
     /// Returns whether nothing gets from one host to another now.
     fn is_held(&self, from: usize, to: usize) -> bool;
 }
@@ -85,8 +89,9 @@ impl Network {
             let mut ends = connection.lock();
             for (from, to) in [(0, 1), (1, 0)] {
                 let hosts = (ends[from].host, ends[to].host);
-                for (due_us, _) in ends[from].sent.iter_mut().rev().take_while(|(due_us, _)| due_us.is_none()) {
-                    *due_us = Some(now_us + links.delay_us(hosts.0, hosts.1));
+                for (due_us, segment) in ends[from].sent.iter_mut().rev().take_while(|(due_us, _)| due_us.is_none()) {
+                    let bytes = if let Segment::Data(data) = segment { data.len() } else { 0 };
+                    *due_us = Some(links.sent_us(now_us, hosts, bytes) + links.delay_us(hosts.0, hosts.1));
                 }
                 let is_due = |(due_us, _): &mut (Option<u64>, Segment)| {
                     *due_us <= Some(now_us + 1_000) && !links.is_held(hosts.0, hosts.1)

@@ -7,11 +7,15 @@
 //!   its fetch offsets, so the records of a lost response are sent again.
 //! - A response includes a partition if it has records, an error or a preferred replica, or if its bounds changed. A
 //!   partition that returned records moves to the back, so that small responses serve all partitions in turn.
+//! - A partition that was read to its end is *idle*. No fetch looks at it until it changes or the client names it.
 //! - A session is not tied to a connection. It ends when a full fetch names it, its last partition is removed, the node
 //!   stops, or it is evicted (`Cache::evict`).
 //! - Kafka prefers followers' sessions to consumers' sessions. Replicas do not fetch here, so all sessions are equal.
 //!
 //! Lock order: a session's lock may be held while taking the cache's, never the reverse.
+
+mod session;
+mod watched;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +28,8 @@ use tokio::time::Instant;
 
 use crate::config::limits::{FETCH_SESSION_EVICTION_MS_MIN, FETCH_SESSION_PARTITIONS_MAX, TOPIC_NAME_BYTES_MAX};
 use crate::types::{Offset, TopicId};
+pub use session::Session;
+pub(crate) use watched::{Checked, Watched};
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -114,7 +120,7 @@ pub enum FetchContext {
         id: i32,
         /// Its epoch until the next fetch.
         epoch: i32,
-        /// The session. While its epoch equals `epoch`, its partitions match those of this fetch, in order.
+        /// The session. While its epoch equals `epoch`, its active partitions match those of this fetch, in order.
         session: Arc<Mutex<Session>>,
     },
 }
@@ -132,7 +138,7 @@ impl Sessions {
         Self { cache: Mutex::new(cache) }
     }
 
-    /// Applies a fetch to its session. Returns the context for [`Sessions::answer`] and all partitions to read.
+    /// Applies a fetch to its session. Returns the context for [`Sessions::answer`] and the partitions to read.
     ///
     /// # Errors
     /// If an incremental fetch does not continue its session.
@@ -174,14 +180,14 @@ impl Sessions {
         // Advance the epoch first, so that an earlier fetch that is still waiting fails, whatever happens below.
         held.epoch = next_epoch(epoch);
         held.update(&partitions, &forgotten);
-        if held.partitions.is_empty() {
+        if held.size() == 0 {
             self.end(id);
             return Ok((FetchContext::Sessionless, partitions));
         }
-        if !self.cache.lock().touch(id, held.partitions.len(), now) {
+        if !self.cache.lock().touch(id, held.size(), now) {
             return Err(SessionError::NotFound);
         }
-        let all = held.partitions.iter().map(|(named, cached)| (named.clone(), cached.wanted)).collect();
+        let all = held.begin_fetch();
         let epoch = held.epoch;
         drop(held);
         Ok((FetchContext::Incremental { id, epoch, session }, all))
@@ -201,13 +207,13 @@ impl Sessions {
         summary: impl Fn(&A) -> PartitionSummary,
         now: Instant,
     ) -> Result<i32, SessionError> {
-        self.answer_as(("", context), requested, answers, summary, now)
+        self.answer_as(("", context, Watched::default()), requested, answers, summary, now)
     }
 
     /// Does what [`Sessions::answer`] does. A new session belongs to the principal.
     pub(crate) fn answer_as<A>(
         &self,
-        (owner, context): (&str, FetchContext),
+        (owner, context, watched): (&str, FetchContext, Watched),
         requested: impl Iterator<Item = (Named, Wanted)>,
         answers: &mut Vec<A>,
         summary: impl Fn(&A) -> PartitionSummary,
@@ -217,14 +223,15 @@ impl Sessions {
             FetchContext::Sessionless => Ok(NO_SESSION),
             FetchContext::Full { by_id } => {
                 let summary = answers.iter().map(summary);
-                Ok(self.keep((owner, by_id), requested.collect(), summary, now).unwrap_or(NO_SESSION))
+                Ok(self.keep((owner, by_id, watched), requested.collect(), summary, now).unwrap_or(NO_SESSION))
             }
             FetchContext::Incremental { id, epoch, session } => {
                 let mut session = session.lock();
                 if session.epoch != epoch {
                     return Err(SessionError::Epoch);
                 }
-                session.retain_changed(answers, summary);
+                let mut is_new = session.end_fetch(answers.iter().map(summary), watched).into_iter();
+                answers.retain(|_| is_new.next().expect("every answer is for a partition of the session"));
                 Ok(id)
             }
         }
@@ -248,7 +255,7 @@ impl Sessions {
     /// Creates a session if the cache has space for it, and returns its id.
     fn keep(
         &self,
-        (owner, by_id): (&str, bool),
+        (owner, by_id, watched): (&str, bool, Watched),
         requested: Vec<(Named, Wanted)>,
         summary: impl Iterator<Item = PartitionSummary>,
         now: Instant,
@@ -256,96 +263,14 @@ impl Sessions {
         if !can_be_kept(&requested) {
             return None;
         }
-        let empty =
-            Session { owner: owner.into(), epoch: next_epoch(INITIAL_EPOCH), by_id, partitions: LinkedHashMap::new() };
-        let session = Arc::new(Mutex::new(empty));
+        let session = Arc::new(Mutex::new(Session::new(owner, next_epoch(INITIAL_EPOCH), by_id)));
         // Hold the lock until the session is filled, because another client could guess its id.
         let mut held = session.lock();
         let id = self.cache.lock().add(Arc::clone(&session), requested.len(), now)?;
-        let cached = |((named, wanted), summary)| (named, CachedPartition::new(wanted, summary));
-        held.partitions = requested.into_iter().zip(summary).map(cached).collect();
+        held.update(&requested, &[]);
+        // As in Kafka, a full fetch moves no partition to the back.
+        held.end_fetch(summary.map(|summary| PartitionSummary { records: false, ..summary }), watched);
         Some(id)
-    }
-}
-
-/// One client's fetch session on this node.
-#[derive(Debug)]
-pub struct Session {
-    /// The principal that created it.
-    owner: Box<str>,
-    /// The epoch that the next fetch must carry.
-    epoch: i32,
-    by_id: bool,
-    /// The partitions in the order in which they are read.
-    partitions: LinkedHashMap<Named, CachedPartition>,
-}
-
-/// What a session remembers of a partition.
-#[derive(Debug)]
-struct CachedPartition {
-    wanted: Wanted,
-    /// The bounds that were last sent to the client, or −1 before the first response.
-    high_watermark: i64,
-    log_start_offset: i64,
-}
-
-impl Session {
-    fn admits(&self, epoch: i32, by_id: bool) -> Result<(), SessionError> {
-        if self.epoch != epoch {
-            Err(SessionError::Epoch)
-        } else if self.by_id != by_id {
-            Err(SessionError::TopicId)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Appends new partitions, updates known ones in place, and removes the forgotten ones.
-    fn update(&mut self, partitions: &[(Named, Wanted)], forgotten: &[Named]) {
-        for (named, wanted) in partitions {
-            match self.partitions.get_mut(named) {
-                Some(cached) => cached.wanted = *wanted,
-                None => drop(self.partitions.insert(named.clone(), CachedPartition::unknown(*wanted))),
-            }
-        }
-        for named in forgotten {
-            self.partitions.remove(named);
-        }
-    }
-
-    /// Removes unchanged partitions from `answers`, which must be in the session's order. Moves the partitions that
-    /// returned records to the back.
-    fn retain_changed<A>(&mut self, answers: &mut Vec<A>, summary: impl Fn(&A) -> PartitionSummary) {
-        let mut gave = Vec::new();
-        let mut partitions = self.partitions.iter_mut();
-        answers.retain(|answer| {
-            let (named, cached) = partitions.next().expect("every partition of the session was asked for");
-            let summary = summary(answer);
-            if summary.records {
-                gave.push(named.clone());
-            }
-            cached.update_bounds(summary)
-        });
-        for named in gave {
-            self.partitions.to_back(&named);
-        }
-    }
-}
-
-impl CachedPartition {
-    fn unknown(wanted: Wanted) -> Self {
-        Self { wanted, high_watermark: -1, log_start_offset: -1 }
-    }
-
-    fn new(wanted: Wanted, summary: PartitionSummary) -> Self {
-        Self { wanted, high_watermark: summary.high_watermark, log_start_offset: summary.log_start_offset }
-    }
-
-    /// Stores the new bounds, and returns whether the response must include the partition.
-    fn update_bounds(&mut self, summary: PartitionSummary) -> bool {
-        let known = (self.high_watermark, self.log_start_offset);
-        (self.high_watermark, self.log_start_offset) = (summary.high_watermark, summary.log_start_offset);
-        summary.records || summary.insists || known != (summary.high_watermark, summary.log_start_offset)
     }
 }
 

@@ -134,3 +134,22 @@ fn a_fetch_session_epoch_wraps_to_1() {
     sessions.begin(fetch(id, i32::MAX, Vec::new()), now).unwrap();
     sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
 }
+
+#[test]
+fn an_incremental_fetch_gets_only_the_partitions_that_changed_or_that_it_names() {
+    let (sessions, now, waiters) = (Sessions::new(1), Instant::now(), Arc::default());
+    let of = |partition| crate::types::TopicPartition { topic: TopicId([1; 16]), partition };
+    let mut watched = Watched::default();
+    watched.watch(&waiters).add((0..9).map(of));
+    watched.at_end = vec![Some(of(0).topic); 9];
+    let told = |(): &()| PartitionSummary { high_watermark: 0, log_start_offset: 0, records: false, insists: false };
+    let full = ("", FetchContext::Full { by_id: false }, watched);
+    let id = sessions.answer_as(full, all(9).into_iter(), &mut vec![(); 9], told, now).unwrap();
+    assert_eq!(sessions.begin(fetch(id, 1, Vec::new()), now).unwrap().1, []);
+    waiters.wake(&[of(3), of(8)]);
+    let next = SessionRequest { forgotten: vec![named(8)], ..fetch(id, 2, vec![(named(5), wanted(7))]) };
+    assert_eq!(sessions.begin(next, now).unwrap().1, [(named(3), wanted(0)), (named(5), wanted(7))]);
+    assert_eq!(waiters.count(), 8);
+    sessions.end(id);
+    assert_eq!(waiters.count(), 0);
+}

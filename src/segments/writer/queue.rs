@@ -414,6 +414,13 @@ impl Queue {
 }
 
 impl crate::segments::Segments {
+    /// Returns whether three quarters of the limit of [`is_behind`](Self::is_behind) are used.
+    pub(crate) fn is_nearly_behind(&self) -> bool {
+        let queue = &self.shared.queue;
+        let held = queue.unwritten_bytes() + queue.pinned.load(Ordering::Relaxed);
+        held >= queue.unwritten_max.load(Ordering::Relaxed) / 4 * 3
+    }
+
     /// Returns the free space below which records are refused.
     pub(crate) fn min_free_bytes(&self) -> u64 {
         self.shared.free_bytes_min

@@ -8,7 +8,7 @@ use katomic::types::record_batch::sequence_plus;
 use katomic::types::{ProducerIdAndEpoch, Refusal, TopicPartition};
 
 use super::super::oracle::Meaning;
-use super::super::records::{BatchNumber, batch};
+use super::super::records::{BatchNumber, batch, padded};
 use super::super::world::World;
 use super::{Class, Client, Session, Tag};
 
@@ -26,6 +26,8 @@ pub struct Writer {
     pub unacked: BTreeMap<usize, TopicPartition>,
     /// Whether it belongs to a fused worker, whose records may be acknowledged before they are written.
     fused: bool,
+    /// The bytes that it adds to each batch.
+    padding: usize,
 }
 
 impl Writer {
@@ -61,7 +63,7 @@ impl Writer {
         let sequence = self.sequences.get(&to).copied().unwrap_or(0);
         self.sequences.insert(to, sequence_plus(sequence, count));
         self.unacked.insert(number.0 as usize, to);
-        let batches = vec![(to, batch(self.pair, sequence, count, false, number))];
+        let batches = vec![(to, padded(&batch(self.pair, sequence, count, false, number), self.padding))];
         let produce = Produce { version: 9, transactional_id: None, batches, keys: BTreeMap::new(), refused: None };
         session.ask(world, Class::Produce, Tag::Produce(vec![number.0 as usize]), Request::Produce(produce));
         number
@@ -115,11 +117,23 @@ impl Plain {
     pub fn new() -> Self {
         Self { writer: Writer::default(), stopped: false }
     }
+
+    /// Creates a producer that sends bursts to `out` instead, each of which overfills the window of bulk.
+    pub fn bulk() -> Self {
+        Self { writer: Writer { padding: 140_000, ..Writer::default() }, stopped: false }
+    }
 }
 
 impl Client for Plain {
     fn turn(&mut self, world: &mut World, session: &mut Session) {
         self.writer.turn(world, session);
+        if self.writer.padding > 0 {
+            let (to, is_due) = (world.partition("out", 0), !self.stopped && world.rng.chance(40));
+            while is_due && self.writer.may_send(session) {
+                self.writer.send(world, session, to, None);
+            }
+            return;
+        }
         while !self.stopped && world.rng.chance(400) {
             let partitions = world.topics["in"].1 as u64;
             let partition = world.rng.below(partitions) as i32;
@@ -145,7 +159,7 @@ impl Client for Plain {
 
     fn restart(&mut self, world: &mut World, session: &mut Session) {
         session.die(world);
-        self.writer = Writer::default();
+        self.writer = Writer { padding: self.writer.padding, ..Writer::default() };
     }
 
     fn describe(&self) -> String {

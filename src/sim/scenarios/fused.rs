@@ -14,7 +14,7 @@ const WORKER: &str = "outbox.w";
 
 impl Stage {
     /// A connection of a client of that name.
-    fn open_as(&mut self, client_id: &str, node: NodeId) -> ConnId {
+    pub fn open_as(&mut self, client_id: &str, node: NodeId) -> ConnId {
         self.world.client_ids.insert(PROBE, client_id.into());
         let conn = self.open(node);
         self.world.client_ids.remove(&PROBE);

@@ -1,6 +1,7 @@
 //! Scenarios: fixed schedules of events, each of which breaks a build that lacks one rule. Delays are constant, only
 //! one node may stand for election, and the scenario cuts links and holds connections itself.
 
+mod bulk;
 mod duplicates;
 mod epochs;
 mod fused;

@@ -10,6 +10,8 @@ use crate::types::record_batch::HEADER_BYTES;
 /// A tagged field of a partition in ListOffsets. With it, the latest offset is the one from which the partition has
 /// only markers and aborted records. Other brokers ignore it.
 pub(crate) const END_OF_RECORDS_TAG: i32 = 0x4b44;
+/// The tagged field by which DescribeTransactions asks why transactions are logged, and that carries each reason.
+pub(crate) const LOGGED_REASON_TAG: i32 = 0x4b46;
 
 impl RecordBatch {
     /// Returns whether the batch is the marker of an aborted transaction.

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::load::keyed;
 use super::site::{Site, found, name};
-use crate::client::Writer;
+use crate::client::{Writer, batch};
 use crate::send_order::Read;
 use crate::{fetching, members, producing};
 
@@ -90,6 +90,25 @@ impl Producer {
             self.init(site);
         }
         is_acknowledged
+    }
+
+    /// Pipelines more than the smallest window of bulk, as a new producer, and repeats that until it is acknowledged.
+    pub fn burst(site: &Site, topic: &str, numbers: [u64; 3]) {
+        let mut producer = Self::default();
+        producer.init(site);
+        let value = |number| format!("{}{number}", "0".repeat(140_000));
+        let batches = (0..).zip(numbers).map(|(at, number)| batch(producer.writer.unwrap(), at, &[&value(number)]));
+        let requests = Vec::from_iter(batches.map(|batch| producing::request(&name(topic), vec![(0, batch)])));
+        let mut client = site.client();
+        for request in &requests {
+            client.send(request, 12);
+        }
+        for request in &requests {
+            let code = |it: &m::ProduceResponse| it.responses[0].partition_responses[0].error_code;
+            if client.receive::<m::ProduceRequest>(12).is_none_or(|(_, response)| code(&response) != 0) {
+                assert_eq!(code(&site.decided(request, 12, code)), 0);
+            }
+        }
     }
 
     pub fn commit(&mut self, site: &Site) -> bool {

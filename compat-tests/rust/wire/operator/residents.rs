@@ -29,6 +29,8 @@ pub struct Residents {
 
 impl Residents {
     fn take_turn(&mut self, site: &mut Site) {
+        let bulk = [1, 2, 3].map(|more| self.number + more);
+        self.number += 3;
         let mut write = |site: &Site, producer: &mut Producer, topic| {
             self.number += 1;
             producer.write(site, topic, self.number).then_some(self.number)
@@ -36,6 +38,8 @@ impl Residents {
         let mut acknowledged = Vec::from_iter(self.open.take().filter(|_| self.transactional.commit(site)));
         acknowledged.extend((0..BATCHES_PER_TURN).filter_map(|_| write(site, &mut self.idempotent, KEPT)));
         assert!(acknowledged.len() >= BATCHES_PER_TURN - 1, "a producer fails again with a new id");
+        Producer::burst(site, KEPT, bulk);
+        acknowledged.extend(bulk);
         assert_eq!(self.member.poll_in(site, "residents"), acknowledged, "what the group has read of {KEPT}");
         site.delete_records((KEPT, 0), self.member.position - 3);
         if let Some((producers, member)) = self.guests.as_mut().filter(|_| self.is_promoted) {
@@ -53,7 +57,7 @@ impl Site {
     pub fn give_residents_a_turn(&mut self) {
         let mut residents = self.residents.take().unwrap_or_else(|| {
             let kept = "-c retention.ms=-1 -c retention.bytes=-1 -c remote.storage.enable=false";
-            self.must(&format!("topic create {KEPT} -p 1 --if-not-exists {kept}"));
+            self.must(&format!("topic create {KEPT} -p 1 --if-not-exists -c max.message.bytes=200000 {kept}"));
             let (idempotent, transactional) = (Producer::default(), Producer::transactional("resident"));
             Residents {
                 number: 0,

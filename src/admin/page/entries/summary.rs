@@ -107,6 +107,7 @@ impl Summary {
     fn add_command(&mut self, command: &Command) -> Option<&'static str> {
         Some(match command {
             Command::TxnBegin(_) | Command::TxnChunk(_) | Command::TxnStep(_) | Command::StampedStep(_) => return None,
+            Command::Produce(batches) if batches.is_empty() => "latency_probe",
             Command::Produce(_) | Command::ProduceBehind(_) => "produce",
             Command::TxnCommit(commit) | Command::TxnCommitAndGrant(commit) => self.add_commit(commit),
             Command::AppendStep(append) => {

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use crate::leader::request::{Caller, Client};
 use crate::read::Fetch;
 use crate::state::command::OffsetWrite;
+use crate::types::{Offset, TopicPartition};
 use rounds::Rounds;
 
 /// The clients that fetch from this node. Each connection adds at most one.
@@ -115,6 +116,11 @@ impl Lockstep {
             alone.hold = Some(release);
             Hold { released, until: now + hold }
         })
+    }
+
+    /// Adds partitions that were idle when the fetch began, with their fetch offsets.
+    pub(in crate::api) fn also_fetched(&self, from: impl Iterator<Item = (TopicPartition, Offset)>) {
+        self.with_own(|fetching| fetching.rounds.also_fetched(from));
     }
 
     /// Records that the hold ended. `in_time` is false if it timed out.

@@ -93,6 +93,13 @@ impl Rounds {
         held.then(|| 2 * self.usual)
     }
 
+    pub(super) fn also_fetched(&mut self, from: impl Iterator<Item = (TopicPartition, Offset)>) {
+        if let Some(round) = &mut self.current {
+            round.from.extend(from.take(PARTITIONS_MAX));
+            round.from.sort_unstable();
+        }
+    }
+
     fn learn(&mut self, round: &Round, now: Instant) {
         self.ended += 1;
         self.trip.take_if(|_| self.ended.is_multiple_of(ROUNDS_PER_TRIP));

@@ -42,6 +42,7 @@ use crate::state::open::Open;
 use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::pattern::{Alphabet, whole_match};
+use crate::types::records::aborted::LOGGED_REASON_TAG;
 use crate::types::{TopicId, TopicPartition};
 
 /// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
@@ -142,13 +143,19 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeTransactionsRequest = call.decode("DescribeTransactions")?;
     let (version, caller, log) = (call.version, Arc::clone(call.caller), call.api.log.clone());
     let mut seen = BTreeSet::new();
+    let wants_reasons = request.unknown_tagged_fields.contains_key(&LOGGED_REASON_TAG);
     let mut ids = request.transactional_ids;
     ids.retain(|id| seen.insert(id.clone()));
     let requested = ids.iter().filter(|id| !id.is_empty()).map(|id| Arc::from(id.as_str())).collect();
     Ok(call.answer(Request::DescribeTransactions(requested), move |response| {
         let states = match response {
             Response::DescribedTransactions(described) => {
-                log.read(|machine| described_states(&ids, described, machine))
+                let mut states = log.read(|machine| described_states(&ids, described, machine));
+                for state in states.iter_mut().filter(|state| wants_reasons && state.error_code == 0) {
+                    let reason = log.logged_reason(&state.transactional_id);
+                    state.unknown_tagged_fields.extend(reason.map(|it| (LOGGED_REASON_TAG, it.name().into())));
+                }
+                states
             }
             Response::Refused(refusal) => {
                 let one = |id: &TransactionalId| refused(id, errors::code(refusal, API, version, &caller));
