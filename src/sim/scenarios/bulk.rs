@@ -59,10 +59,11 @@ impl Stage {
     }
 }
 
-/// In arrival order, a small write would wait 400 ms for each bulk writer.
+/// In arrival order, a small write would wait 400 ms for each bulk writer. An entry takes 20 ms, and three fill the
+/// smallest window. Two more may be those of writers that have just started, and still count as small.
 #[test]
 fn a_small_write_passes_bulk_which_keeps_most_of_the_bandwidth() {
-    for (writers, latency_us, bound_ms) in [(1, 0, 100), (4, 0, 100), (4, 10_000, 140)] {
+    for (writers, latency_us, bound_ms) in [(1, 0, 100), (4, 0, 130), (4, 10_000, 170)] {
         let mut stage = Stage::new();
         stage.world.links.bandwidth.fill(Some(5));
         stage.world.links.latency_us = latency_us;
@@ -162,10 +163,12 @@ fn a_small_write_passes_the_later_partitions_of_one_large_request_which_keeps_it
     let mut stage = Stage::new();
     let (small, bulk) = (stage.open(0), stage.open(0));
     stage.congest(0);
-    let (request, _) = stage.plain(Pair { producer_id: -1, epoch: -1 }, stage.at(0), (-1, 1));
-    let Request::Produce(mut produce) = enlarged(request, 400_000) else { unreachable!() };
-    let batch = produce.batches[0].1.clone();
-    produce.batches.extend([99, 1].map(|partition| (stage.at(partition), batch.clone())));
+    let [mut produce, unknown, last] = [0, 99, 1].map(|partition| {
+        let (request, _) = stage.plain(Pair { producer_id: -1, epoch: -1 }, stage.at(partition), (-1, 1));
+        let Request::Produce(produce) = enlarged(request, 400_000) else { unreachable!() };
+        produce
+    });
+    produce.batches.extend([unknown.batches, last.batches].concat());
     let large = stage.send(bulk, Request::Produce(produce));
     stage.world.run_ms(10);
     stage.send_bytes(small, 0);
