@@ -14,6 +14,7 @@ case ${1:-} in -h | --help) exec python3 -B scripts/bench/main.py --help ;; esac
 need cargo "the Rust toolchain (README.md)"
 need cc "apt-get install gcc"
 need make "apt-get install make"
+need go "apt-get install golang (1.26 or later)"
 need_java
 # shellcheck source=bench/tools.sh
 . scripts/bench/tools.sh
@@ -31,10 +32,11 @@ export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
 cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
 cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
 cc -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
+(cd compat-tests/go/franz-go && go build -mod=readonly -o "$cache/shared" ./shared)
 "$driver" help >/dev/null
 KATOMIC_BIN=$(KATOMIC_PROFILE=release katomic_bin)
 
 export KATOMIC_BIN BENCH_DRIVER=$driver BENCH_KAFKA=$kafka_launcher BENCH_FLOOR=$floor_launcher
 export BENCH_RELAY=$FLOOR_CACHE/target/release/relay BENCH_SLOW_SYNC=$cache/slow_sync.so
-export BENCH_WORKER=$COMPAT_CACHE/rust-outbox/release/outbox-worker
+export BENCH_WORKER=$COMPAT_CACHE/rust-outbox/release/outbox-worker BENCH_SHARED=$cache/shared
 exec "$cache/venv/bin/python" -B scripts/bench/main.py "$@"

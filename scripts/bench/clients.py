@@ -1,4 +1,4 @@
-"""Runs one workload against one server, with the Java driver or the librdkafka worker."""
+"""Runs one workload against one server, with the Java driver, the librdkafka worker or the franz-go client."""
 
 import json
 import os
@@ -79,6 +79,15 @@ class Java:
     def close(self) -> None:
         self.process.kill()
         self.process.wait()
+
+
+def franz_go(server: Server, flags: str, warmup: float, seconds: float) -> Run:
+    """Runs the client of a shared cluster: see compat-tests/go/franz-go/shared."""
+    words = [os.environ["BENCH_SHARED"], "-bootstrap", server.address, *flags.split()]
+    words = ["timeout", str(warmup + seconds + 300), *words, "-warmup", str(warmup), "-duration", str(seconds)]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as client:
+        assert client.stdout
+        return follow(client.stdout, server)
 
 
 SEND_ORDER = "katomic.default.txn.order=send"

@@ -1,4 +1,4 @@
-"""Draws the benchmark's three plots as SVG files."""
+"""Draws the benchmark's plots as SVG files."""
 
 import math
 import statistics
@@ -10,7 +10,7 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 from rounds import Results
-from stages import PRODUCERS, RATES
+from stages import BULK_PRODUCERS, PRODUCERS, RATES, READERS
 
 # The same results give the same file, and its text stays text.
 rcParams.update({"svg.hashsalt": "katomic", "svg.fonttype": "none", "font.size": 10})
@@ -25,8 +25,8 @@ SERVERS = (
 )
 
 
-def start(title: str, x_label: str, y_label: str) -> Axes:
-    axes = Figure(figsize=(6.4, 3.4), layout="constrained").subplots()
+def start(title: str, x_label: str, y_label: str, axes: Axes | None = None) -> Axes:
+    axes = axes or Figure(figsize=(6.4, 3.4), layout="constrained").subplots()
     axes.set(title=title, xlabel=x_label, ylabel=y_label, yscale="log")
     axes.yaxis.set_major_locator(LogLocator(subs=(1, 3)))
     axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
@@ -77,10 +77,23 @@ def worker(results: Results) -> Axes:
     return axes
 
 
+def shared(results: Results) -> Axes:
+    left, right = Figure(figsize=(8, 3.2), layout="constrained").subplots(1, 2)
+    start("A small write, p50", "bulk producers beside it", "ms", left)
+    left.set_xticks(range(3), [*map(str, BULK_PRODUCERS)])
+    start("Its delivery, p50", "readers", "ms", right).set_xticks(range(3), [f"{count:,}" for count in READERS])
+    writes = [results.get(f"3-beside-{count}" if count else "3-readers-1") for count in BULK_PRODUCERS]
+    reads = [results.get(f"3-readers-{count}") for count in READERS]
+    for label, _, side, colour in SERVERS:
+        curve(left, label, colour, range(3), [row.values(side, "write_p50_ms") for row in writes])
+        curve(right, label, colour, range(3), [row.values(side, "delivery_p50_ms") for row in reads])
+    return right
+
+
 def draw(results: Results, folder: Path) -> None:
     """Writes the plots that have data."""
     folder.mkdir(exist_ok=True)
-    for plot in (latency, throughput, worker):
+    for plot in (latency, throughput, worker, shared):
         axes = plot(results)
         if axes.lines:
             axes.legend(frameon=False, loc="center left", bbox_to_anchor=(1, 0.5), fontsize=9)

@@ -159,6 +159,26 @@ def katomic(setup: Setup, out: Path, keep: bool = False) -> Iterator[Katomic]:
 
 
 @contextlib.contextmanager
+def shaped(megabits: int, out: Path) -> Iterator[Server]:
+    """Runs three nodes in network namespaces. A token bucket limits what each sends. It needs root."""
+    folder = out / "shaped"
+    script = [Path(__file__).parents[1] / "cluster.sh", "--dir", folder]
+    try:
+        address = run(*script, "up", "--no-disks", "--no-clock").strip()
+        facts = dict(line.split("=", 1) for line in (folder / "cluster").read_text().splitlines())
+        if facts["NET"] != "namespaces":
+            raise SystemExit("limiting the bandwidth needs network namespaces")
+        for node in (1, 2, 3):
+            bucket = f"tbf rate {megabits}mbit burst 128kb latency 50ms"
+            run(*f"tc -n {facts['TAG']}n{node} qdisc add dev eth0 root {bucket}".split())
+        run(os.environ["KATOMIC_BIN"], "topic", "create", "ready", "--bootstrap", address)
+        yield Server(address, [int(file.read_text()) for file in folder.glob("node-*/pid")])
+    finally:
+        run(*script, "down")
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextlib.contextmanager
 def kafka(nodes: int, variant: str, out: Path) -> Iterator[Server]:
     """Runs Apache Kafka. The variant is plain, tuned, fsync or tv1."""
     launcher, data = Path(os.environ["BENCH_KAFKA"]), out / "kafka"

@@ -15,6 +15,12 @@ from rounds import Results, Row, Side
 from servers import Katomic, Server, Setup
 
 PRODUCERS = (1, 10, 100)
+BULK_PRODUCERS = (0, 1, 4)
+# Small writes a second, by the number of readers.
+READERS = {1: 50, 100: 20, 1000: 2}
+# The leader protects a small writer for this many seconds after its last write.
+SMALL_WRITER_SECONDS = 5.3
+SHAPED_MEGABITS = 500
 RATES = {3: (1000, 2500, 5000), 1: (2000, 5000)}
 MODES = ("ordered", "deduplicated", "fused", "restartable", "memory", "logged")
 ALL_MODES = (
@@ -45,9 +51,12 @@ class Form:
     # The windows of Kafka's warm-up: for its first transactions on three nodes, and for each further workload.
     first_window: float = 120
     window: float = 5
+    # Kafka's turns with transactions on three nodes are this many times as long. Short ones understate its rate.
+    stretch: float = 7
 
 
 QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50, window=0)
+QUICK.stretch = 1
 
 
 class Stage:
@@ -90,8 +99,8 @@ def worker(mode: str, rate: int) -> str:
     return f"outbox --mode {mode} --rate {rate} --drain 1"
 
 
-def against_kafka(stage: Stage, variant: str) -> None:
-    """Katomic's usual peer has all rows. That is the tuned Kafka on three nodes, and the plain one on one node."""
+def with_warm_kafka(stage: Stage, variant: str) -> dict[str, Server]:
+    """Starts Katomic and Kafka, warms both up, and compares their transactions."""
     nodes, form = stage.nodes, stage.form
     setup = Setup(nodes, settings=["transaction.version=0"] if variant == "tv1" else [])
     ours, kafka = stage.katomic(setup), stage.stack.enter_context(servers.kafka(nodes, variant, stage.results.out))
@@ -101,18 +110,77 @@ def against_kafka(stage: Stage, variant: str) -> None:
     stage.warm_up("Kafka", kafka, workloads, form.jvm_warmup)
     # One JVM has the cores to itself, and compiles sooner.
     stage.warm_kafka("transactions", stage.side(kafka, workloads[0]), form.first_window / (1 if nodes == 3 else 6))
-    stage.compare(f"{variant}-txn-1", "txn", pair)
-    stage.compare(f"{variant}-txn-10", "txn --producers 10", pair)
+    for producers in (10, 1):
+        transactions(stage, variant, producers, pair)
+    return pair
+
+
+def transactions(stage: Stage, variant: str, producers: int, pair: dict[str, Server]) -> None:
+    name, form, stretch = f"{variant}-txn-{producers}", stage.form, stage.form.stretch if stage.nodes == 3 else 1
+    ours, kafka = (stage.side(server, f"txn --producers {producers}") for server in pair.values())
+    # Ten producers are the workload of the long warm-up.
+    if producers != 10:
+        stage.warm_kafka(name, kafka, form.window)
+    longer = Side(kafka.server, lambda warmup, seconds: kafka.run(stretch * warmup, stretch * seconds))
+    sides, warmup = {"katomic": ours, "kafka": longer}, form.warmup + producers // 50
+    stage.results.measure(f"{stage.nodes}-{name}", sides, form.rounds, warmup, form.duration)
+
+
+def against_kafka(stage: Stage, variant: str) -> None:
+    """Katomic's usual peer has all rows. That is the tuned Kafka on three nodes, and the plain one on one node."""
+    nodes, pair = stage.nodes, with_warm_kafka(stage, variant)
+    ours, kafka = pair.values()
     if variant != ("tuned" if nodes == 3 else "plain"):
         return stage.compare(f"{variant}-worker-5000", worker("outbox", 5000), pair)
     if nodes == 3:
-        stage.compare(f"{variant}-txn-100", "txn --producers 100", pair, more_warmup=2)
+        transactions(stage, variant, 100, pair)
     # The highest rate comes first, because it warms Kafka the most.
     for rate in reversed(RATES[nodes]):
         sides = {"ordered": stage.side(ours, worker("outbox", rate)), "txn": stage.side(ours, worker("txn", rate))}
         sides["kafka"] = stage.side(kafka, worker("txn" if nodes == 3 else "outbox", rate))
         stage.measure(f"worker-{rate}", sides)
     bulk(stage, "", pair)
+    if nodes == 3:
+        shared(stage, pair)
+
+
+def franz_go(server: Server, flags: str) -> Side:
+    return Side(server, functools.partial(clients.franz_go, server, flags))
+
+
+def beside_bulk(server: Server, producers: int) -> dict[str, Side]:
+    """Returns the sides of a small writer beside bulk producers, and of each without the other."""
+
+    def bulk_alone(warmup: float, seconds: float) -> clients.Run:
+        time.sleep(max(0, SMALL_WRITER_SECONDS - warmup))
+        return clients.franz_go(server, f"-bulk {producers} -rate 0", warmup, seconds)
+
+    both = franz_go(server, f"-bulk {producers}")
+    return {"small": franz_go(server, ""), "bulk": Side(server, bulk_alone), "katomic": both}
+
+
+def shared(stage: Stage, pair: dict[str, Server]) -> None:
+    """A small writer beside bulk producers, and its delivery to many readers."""
+    for producers in BULK_PRODUCERS[1:]:
+        kafka = franz_go(pair["kafka"], f"-bulk {producers}")
+        stage.measure(f"beside-{producers}", beside_bulk(pair["katomic"], producers) | {"kafka": kafka})
+    for readers in (100, 1000, 1):
+        flags = f"-readers {readers} -rate {READERS[readers]}"
+        stage.measure(f"readers-{readers}", {label: franz_go(server, flags) for label, server in pair.items()})
+
+
+def sessions(stage: Stage) -> None:
+    server, widths = stage.katomic(Setup(3)), {"katomic": 1000, "narrow": 4}
+    stage.measure("sessions", {label: franz_go(server, f"-readers 10 -partitions {n}") for label, n in widths.items()})
+
+
+def distant(stage: Stage) -> None:
+    stage.measure("distant", beside_bulk(stage.katomic(Setup(3, round_trip_micros=20_000)), 1), more_warmup=1)
+
+
+def shaped(stage: Stage) -> None:
+    server = stage.stack.enter_context(servers.shaped(SHAPED_MEGABITS, stage.results.out))
+    stage.measure("shaped", beside_bulk(server, 1), more_warmup=1)
 
 
 def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
@@ -284,6 +352,10 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "send-order-kafka"): send_order_against_kafka,
     (3, "realistic"): realistic,
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},
+    (3, "shared"): lambda stage: shared(stage, with_warm_kafka(stage, "tuned")),
+    (3, "sessions"): sessions,
+    (3, "distant"): distant,
+    (3, "shaped"): shaped,
     (3, "checks"): checks,
     (1, "floor"): against_floor,
     **{(1, variant): kafka_stage(variant) for variant in ("plain", "fsync")},
@@ -295,4 +367,6 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
-DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ("baseline", "listeners")]
+# "shared" is a part of "tuned", and "shaped" needs root.
+ON_REQUEST = ("baseline", "listeners", "shared", "shaped")
+DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from rounds import Results, Row
-from stages import COUNTING_SYNC_MS, MODES
+from stages import BULK_PRODUCERS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
 
 NAMES = {
     "kafka": "Kafka",
@@ -15,6 +15,9 @@ NAMES = {
     "logged": "logged, in commit order",
     "closed": "without listeners",
     "java": "Java transactions",
+    "small": "alone",
+    "bulk": "alone",
+    "narrow": "4 partitions",
     "little": "a nearly empty node",
 }
 CLIENTS = {
@@ -68,9 +71,9 @@ def line(row: Row, figure: Figure) -> list[str]:
         target = f"{'≥' if more else '≤'} {figure.target:g}{'' if is_met else ', **missed**'}"
     ours, theirs = (number(row.median(side, figure.metric)) for side in (figure.ours, figure.peer))
     cpu = " / ".join(filter(None, (number(row.median(side, "cpu_us")) for side in (figure.ours, figure.peer))))
-    is_tail = figure.metric.endswith("p99_ms")
+    has_no_cpu = figure.metric.endswith("p99_ms") or figure.metric in ("write_p50_ms", "cpu_us")
     peer = f"{NAMES.get(figure.peer, figure.peer)}: {theirs}"
-    return [figure.title, ours, peer, spread(ratios), target, "" if is_tail else cpu]
+    return [figure.title, ours, peer, spread(ratios), target, "" if has_no_cpu else cpu]
 
 
 def comparisons(results: Results, figures: Iterable[Figure]) -> str:
@@ -106,6 +109,24 @@ def three_nodes() -> Iterator[Figure]:
     yield from end_to_end("transactional worker at 5,000/s", "3-worker-5000", "txn", "ordered", 1.1)
     yield from end_to_end("transactional worker at 1,000/s", "3-worker-1000", "txn", "kafka")
     yield from bulk("3")
+
+
+def beside_bulk(row: str, title: str) -> Iterator[Figure]:
+    yield Figure(f"{title}: small write p50, ms", row, "write_p50_ms", "kafka", 0.6)
+    yield Figure(f"{title}: small write p99, ms", row, "write_p99_ms", "kafka", 1)
+    yield Figure(f"{title}: small write p50, ms", row, "write_p50_ms", "small", 5)
+    yield Figure(f"{title}: bulk, MB/s", row, "mb_per_s", "kafka")
+    yield Figure(f"{title}: bulk, MB/s", row, "mb_per_s", "bulk", 0.7)
+
+
+def shared() -> Iterator[Figure]:
+    for producers in BULK_PRODUCERS[1:]:
+        yield from beside_bulk(f"3-beside-{producers}", f"{producers} bulk producer{'s' * (producers > 1)}")
+    yield from beside_bulk("3-distant", "20 ms between nodes")
+    for readers in READERS:
+        title = f"{readers:,} reader{'s' * (readers > 1)}: delivery p50, ms"
+        yield Figure(title, f"3-readers-{readers}", "delivery_p50_ms", target=0.5 if readers > 1 else None)
+    yield Figure("10 readers of 1,000 partitions: server CPU for a write, µs", "3-sessions", "cpu_us", "narrow", 1.5)
 
 
 def one_node() -> Iterator[Figure]:
@@ -210,6 +231,8 @@ def all_tables(results: Results) -> dict[str, str]:
     """Returns the tables that have figures, by the names that the page uses."""
     tables = {
         "three-nodes": comparisons(results, three_nodes()),
+        "shared": comparisons(results, shared()),
+        "shaped": comparisons(results, beside_bulk("3-shaped", f"{SHAPED_MEGABITS} Mbit/s")),
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
         "one-round": comparisons(results, one_round()),

@@ -20,8 +20,8 @@ def is_warm(readings: Sequence[float]) -> bool:
 
 
 def speed(metrics: dict[str, float]) -> float:
-    """A worker runs at a fixed rate, so its speed shows in its latency."""
-    latency = metrics.get("end_to_end_p50_ms")
+    """A worker and a small writer run at a fixed rate, so their speed shows in their latency."""
+    latency = metrics.get("end_to_end_p50_ms") or metrics.get("delivery_p50_ms") or metrics.get("write_p50_ms")
     return 1000 / latency if latency else metrics.get("tps") or metrics.get("mb_per_s", 0)
 
 
